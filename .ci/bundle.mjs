@@ -11,8 +11,8 @@ import { formatNotices } from './notices.mjs';
 
 const PROGRAMS = [
   'tui/main.ts',
-  'tui/cluster/keeper-main.ts',
-  'tui/bench/load-main.ts',
+  'tui/supervisor/supervisor-main.ts',
+  'tui/tools/bench/load/load-main.ts',
   'node/storage/store-worker.ts',
   'node/storage/store-probe.ts',
   // Tests start this program many times.
@@ -96,7 +96,7 @@ async function bundle(program, options) {
     platform: 'node',
     target: 'node20',
     external: EXTERNAL,
-    // Omits React's development code. Without a bundle, tui/env.ts has the same effect.
+    // Omits React's development code. Without a bundle, tui/screen/env.ts has the same effect.
     define: { 'process.env.NODE_ENV': '"production"' },
     logOverride: { 'assign-to-define': 'silent' },
     sourcemap: 'linked',

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { compile } from '../dist/node/runtime/code-cache.js';
 import { connect } from '../dist/protocol/client/index.js';
-import { freeAddresses } from '../dist/tui/cluster/ports.js';
+import { freeAddresses } from '../dist/tui/supervisor/ports.js';
 
 const TIMEOUT_MS = 10_000;
 

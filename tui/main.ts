@@ -3,13 +3,13 @@
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import { CommanderError } from 'commander';
-import { tryOr } from './control-flow.js';
-import type { GlobalOptions } from './options.js';
-import { EXIT } from './plain/exit-code.js';
-import { runCommandLines, runStdin } from './plain/line-mode.js';
-import { finishOutput, standardError, standardOutput } from './plain/standard-streams.js';
-import { onLoginWarning } from './session/login.js';
-import { runProgram } from './shell/program.js';
+import { runProgram } from './cli/program.js';
+import type { GlobalOptions } from './config/global-options.js';
+import { onLoginWarning } from './config/login.js';
+import { EXIT } from './line-mode/exit-code.js';
+import { runCommandLines, runStdin } from './line-mode/line-mode.js';
+import { finishOutput, standardError, standardOutput } from './line-mode/standard-streams.js';
+import { tryOr } from './platform/control-flow.js';
 import { supportsFullScreen } from './terminal/environment.js';
 
 /** Opens the TUI if both stdin and stdout are a TTY, and line mode otherwise. */
@@ -19,13 +19,13 @@ async function runInteractive(options: GlobalOptions): Promise<number> {
   // A warning on stderr would garble the screen.
   onLoginWarning(() => {});
   // Set `NODE_ENV` only here: a child of `with-lock` would inherit it, and npm would skip dev dependencies.
-  await import('./env.js');
-  const { runTui } = await import('./shell/screen-mode.js');
+  await import('./screen/env.js');
+  const { runTui } = await import('./cli/screen-mode.js');
   return runTui(options);
 }
 
 async function runUpOrDown(verb: 'up' | 'down', options: GlobalOptions): Promise<number> {
-  const upDown = await import('./shell/up-down.js');
+  const upDown = await import('./cli/up-down.js');
   return upDown[verb](options, standardOutput());
 }
 
@@ -57,27 +57,27 @@ async function main(): Promise<number> {
       run: runCommandLines,
       up: (options) => runUpOrDown('up', options),
       down: (options) => runUpOrDown('down', options),
-      invite: (options) => import('./shell/machines-mode.js').then(({ runInvite }) => runInvite(options)),
+      invite: (options) => import('./cli/invite-certs-mode.js').then(({ runInvite }) => runInvite(options)),
       createCerts: (directory, options) =>
-        import('./shell/machines-mode.js').then(({ runCerts }) => runCerts(directory, options)),
-      renewCerts: (options) => import('./shell/renew-mode.js').then(({ runRenew }) => runRenew(options)),
-      doctor: (options) => import('./shell/doctor-mode.js').then(({ runDoctor }) => runDoctor(options)),
+        import('./cli/invite-certs-mode.js').then(({ runCerts }) => runCerts(directory, options)),
+      renewCerts: (options) => import('./cli/renew-mode.js').then(({ runRenew }) => runRenew(options)),
+      doctor: (options) => import('./cli/doctor-mode.js').then(({ runDoctor }) => runDoctor(options)),
       dashboard: async (options) => {
         onLoginWarning(() => {});
-        const { runDashboardCommand } = await import('./shell/dashboard-mode.js');
+        const { runDashboardCommand } = await import('./cli/dashboard-mode.js');
         return runDashboardCommand(options);
       },
       replay: async (file, options) => {
-        await import('./env.js');
-        const { runReplay } = await import('./shell/replay-mode.js');
+        await import('./screen/env.js');
+        const { runReplay } = await import('./cli/replay-mode.js');
         return runReplay(file, options);
       },
-      bench: (kind, options) => import('./shell/bench-mode.js').then(({ runBench }) => runBench(kind, options)),
+      bench: (kind, options) => import('./cli/bench-mode.js').then(({ runBench }) => runBench(kind, options)),
       withLock: (lock, program, options) =>
-        import('./shell/with-lock-mode.js').then(({ runWithLock }) => runWithLock(lock, program, options)),
-      drill: (files, options) => import('./shell/drill-mode.js').then(({ runDrills }) => runDrills(files, options)),
+        import('./cli/with-lock-mode.js').then(({ runWithLock }) => runWithLock(lock, program, options)),
+      drill: (files, options) => import('./cli/drill-mode.js').then(({ runDrills }) => runDrills(files, options)),
       batch: (files, options) =>
-        import('./shell/batch-mode.js').then(({ runBatchFiles }) => runBatchFiles(files, options)),
+        import('./cli/batch-mode.js').then(({ runBatchFiles }) => runBatchFiles(files, options)),
     });
   } catch (error) {
     // Commander has already printed the error.

@@ -2,8 +2,8 @@
 import { dirname } from 'node:path';
 import { type Cluster, type ConnectOptions, connect } from '../protocol/client/index.js';
 import { type KeysOf, OptionNames } from '../protocol/client/session/option-names.js';
-import { attachOrStartSupervisor } from './cluster/attach.js';
-import { LOCAL_NODES_MAX, type NodeAction } from './cluster/types.js';
+import { attachOrStartSupervisor } from './supervisor/attach.js';
+import { LOCAL_NODES_MAX, type NodeAction } from './supervisor/types.js';
 
 /** Options of `startTestCluster()`. */
 export interface TestClusterOptions {

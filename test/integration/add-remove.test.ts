@@ -5,11 +5,11 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import type { Supervisor } from '../../tui/cluster/types.js';
-import type { CommandContext } from '../../tui/session/call.js';
-import { executeLine } from '../../tui/session/execute.js';
-import { OwnLocks } from '../../tui/session/own-locks.js';
-import { TargetSelection } from '../../tui/session/view.js';
+import { executeLine } from '../../tui/commands/runtime/execute.js';
+import type { CommandContext } from '../../tui/connection/command-call.js';
+import { OwnLocks } from '../../tui/connection/own-locks.js';
+import { TargetSelection } from '../../tui/connection/selection.js';
+import type { Supervisor } from '../../tui/supervisor/types.js';
 import { type LocalCluster, useLocalCluster, waitForStates } from './local-cluster.js';
 import { until } from './until.js';
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { connect } from '../../protocol/client/index.js';
-import { findFreeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { writeCertificateFlags } from './certified-cluster.js';
 import { RealNode } from './real-node.js';
 import { until } from './until.js';

@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { parseBatch } from '../../tui/batch/read.js';
-import { resolveConfigFile } from '../../tui/cluster/locate.js';
+import { resolveConfigFile } from '../../tui/supervisor/locate.js';
 import { startTestCluster } from '../../tui/testing.js';
+import { parseBatch } from '../../tui/tools/batch/read.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const BATCH_DIRECTORY = join(dirname(resolveConfigFile(null)), 'batches');

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { findFreeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { hello } from '../unit/greetings.js';
 import { type TestCluster, useClusters, useSharedCluster } from './cluster.js';
 import { frameMessage, sendUntilClosed } from './raw-client.js';

@@ -12,7 +12,7 @@ import {
   type GroupState,
   type NodeState,
 } from '../../protocol/client/index.js';
-import { findFreeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { type LinkMode, LinkProxy } from './cable.js';
 import { type NodeExit, RealNode, type RealNodeSettings } from './real-node.js';
 import { until } from './until.js';

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { resolveConfigFile } from '../../tui/cluster/locate.js';
+import { resolveConfigFile } from '../../tui/supervisor/locate.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const DRILL_DIRECTORY = join(dirname(resolveConfigFile(null)), 'drills');

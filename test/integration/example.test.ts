@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { decodeRecording } from '../../tui/session/recording-file.js';
+import { decodeRecording } from '../../tui/screen/recording/recording-file.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/source.js';
 import { readCodeColumns } from '../unit/page.js';

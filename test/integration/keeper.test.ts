@@ -8,7 +8,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { ConcordError } from '../../protocol/errors.js';
-import { IPC_VERSION } from '../../tui/cluster/talk.js';
+import { IPC_VERSION } from '../../tui/supervisor/ipc.js';
 import {
   ALL_RUNNING,
   expectRejection,

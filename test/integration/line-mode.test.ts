@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { routeQueue } from '../../protocol/schema/routing.js';
 import { SHARDS_DEFAULT } from '../../protocol/schema/shards.js';
-import type { Reply } from '../../tui/session/reply.js';
+import type { Reply } from '../../tui/commands/runtime/reply.js';
 import { startTestCluster } from '../../tui/testing.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));

@@ -7,9 +7,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { type AttachOptions, attachOrStartSupervisor, stopLocalCluster } from '../../tui/cluster/attach.js';
-import { findFreeAddresses } from '../../tui/cluster/ports.js';
-import type { LocalNode, ProcessState, Supervisor } from '../../tui/cluster/types.js';
+import { type AttachOptions, attachOrStartSupervisor, stopLocalCluster } from '../../tui/supervisor/attach.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
+import type { LocalNode, ProcessState, Supervisor } from '../../tui/supervisor/types.js';
 
 const STUB_NODE = fileURLToPath(new URL('./stub-node.js', import.meta.url));
 const STUB_CLI = fileURLToPath(new URL('./stub-terminal.js', import.meta.url));
@@ -110,7 +110,7 @@ export class LocalCluster implements AsyncDisposable {
   }
 
   get supervisors(): ProcessInfo[] {
-    return this.processes.filter(({ command }) => command.includes('keeper-main.js'));
+    return this.processes.filter(({ command }) => command.includes('supervisor-main.js'));
   }
 
   get nodes(): ProcessInfo[] {

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { listMembers } from '../../protocol/client/admin/listings.js';
 import { connect } from '../../protocol/client/index.js';
-import { findFreeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { ChildProgram } from './program.js';
 
 const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { findFreeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { createNodeCertificateEnv, writeCertificateFlags } from './certified-cluster.js';
 import { useClusters } from './cluster.js';
 

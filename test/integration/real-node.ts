@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { heapFlags, nodeEnvironment } from '../../tui/cluster/node-process.js';
+import { heapFlags, nodeEnvironment } from '../../tui/supervisor/node-process.js';
 import { until } from './until.js';
 
 const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));

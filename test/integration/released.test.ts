@@ -14,7 +14,7 @@ import { createRealEnvironment } from '../../node/startup/real-environment.js';
 import { restoreBackup } from '../../node/startup/restore-backup.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import type { Network } from '../../protocol/platform/env.js';
-import { findFreeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { projectRoot } from '../mutations/source.js';
 import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
 import { expectRejection } from './local-cluster.js';

@@ -17,8 +17,8 @@ import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { applyRenewalStep, findNewestCertificate } from '../../protocol/tls/renewal.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import { fetchTrustRoots } from '../../tui/session/roots.js';
-import { renewCertificate, renewOwnSecret } from '../../tui/shell/renew-mode.js';
+import { renewCertificate, renewOwnSecret } from '../../tui/cli/renew-mode.js';
+import { fetchTrustRoots } from '../../tui/health/certificate-authorities.js';
 import { TestCluster } from './cluster.js';
 import { expectRejection } from './local-cluster.js';
 import { until } from './until.js';

@@ -6,7 +6,7 @@ import { closeSync, cpSync, openSync, readdirSync, readSync, renameSync, rmSync,
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster, Damage, NodeState } from '../../protocol/client/index.js';
-import { findFreeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { type TestCluster, useClusters } from './cluster.js';
 import { RealNode } from './real-node.js';
 import { until } from './until.js';

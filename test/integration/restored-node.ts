@@ -1,7 +1,7 @@
 /** Helpers for tests that restore a backup into a single real node. */
 import { join } from 'node:path';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import { findFreeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { RealNode } from './real-node.js';
 
 /** Restores `<directory>/<backup>`, calls `use` with a client, and then kills the node. */

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import { expect } from 'chai';
-import { readProcFile } from '../../tui/proc-text.js';
+import { readProcFile } from '../../tui/platform/procfs.js';
 import { CertifiedCluster } from './certified-cluster.js';
 import { expectRejection } from './local-cluster.js';
 import { until } from './until.js';

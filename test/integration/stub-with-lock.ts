@@ -2,9 +2,9 @@
  * A stub of `concord with-lock` without a cluster. It prints its process ID, then runs its arguments under a lock that
  * is never lost.
  */
-import { shouldOutliveTerminal } from '../../tui/terminal/nohup.js';
-import { runGuarded } from '../../tui/with-lock/guarded.js';
-import { ignoreSignals, onDirectSignals } from '../../tui/with-lock/signals.js';
+import { shouldOutliveTerminal } from '../../tui/platform/nohup.js';
+import { runGuarded } from '../../tui/tools/with-lock/run-guarded.js';
+import { ignoreSignals, onDirectSignals } from '../../tui/tools/with-lock/signals.js';
 
 ignoreSignals();
 process.stdout.write(`with-lock ${process.pid}\n`);

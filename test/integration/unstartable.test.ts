@@ -16,7 +16,7 @@ import { restoreBackup } from '../../node/startup/restore-backup.js';
 import { undoQuarantine } from '../../node/startup/undo-quarantine.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { isUnknownCommand } from '../../protocol/errors.js';
-import { findFreeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { projectRoot } from '../mutations/source.js';
 
 const FIXTURES = join(projectRoot(), 'test/unstartable');

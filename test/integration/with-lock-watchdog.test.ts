@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { readProcFile } from '../../tui/proc-text.js';
+import { readProcFile } from '../../tui/platform/procfs.js';
 import { until } from './until.js';
 
 const STUB = fileURLToPath(new URL('./stub-with-lock.js', import.meta.url));

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { freeAddresses } from '../../dist/tui/cluster/ports.js';
+import { freeAddresses } from '../../dist/tui/supervisor/ports.js';
 
 const NPM_VERSIONS = ['10', '11'];
 const TIMEOUT_MS = 900_000;

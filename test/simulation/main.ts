@@ -65,7 +65,7 @@ async function showSeedInTui(seed: number): Promise<void> {
   if (!process.stdin.isTTY || !process.stdout.isTTY) program.error('error: --screen needs a terminal');
   console.log(`running seed ${seed}`);
   const recording = await recordSeed(seed, options.work);
-  const { showRecording } = await import('../../tui/shell/replay-mode.js');
+  const { showRecording } = await import('../../tui/cli/replay-mode.js');
   process.exit(await showRecording(recording, false));
 }
 

@@ -1,6 +1,6 @@
 /** Tests recording a simulated cluster for the TUI: node status and messages, replayed forwards and backwards. */
 import { expect } from 'chai';
-import { absenceOf } from '../../tui/session/selectors.js';
+import { absenceOf } from '../../tui/screen/state/selectors.js';
 import { SimulatedCluster } from './cluster.js';
 import { TuiRecorder } from './onlooker.js';
 import { waitForLeader } from './words.js';

@@ -1,6 +1,6 @@
 /** Parsers for the command-line options of the soak tests. */
 import { InvalidArgumentError } from 'commander';
-import { parseDuration } from '../../tui/grammar/value.js';
+import { parseDuration } from '../../tui/syntax/value.js';
 import { MIB } from './figures.js';
 
 /** @throws InvalidArgumentError unless `text` is an integer of at least 1 */

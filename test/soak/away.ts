@@ -1,7 +1,7 @@
 /** Soak test `follower`: under steady load, a follower rejoins after missing more entries than any log retains. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Installed, NodeState } from '../../protocol/client/index.js';
-import { heapFlags } from '../../tui/cluster/node-process.js';
+import { heapFlags } from '../../tui/supervisor/node-process.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { MessageBodies } from './bodies.js';

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import { findFreeAddresses } from '../../tui/cluster/ports.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { TestCluster } from '../integration/cluster.js';
 import { ChildProgram } from '../integration/program.js';
 import { RealNode } from '../integration/real-node.js';

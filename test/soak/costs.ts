@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
-import { readProcessCpu, readRssAnon } from '../../tui/bench/proc.js';
+import { readProcessCpu, readRssAnon } from '../../tui/tools/bench/measurement/proc.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { formatCount, MIB, percentile, runConcurrently } from './figures.js';

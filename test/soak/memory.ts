@@ -1,7 +1,7 @@
 /** Tracks the peak memory use and disk use of each node. */
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { readRssAnon } from '../../tui/bench/proc.js';
+import { readRssAnon } from '../../tui/tools/bench/measurement/proc.js';
 import type { TestCluster } from '../integration/cluster.js';
 import { formatMib } from './figures.js';
 

@@ -2,7 +2,7 @@
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, NodeState } from '../../protocol/client/index.js';
-import { LatencyHistogram } from '../../tui/bench/histogram.js';
+import { LatencyHistogram } from '../../tui/tools/bench/measurement/histogram.js';
 import { TestCluster } from '../integration/cluster.js';
 import { until } from '../integration/until.js';
 import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './figures.js';

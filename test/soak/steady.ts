@@ -1,6 +1,6 @@
 /** An open-loop load: sends commands at a fixed rate, regardless of whether earlier commands have completed. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LatencyHistogram } from '../../tui/bench/histogram.js';
+import { LatencyHistogram } from '../../tui/tools/bench/measurement/histogram.js';
 import type { MessageStream } from './stream.js';
 
 /** The maximum number of enqueue-dequeue pairs in flight, chosen to fit in a session's command window. */

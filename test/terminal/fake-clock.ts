@@ -1,6 +1,6 @@
 /** A clock that advances only when a test calls `advance`. */
 import type { Timer } from '../../protocol/platform/env.js';
-import type { ScreenClock } from '../../tui/session/store.js';
+import type { ScreenClock } from '../../tui/screen/state/store.js';
 
 /** The initial wall-clock time. It is built from local time, so that it prints identically in every time zone. */
 const START_WALL_MS = new Date(2026, 0, 15, 12, 4, 31).getTime();

@@ -1,5 +1,5 @@
 /** Fixture process that shows the dashboard with fixed data until `q` is pressed. */
-import { DashboardCanvas } from '../../tui/dashboard/picture.js';
+import { DashboardCanvas } from '../../tui/tools/dashboard/canvas.js';
 
 const seconds = Array.from({ length: 60 }, (_, second) => second % 10);
 const series = new Map([

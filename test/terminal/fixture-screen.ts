@@ -3,13 +3,13 @@
  * dist/test/terminal/fixture-screen.js`. `FIXTURE_BUSY=1` simulates commits, and `FIXTURE_LEFT` names a file that logs
  * the actions.
  */
-import '../../tui/env.js';
+import '../../tui/screen/env.js';
 import { appendFileSync } from 'node:fs';
 import type { Observation, SessionInfo } from '../../protocol/client/types.js';
-import type { LocalNode } from '../../tui/cluster/types.js';
-import type { ScreenContext } from '../../tui/session/context.js';
-import { Recording } from '../../tui/session/recording.js';
-import type { Reply } from '../../tui/session/reply.js';
+import type { Reply } from '../../tui/commands/runtime/reply.js';
+import { Recording } from '../../tui/screen/recording/recording.js';
+import type { ScreenContext } from '../../tui/screen/screen-context.js';
+import type { LocalNode } from '../../tui/supervisor/types.js';
 import {
   downEvent,
   errorReply,
@@ -204,7 +204,7 @@ if (process.env['FIXTURE_BUSY'] === '1') {
   }, 100).unref();
 }
 
-const { runScreen } = await import('../../tui/app.js');
+const { runScreen } = await import('../../tui/screen/app.js');
 const code = await runScreen(context);
 logAction(`code ${code}`);
 process.exit(code);

@@ -2,15 +2,15 @@
  * Tests that names such as `constructor` and `__proto__` work like any other in node status, the TUI and recordings.
  */
 import { expect } from 'chai';
-import { getReplyField } from '../../tui/batch/fields.js';
-import { buildFrame } from '../../tui/dashboard/dashboard.js';
-import { LogView } from '../../tui/dashboard/log-view.js';
-import { selectQueues } from '../../tui/session/queues.js';
-import type { Recording } from '../../tui/session/recording.js';
-import { decodeRecording, encodeRecording } from '../../tui/session/recording-file.js';
-import { createTheme } from '../../tui/view/look.js';
-import { tableRows } from '../../tui/view/table.js';
-import { buildMetricTable } from '../../tui/words/metric-table.js';
+import { buildMetricTable } from '../../tui/commands/definitions/metric-table.js';
+import type { Recording } from '../../tui/screen/recording/recording.js';
+import { decodeRecording, encodeRecording } from '../../tui/screen/recording/recording-file.js';
+import { selectQueues } from '../../tui/screen/state/queue-rows.js';
+import { tableRows } from '../../tui/screen/view/table.js';
+import { createTheme } from '../../tui/screen/view/theme.js';
+import { getReplyField } from '../../tui/tools/batch/reply-fields.js';
+import { buildFrame } from '../../tui/tools/dashboard/dashboard.js';
+import { LogView } from '../../tui/tools/dashboard/log-view.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { TuiRecorder } from '../simulation/onlooker.js';
 import { waitForLeader } from '../simulation/words.js';

@@ -2,11 +2,11 @@
 import type { Observation } from '../../protocol/client/types.js';
 import { CODES, type ErrorCode } from '../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../protocol/schema/node-state.js';
-import type { LocalNode, ProcessState } from '../../tui/cluster/types.js';
-import { type CompletionCandidate, parseCommand } from '../../tui/grammar/index.js';
-import type { PromptGrammar } from '../../tui/session/context.js';
-import { cliHint } from '../../tui/session/execute.js';
-import type { Reply } from '../../tui/session/reply.js';
+import { type CompletionCandidate, parseCommand } from '../../tui/commands/parser/index.js';
+import { cliHint } from '../../tui/commands/runtime/execute.js';
+import type { Reply } from '../../tui/commands/runtime/reply.js';
+import type { PromptGrammar } from '../../tui/screen/screen-context.js';
+import type { LocalNode, ProcessState } from '../../tui/supervisor/types.js';
 
 const IDS = ['n1', 'n2', 'n3'];
 

@@ -1,11 +1,11 @@
 /** Tests what the TUI shows at each size, with golden files and invariants of every frame. */
-import '../../tui/env.js';
+import '../../tui/screen/env.js';
 import { expect } from 'chai';
 import fc from 'fast-check';
 import type { CacheLine } from '../../protocol/schema/node-state.js';
-import type { PanelName } from '../../tui/session/state.js';
-import { cursorPosition } from '../../tui/view/console-rows.js';
-import { createTheme } from '../../tui/view/look.js';
+import type { PanelName } from '../../tui/screen/state/screen-state.js';
+import { cursorPosition } from '../../tui/screen/view/console-rows.js';
+import { createTheme } from '../../tui/screen/view/theme.js';
 import { expectGolden, RenderedScreen, type RenderedScreenOptions } from './picture.js';
 import {
   cacheScene,

@@ -3,8 +3,8 @@
  */
 import { expect } from 'chai';
 import { findNextAuthority, type UserAuthorities } from '../../protocol/tls/authorities.js';
-import { buildAuthorityReport } from '../../tui/doctor/authorities.js';
-import type { NodeCertificate } from '../../tui/session/roots.js';
+import type { NodeCertificate } from '../../tui/health/certificate-authorities.js';
+import { buildAuthorityReport } from '../../tui/tools/doctor/authorities.js';
 
 /** Builds a node's certificate state. Each CA is one letter, and a later letter means a newer CA. */
 function createNodeCertificate(

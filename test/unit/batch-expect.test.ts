@@ -4,9 +4,12 @@
  */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { type DiffLine, formatDiff } from '../../tui/batch/diff.js';
-import { type Expectation, fillExpectation, findDifference, Phrase } from '../../tui/batch/expectation.js';
-import { findFieldPathError, getReplyField } from '../../tui/batch/fields.js';
+import { parseCommand } from '../../tui/commands/parser/index.js';
+import { errorReply, successReply } from '../../tui/commands/runtime/execute.js';
+import type { Reply } from '../../tui/commands/runtime/reply.js';
+import { type DiffLine, formatDiff } from '../../tui/tools/batch/diff.js';
+import { type Expectation, fillExpectation, findDifference, Phrase } from '../../tui/tools/batch/expectation.js';
+import { findFieldPathError, getReplyField } from '../../tui/tools/batch/reply-fields.js';
 import {
   fillCommand,
   fillText,
@@ -14,10 +17,7 @@ import {
   parseTemplate,
   parseTypedValue,
   TemplateSyntaxError,
-} from '../../tui/batch/template.js';
-import { parseCommand } from '../../tui/grammar/index.js';
-import { errorReply, successReply } from '../../tui/session/execute.js';
-import type { Reply } from '../../tui/session/reply.js';
+} from '../../tui/tools/batch/template.js';
 
 /** Returns the command with its variables substituted. */
 function substitute(text: string, values: Record<string, unknown>): string {

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { type Batch, flattenSteps } from '../../tui/batch/batch.js';
-import { BATCH_LIMITS } from '../../tui/batch/limits.js';
-import { parseBatch, readBatch } from '../../tui/batch/read.js';
+import { type Batch, flattenSteps } from '../../tui/tools/batch/batch.js';
+import { BATCH_LIMITS } from '../../tui/tools/batch/limits.js';
+import { parseBatch, readBatch } from '../../tui/tools/batch/read.js';
 
 /** Parses `text` as a batch file. The file name determines the format (default: YAML). */
 function parseText(text: string, file = 'b.yaml', set: Record<string, unknown> = {}): Batch {

@@ -1,8 +1,8 @@
 /** Tests the report of a batch run, in human-readable text and in JSON. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import type { BatchTotals } from '../../tui/batch/ended.js';
-import { formatStepJson, formatSummaryJson } from '../../tui/batch/report-json.js';
+import { errorReply } from '../../tui/commands/runtime/execute.js';
+import { formatStepJson, formatSummaryJson } from '../../tui/tools/batch/report-json.js';
 import {
   formatBatchErrors,
   formatBatchHeader,
@@ -10,8 +10,8 @@ import {
   formatStep,
   formatStepNotes,
   type ReportStyle,
-} from '../../tui/batch/report-text.js';
-import { errorReply } from '../../tui/session/execute.js';
+} from '../../tui/tools/batch/report-text.js';
+import type { BatchTotals } from '../../tui/tools/batch/step-result.js';
 import { type BatchRunResult, createQueueCluster, runBatchText } from './batch-world.js';
 
 const PLAIN_STYLE: ReportStyle = { colour: false, glyphs: false, columns: 80 };

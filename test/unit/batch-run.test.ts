@@ -1,8 +1,8 @@
 /** Tests running batch files: step order, parallel clients, what stops a run, and the exit code. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { BATCH_LIMITS } from '../../tui/batch/limits.js';
-import { EXIT } from '../../tui/plain/exit-code.js';
+import { EXIT } from '../../tui/line-mode/exit-code.js';
+import { BATCH_LIMITS } from '../../tui/tools/batch/limits.js';
 import { type BatchRunResult, createQueueCluster, runBatchText } from './batch-world.js';
 import { bodyOf, type RecordedRequest, untilCancelled } from './terminal-fakes.js';
 

@@ -2,12 +2,12 @@
 
 import { encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
-import type { BatchClock } from '../../tui/batch/attempt.js';
-import type { Batch } from '../../tui/batch/batch.js';
-import type { BatchTotals, StepResult } from '../../tui/batch/ended.js';
-import { parseBatch } from '../../tui/batch/read.js';
-import { runBatch } from '../../tui/batch/run-batch.js';
-import type { CommandContext } from '../../tui/session/call.js';
+import type { CommandContext } from '../../tui/connection/command-call.js';
+import type { BatchClock } from '../../tui/tools/batch/attempt.js';
+import type { Batch } from '../../tui/tools/batch/batch.js';
+import { parseBatch } from '../../tui/tools/batch/read.js';
+import { runBatch } from '../../tui/tools/batch/run-batch.js';
+import type { BatchTotals, StepResult } from '../../tui/tools/batch/step-result.js';
 import {
   bodyOf,
   createContext,

@@ -11,20 +11,20 @@ import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { connectEtcd, findEtcdLeader } from '../../tui/bench/compare/etcd.js';
-import { type HostedServers, startServers } from '../../tui/bench/compare/held-servers.js';
-import { ServerProcesses } from '../../tui/bench/compare/processes.js';
-import { connectRabbitmq, declareRabbitmqQueue } from '../../tui/bench/compare/rabbitmq.js';
-import { connectRedis } from '../../tui/bench/compare/redis.js';
-import { type NodeLayout, OTHER_SERVERS } from '../../tui/bench/compare/servers.js';
-import { ComparisonRuns, type Contender, runInterleaved } from '../../tui/bench/compare/turns.js';
-import { WriteWorkload } from '../../tui/bench/compare/writes.js';
-import { connectZookeeper, findZookeeperLeader } from '../../tui/bench/compare/zookeeper.js';
-import type { LoadResult } from '../../tui/bench/figures.js';
-import { resolveBenchOptions } from '../../tui/bench/options.js';
-import { PIPELINE_FAILURES_MAX } from '../../tui/bench/pipeline.js';
-import { formatBenchReport } from '../../tui/bench/report.js';
-import { DEFAULT_OPTIONS } from '../../tui/options.js';
+import { DEFAULT_OPTIONS } from '../../tui/config/global-options.js';
+import { ComparisonRuns, type Contender, runInterleaved } from '../../tui/tools/bench/compare/interleaved-runs.js';
+import { type HostedServers, startServers } from '../../tui/tools/bench/compare/server-host.js';
+import { ServerProcesses } from '../../tui/tools/bench/compare/server-processes.js';
+import { connectEtcd, findEtcdLeader } from '../../tui/tools/bench/drivers/etcd.js';
+import { connectRabbitmq, declareRabbitmqQueue } from '../../tui/tools/bench/drivers/rabbitmq.js';
+import { connectRedis } from '../../tui/tools/bench/drivers/redis.js';
+import { type NodeLayout, OTHER_SERVERS } from '../../tui/tools/bench/drivers/servers.js';
+import { connectZookeeper, findZookeeperLeader } from '../../tui/tools/bench/drivers/zookeeper.js';
+import { resolveBenchOptions } from '../../tui/tools/bench/load/options.js';
+import { WriteWorkload } from '../../tui/tools/bench/load/write-workload.js';
+import { PIPELINE_FAILURES_MAX } from '../../tui/tools/bench/measurement/pipeline.js';
+import type { LoadResult } from '../../tui/tools/bench/measurement/results.js';
+import { formatBenchReport } from '../../tui/tools/bench/report.js';
 
 const FIGURES = {
   ...{ interrupted: false, clients: 8, size: 256, seconds: 3, p50_ms: 1234.5, p99_ms: 2345.6, client_core_share: 0.5 },

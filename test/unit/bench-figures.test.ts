@@ -3,18 +3,10 @@
  */
 import { expect } from 'chai';
 import { METRIC_PREFIX, type MetricName, type MetricRow } from '../../protocol/schema/metrics.js';
-import { summarizeFailover } from '../../tui/bench/failover.js';
-import { type IdleResult, type LoadResult, summarizeLoad } from '../../tui/bench/figures.js';
-import { LatencyHistogram } from '../../tui/bench/histogram.js';
-import {
-  addUsage,
-  countElections,
-  type NodeCounters,
-  parseCounters,
-  type UsageSample,
-  usageBetween,
-} from '../../tui/bench/marks.js';
-import type { LoadSample } from '../../tui/bench/measure.js';
+import { summarizeFailover } from '../../tui/tools/bench/failover.js';
+import { hasConverged } from '../../tui/tools/bench/load/target.js';
+import { LatencyHistogram } from '../../tui/tools/bench/measurement/histogram.js';
+import type { LoadSample } from '../../tui/tools/bench/measurement/measure.js';
 import {
   isLocalNode,
   parseMachineCpu,
@@ -23,9 +15,17 @@ import {
   readOwnCpu,
   readProcessCpu,
   readRssAnon,
-} from '../../tui/bench/proc.js';
-import { formatBenchReport } from '../../tui/bench/report.js';
-import { hasConverged } from '../../tui/bench/target.js';
+} from '../../tui/tools/bench/measurement/proc.js';
+import { type IdleResult, type LoadResult, summarizeLoad } from '../../tui/tools/bench/measurement/results.js';
+import {
+  addUsage,
+  countElections,
+  type NodeCounters,
+  parseCounters,
+  type UsageSample,
+  usageBetween,
+} from '../../tui/tools/bench/measurement/usage.js';
+import { formatBenchReport } from '../../tui/tools/bench/report.js';
 
 const COLUMNS = 80;
 

@@ -1,7 +1,7 @@
 /** Tests the lock workload of `concord bench`: how locks are shared, and how the handover between holders is timed. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
-import { LockWorkload } from '../../tui/bench/lock-load.js';
+import { LockWorkload } from '../../tui/tools/bench/load/lock-load.js';
 
 /** A fake cluster whose lock grants and releases complete only when the test triggers them. */
 class FakeLocks {

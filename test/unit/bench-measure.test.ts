@@ -1,8 +1,8 @@
 /** Tests how `concord bench` measures a workload: which calls count, split intervals, and interrupts. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { type MonitoredCluster, measureWorkload } from '../../tui/bench/measure.js';
-import type { Workload } from '../../tui/bench/workload.js';
+import { type MonitoredCluster, measureWorkload } from '../../tui/tools/bench/measurement/measure.js';
+import type { Workload } from '../../tui/tools/bench/measurement/workload.js';
 
 const FAKE_TARGET: MonitoredCluster = {
   cluster: {

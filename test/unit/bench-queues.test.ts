@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { BenchQueues } from '../../tui/bench/bench-queues.js';
+import { BenchQueues } from '../../tui/tools/bench/load/bench-queues.js';
 
 /** In-memory queues that any number of fake clients share. */
 class FakeQueues {

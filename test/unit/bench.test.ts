@@ -2,10 +2,10 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { ConcordError } from '../../protocol/errors.js';
-import { LatencyHistogram } from '../../tui/bench/histogram.js';
-import { BENCH_DEFAULTS, BENCH_KINDS, resolveBenchOptions } from '../../tui/bench/options.js';
-import { CallPipeline, PIPELINE_FAILURES_MAX } from '../../tui/bench/pipeline.js';
-import { DEFAULT_OPTIONS } from '../../tui/options.js';
+import { DEFAULT_OPTIONS } from '../../tui/config/global-options.js';
+import { BENCH_DEFAULTS, BENCH_KINDS, resolveBenchOptions } from '../../tui/tools/bench/load/options.js';
+import { LatencyHistogram } from '../../tui/tools/bench/measurement/histogram.js';
+import { CallPipeline, PIPELINE_FAILURES_MAX } from '../../tui/tools/bench/measurement/pipeline.js';
 
 function histogramOf(...ms: readonly number[]): LatencyHistogram {
   const result = new LatencyHistogram();

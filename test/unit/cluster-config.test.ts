@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { parseConfig, readConfig } from '../../tui/cluster/config.js';
-import { resolveConfigFile, resolveDataDirectory } from '../../tui/cluster/locate.js';
+import { parseConfig, readConfig } from '../../tui/supervisor/config.js';
+import { resolveConfigFile, resolveDataDirectory } from '../../tui/supervisor/locate.js';
 
 const VALID_CONFIG = `version: 1
 cluster: test

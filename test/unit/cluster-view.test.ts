@@ -1,13 +1,13 @@
 /** Tests the cluster state that the TUI derives from status events: leaders, reachable nodes and stale values. */
 import { expect } from 'chai';
 import type { Observation } from '../../protocol/client/types.js';
-import { selectGroup } from '../../tui/session/groups.js';
-import { selectQueues } from '../../tui/session/queues.js';
-import { selectSafety } from '../../tui/session/safety.js';
-import { isLive, UNRESPONSIVE_AFTER_MS } from '../../tui/session/selectors.js';
-import { createTheme } from '../../tui/view/look.js';
-import { describeNode } from '../../tui/view/node-words.js';
-import { QUEUE_PANEL } from '../../tui/view/queue-panel.js';
+import { selectSafety } from '../../tui/screen/state/cluster-safety.js';
+import { selectGroup } from '../../tui/screen/state/group-summaries.js';
+import { selectQueues } from '../../tui/screen/state/queue-rows.js';
+import { isLive, UNRESPONSIVE_AFTER_MS } from '../../tui/screen/state/selectors.js';
+import { describeNode } from '../../tui/screen/view/node-display.js';
+import { QUEUE_PANEL } from '../../tui/screen/view/queue-panel.js';
+import { createTheme } from '../../tui/screen/view/theme.js';
 import { addressOf, downEvent, groupState, leaderState, statusEvent, upEvent } from '../terminal/screen-world.js';
 import { HeadlessScreen, healthyScreen } from './watched-screen.js';
 

@@ -1,10 +1,10 @@
 /** How a new user finds a command: help grouped by topic, and hints for commands of Redis and etcdctl. */
 import { expect } from 'chai';
-import { FOREIGN_COMMANDS } from '../../tui/grammar/habits.js';
-import { help, parseCommand } from '../../tui/grammar/index.js';
-import { HELP_TOPICS, SHELL_ONLY_COMMANDS } from '../../tui/grammar/topics.js';
-import { listCommands, resolveCommandName } from '../../tui/grammar/words.js';
-import { createProgram, type ProgramActions, runProgram } from '../../tui/shell/program.js';
+import { createProgram, type ProgramActions, runProgram } from '../../tui/cli/program.js';
+import { listCommands, resolveCommandName } from '../../tui/commands/parser/command-lookup.js';
+import { FOREIGN_COMMANDS } from '../../tui/commands/parser/foreign-commands.js';
+import { help, parseCommand } from '../../tui/commands/parser/index.js';
+import { HELP_TOPICS, SHELL_ONLY_COMMANDS } from '../../tui/commands/parser/topics.js';
 import { failureOf } from './failure.js';
 
 const { program } = createProgram(String, {} as ProgramActions, String);

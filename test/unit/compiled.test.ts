@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { compile } from '../../node/runtime/code-cache.js';
-import { heapFlags } from '../../tui/cluster/node-process.js';
+import { heapFlags } from '../../tui/supervisor/node-process.js';
 import { projectRoot } from '../mutations/source.js';
 
 describe('V8 code cache for bundles', () => {

@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { CHART_SECONDS, MeanLatencies } from '../../tui/dashboard/figures.js';
-import { type LogLine, parseLogLine, tailLog } from '../../tui/dashboard/log-tail.js';
-import { LogView } from '../../tui/dashboard/log-view.js';
-import { formatBars } from '../../tui/dashboard/picture.js';
+import { formatBars } from '../../tui/tools/dashboard/canvas.js';
+import { type LogLine, parseLogLine, tailLog } from '../../tui/tools/dashboard/log-tail.js';
+import { LogView } from '../../tui/tools/dashboard/log-view.js';
+import { CHART_SECONDS, MeanLatencies } from '../../tui/tools/dashboard/series.js';
 
 const logLine = (node: string, level: number, msg: string) =>
   JSON.stringify({ level, time: '2026-12-21T10:00:01.000Z', node, msg });

@@ -6,9 +6,14 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { lockDirectory } from '../../protocol/platform/directory-lock.js';
 import type { NodeState } from '../../protocol/schema/node-state.js';
-import { type DoctorFinding, diagnoseCluster, diagnoseMachine, type MachineFacts } from '../../tui/doctor/findings.js';
-import { inspectDisk, inspectOwnMachine } from '../../tui/doctor/machine.js';
-import type { ClusterStatus } from '../../tui/session/survey.js';
+import type { ClusterStatus } from '../../tui/health/cluster-status.js';
+import {
+  type DoctorFinding,
+  diagnoseCluster,
+  diagnoseMachine,
+  type MachineFacts,
+} from '../../tui/tools/doctor/findings.js';
+import { inspectDisk, inspectOwnMachine } from '../../tui/tools/doctor/machine.js';
 import { groupState, nodeState } from './terminal-fakes.js';
 
 const GIB = 2 ** 30;

@@ -5,10 +5,10 @@ import { expect } from 'chai';
 import type { CallOptions } from '../../protocol/client/session/types.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { readBatch } from '../../tui/batch/read.js';
-import { resolveConfigFile } from '../../tui/cluster/locate.js';
-import { checkHistory, isUpheld, type LoadCall, type LoadOperation } from '../../tui/drill/judge.js';
-import { DrillLoad } from '../../tui/drill/load.js';
+import { resolveConfigFile } from '../../tui/supervisor/locate.js';
+import { readBatch } from '../../tui/tools/batch/read.js';
+import { checkHistory, isUpheld, type LoadCall, type LoadOperation } from '../../tui/tools/drill/checker.js';
+import { DrillLoad } from '../../tui/tools/drill/load.js';
 import {
   type DrillResult,
   formatDrillJson,
@@ -16,7 +16,7 @@ import {
   formatJunit,
   hasPassed,
   listFailures,
-} from '../../tui/drill/report.js';
+} from '../../tui/tools/drill/report.js';
 
 /** A successful call that starts at `started_ms` and returns `number` 1 ms later. */
 function completedCall(

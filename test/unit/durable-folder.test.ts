@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { createDirectory } from '../../protocol/platform/durable-directory.js';
-import { LocalNodeRegistry } from '../../tui/cluster/known-nodes.js';
+import { LocalNodeRegistry } from '../../tui/supervisor/node-registry.js';
 
 describe('durable directory entries', () => {
   const { openSync, fsyncSync, renameSync } = fs;

@@ -7,9 +7,9 @@ import {
   emptyEditor,
   reduceEditor,
   type SimpleEdit,
-} from '../../tui/editor/editor.js';
-import { addToHistory, cleanHistory, HISTORY_LINES_MAX } from '../../tui/editor/history.js';
-import { LINE_EDITS, LINE_LENGTH_MAX, type LineEditName } from '../../tui/editor/line.js';
+} from '../../tui/screen/editor/editor.js';
+import { addToHistory, cleanHistory, HISTORY_LINES_MAX } from '../../tui/screen/editor/history.js';
+import { LINE_EDITS, LINE_LENGTH_MAX, type LineEditName } from '../../tui/screen/editor/input-line.js';
 
 const type = (text: string): EditorCommand => ({ do: 'type', text });
 

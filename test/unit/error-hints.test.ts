@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { CODES, ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { cliHint } from '../../tui/session/execute.js';
+import { cliHint } from '../../tui/commands/runtime/execute.js';
 
 /** Only the CLI raises these errors. */
 const CLI_ONLY: readonly string[] = ['USAGE', 'UNKNOWN_WORD', 'CONFIRM'];

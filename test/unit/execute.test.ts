@@ -6,8 +6,8 @@ import { expect } from 'chai';
 import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { parseCommand } from '../../tui/grammar/index.js';
-import { executeLine } from '../../tui/session/execute.js';
+import { parseCommand } from '../../tui/commands/parser/index.js';
+import { executeLine } from '../../tui/commands/runtime/execute.js';
 import {
   bodyOf,
   createContext,

@@ -2,10 +2,10 @@
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupState, LinkFailure, NodeState } from '../../protocol/schema/node-state.js';
-import { diagnoseCluster } from '../../tui/doctor/findings.js';
-import { unreachableFinding, withOwnProcess } from '../../tui/doctor/own-process.js';
-import { readOwnNode } from '../../tui/own-node.js';
-import type { ClusterStatus } from '../../tui/session/survey.js';
+import { readOwnNode } from '../../tui/config/own-node.js';
+import type { ClusterStatus } from '../../tui/health/cluster-status.js';
+import { diagnoseCluster } from '../../tui/tools/doctor/findings.js';
+import { unreachableFinding, withOwnProcess } from '../../tui/tools/doctor/own-process.js';
 import {
   createContext,
   FakeCluster,

@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import xterm from '@xterm/headless';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { FrameWriter, type TerminalOutput } from '../../tui/terminal/frame-out.js';
+import { FrameWriter, type TerminalOutput } from '../../tui/terminal/frame-writer.js';
 import { FakeClock } from '../terminal/fake-clock.js';
 
 /** A terminal that records everything written to it. */

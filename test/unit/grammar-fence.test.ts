@@ -2,11 +2,11 @@
  * Tests the --fence flag: commands that a Raft group serves send it, and all others reject it instead of ignoring it.
  */
 import { expect } from 'chai';
-import { isPrefixCommand } from '../../tui/grammar/ahead.js';
-import { joinShellArguments, parseCommand } from '../../tui/grammar/index.js';
-import { listCommands } from '../../tui/grammar/words.js';
-import { executeLine } from '../../tui/session/execute.js';
-import { toExecLines } from '../../tui/shell/program.js';
+import { toExecLines } from '../../tui/cli/program.js';
+import { listCommands } from '../../tui/commands/parser/command-lookup.js';
+import { joinShellArguments, parseCommand } from '../../tui/commands/parser/index.js';
+import { isPrefixCommand } from '../../tui/commands/parser/prefix-commands.js';
+import { executeLine } from '../../tui/commands/runtime/execute.js';
 import { createQueueCluster, runBatchText } from './batch-world.js';
 import { failureOf } from './failure.js';
 import { createContext, type FakeCluster, type RecordedRequest } from './terminal-fakes.js';

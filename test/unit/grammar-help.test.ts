@@ -1,8 +1,8 @@
 /** Tests the CLI's typing aids: tab completion, signatures and help. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { complete, formatUsage, help, parseCommand, usageForLine } from '../../tui/grammar/index.js';
-import { listCommands } from '../../tui/grammar/words.js';
+import { listCommands } from '../../tui/commands/parser/command-lookup.js';
+import { complete, formatUsage, help, parseCommand, usageForLine } from '../../tui/commands/parser/index.js';
 import { failureOf } from './failure.js';
 
 const names = { nodes: ['n1', 'n2', 'n3'], groups: ['c', 's0'], heldLocks: ['build'] };

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { LIMITS } from '../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
-import { complete, parseCommand, usageForLine } from '../../tui/grammar/index.js';
+import { complete, parseCommand, usageForLine } from '../../tui/commands/parser/index.js';
 import { failureOf } from './failure.js';
 
 const names = { nodes: ['n1'], groups: ['c'], heldLocks: ['build', 'deploy'] };

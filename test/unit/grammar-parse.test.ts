@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { ConcordError } from '../../protocol/errors.js';
-import { isBlankLine, joinShellArguments, LINE_BYTES_MAX, parseCommand } from '../../tui/grammar/index.js';
+import { isBlankLine, joinShellArguments, LINE_BYTES_MAX, parseCommand } from '../../tui/commands/parser/index.js';
 import { failureOf } from './failure.js';
 
 /** Parses a command line and blanks its source text, so that different spellings can be compared. */

@@ -1,7 +1,7 @@
 /** Tests how the CLI parses tokens into values, and formats values as text. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { formatValue, parseCommand, toJson } from '../../tui/grammar/index.js';
+import { formatValue, parseCommand, toJson } from '../../tui/commands/parser/index.js';
 import { failureOf } from './failure.js';
 
 /** Parses `text` as the argument of enqueue, and asserts that shell and call syntax agree. */

@@ -1,8 +1,8 @@
 /** Tests that the CLI attaches to the next supervisor when its current supervisor exits. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { ReconnectingSupervisor } from '../../tui/cluster/held-keeper.js';
-import type { AttachedSupervisor, LocalNode, NodeAction } from '../../tui/cluster/types.js';
+import { ReconnectingSupervisor } from '../../tui/supervisor/reconnecting-supervisor.js';
+import type { AttachedSupervisor, LocalNode, NodeAction } from '../../tui/supervisor/types.js';
 
 /** A fake supervisor of one node, which a test can kill. */
 class FakeSupervisor implements AttachedSupervisor {

@@ -1,14 +1,14 @@
 /** Tests keyboard input in the TUI, from the first keystroke to the command's reply. */
 import { expect } from 'chai';
-import { InputHandler } from '../../tui/input.js';
-import { CommandRunner, type ScreenStore } from '../../tui/runner.js';
-import type { ScreenContext } from '../../tui/session/context.js';
-import { Recording } from '../../tui/session/recording.js';
-import { reduceScreen } from '../../tui/session/reducer.js';
-import type { Reply } from '../../tui/session/reply.js';
-import { initialScreenState, SCREEN_LIMITS, type ScreenState } from '../../tui/session/state.js';
-import { ReducerStore } from '../../tui/session/store.js';
-import { KeyReader } from '../../tui/terminal/keys.js';
+import type { Reply } from '../../tui/commands/runtime/reply.js';
+import { CommandRunner, type ScreenStore } from '../../tui/screen/command-runner.js';
+import { InputHandler } from '../../tui/screen/input-handler.js';
+import { Recording } from '../../tui/screen/recording/recording.js';
+import type { ScreenContext } from '../../tui/screen/screen-context.js';
+import { reduceScreen } from '../../tui/screen/state/reducer.js';
+import { initialScreenState, SCREEN_LIMITS, type ScreenState } from '../../tui/screen/state/screen-state.js';
+import { ReducerStore } from '../../tui/screen/state/store.js';
+import { KeyReader } from '../../tui/terminal/key-reader.js';
 import { FakeClock } from '../terminal/fake-clock.js';
 import { errorReply, fakeGrammar, leaderState, okReply, statusEvent, upEvent } from '../terminal/screen-world.js';
 

@@ -9,7 +9,7 @@ import { StorageError } from '../../node/storage/errors.js';
 import type { SkippedEntry } from '../../node/storage/identity.js';
 import type { GroupState, ReplicaStop } from '../../protocol/schema/node-state.js';
 import { SKIPPED_ENTRIES_MAX } from '../../protocol/wire/messages.js';
-import { integrityProblems } from '../../tui/session/integrity.js';
+import { integrityProblems } from '../../tui/health/integrity-problems.js';
 
 describe('replica comparison result', () => {
   /**

@@ -5,10 +5,15 @@ import { mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { acquireSupervisorLock, findUsableHolder, hasDeadSupervisor, supervisorArgs } from '../../tui/cluster/lock.js';
+import {
+  acquireSupervisorLock,
+  findUsableHolder,
+  hasDeadSupervisor,
+  supervisorArgs,
+} from '../../tui/supervisor/supervisor-lock.js';
 import { expectRejection } from '../integration/local-cluster.js';
 
-const LOCK_MODULE_URL = new URL('../../tui/cluster/lock.js', import.meta.url).href;
+const LOCK_MODULE_URL = new URL('../../tui/supervisor/supervisor-lock.js', import.meta.url).href;
 
 /** Script of a stub supervisor that only locks the directory in its last argument. */
 const SUPERVISOR_SCRIPT = `

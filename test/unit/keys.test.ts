@@ -1,9 +1,9 @@
 /** Tests the keyboard input tokenizer, with input split at any byte, and the key bindings. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { findKeyAction, formatKey, KEY_BINDINGS } from '../../tui/keys.js';
+import { findKeyAction, formatKey, KEY_BINDINGS } from '../../tui/screen/state/key-bindings.js';
 import type { KeyEvent } from '../../tui/terminal/key-event.js';
-import { KeyReader, PASTE_BYTES_MAX } from '../../tui/terminal/keys.js';
+import { KeyReader, PASTE_BYTES_MAX } from '../../tui/terminal/key-reader.js';
 
 const ESC = '\u001b';
 

@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { connectToSupervisor } from '../../tui/cluster/keeper-link.js';
-import { SupervisorServer } from '../../tui/cluster/terminals.js';
-import type { AttachedSupervisor } from '../../tui/cluster/types.js';
+import { connectToSupervisor } from '../../tui/supervisor/supervisor-client.js';
+import { SupervisorServer } from '../../tui/supervisor/supervisor-server.js';
+import type { AttachedSupervisor } from '../../tui/supervisor/types.js';
 
 describe('last CLI attached to a supervisor', () => {
   const directory = mkdtempSync(join(tmpdir(), 'concord-last-'));

@@ -1,13 +1,13 @@
 /** Tests that the TUI shows long dequeued values in full, because they are no longer stored anywhere else. */
 import { expect } from 'chai';
-import { formatValue } from '../../tui/grammar/index.js';
-import { successReply } from '../../tui/session/execute.js';
+import { formatValue } from '../../tui/commands/parser/index.js';
+import { successReply } from '../../tui/commands/runtime/execute.js';
+import { consoleRows, textScrollOffset } from '../../tui/screen/view/console-rows.js';
+import { computeLayout } from '../../tui/screen/view/layout.js';
+import { replyRows } from '../../tui/screen/view/output-rows.js';
+import { rowText } from '../../tui/screen/view/row.js';
+import { createTheme } from '../../tui/screen/view/theme.js';
 import { displayWidth } from '../../tui/terminal/cells.js';
-import { consoleRows, textScrollOffset } from '../../tui/view/console-rows.js';
-import { computeLayout } from '../../tui/view/layout.js';
-import { createTheme } from '../../tui/view/look.js';
-import { replyRows } from '../../tui/view/output-rows.js';
-import { rowText } from '../../tui/view/row.js';
 import { okReply } from '../terminal/screen-world.js';
 import { healthyScreen } from './watched-screen.js';
 

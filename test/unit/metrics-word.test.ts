@@ -2,14 +2,14 @@
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import { METRIC_PREFIX, type MetricRow } from '../../protocol/schema/metrics.js';
-import { complete, NO_NAMES, parseCommand } from '../../tui/grammar/index.js';
-import { renderJson, renderText } from '../../tui/plain/render.js';
-import { executeLine } from '../../tui/session/execute.js';
-import type { Reply } from '../../tui/session/reply.js';
+import { complete, NO_NAMES, parseCommand } from '../../tui/commands/parser/index.js';
+import { executeLine } from '../../tui/commands/runtime/execute.js';
+import type { Reply } from '../../tui/commands/runtime/reply.js';
+import { renderJson, renderText } from '../../tui/line-mode/render.js';
+import { replyRows } from '../../tui/screen/view/output-rows.js';
+import { rowText } from '../../tui/screen/view/row.js';
+import { createTheme } from '../../tui/screen/view/theme.js';
 import { displayWidth } from '../../tui/terminal/cells.js';
-import { createTheme } from '../../tui/view/look.js';
-import { replyRows } from '../../tui/view/output-rows.js';
-import { rowText } from '../../tui/view/row.js';
 import { createContext, FakeCluster, FakeSupervisor, type RecordedRequest } from './terminal-fakes.js';
 
 const row = (name: string, labels: Record<string, string>, value: number): MetricRow => [

@@ -1,7 +1,7 @@
 /** Tests the environment that simulates a client crash: its connections close, and new connections fail. */
 import { expect } from 'chai';
 import type { SocketHandlers } from '../../protocol/platform/env.js';
-import { createKillableEnv } from '../../tui/batch/mortal-env.js';
+import { createKillableEnv } from '../../tui/tools/batch/killable-env.js';
 
 /** Creates an environment that tracks its open sockets. A destroyed socket closes asynchronously. */
 function createTrackingEnv() {

@@ -3,8 +3,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { clustersFilePath, findNamedCluster } from '../../tui/named-clusters.js';
-import { DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../../tui/options.js';
+import { DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../../tui/config/global-options.js';
+import { clustersFilePath, findNamedCluster } from '../../tui/config/named-clusters.js';
 
 describe('named clusters', () => {
   let home = '';

@@ -1,6 +1,6 @@
 /** Tests the detection of `nohup`, which is needed because Node resets the ignored SIGHUP. */
 import { expect } from 'chai';
-import { isUnderNohup } from '../../tui/terminal/nohup.js';
+import { isUnderNohup } from '../../tui/platform/nohup.js';
 
 describe('nohup detection', () => {
   const NO_EVIDENCE = { startedAs: '/usr/bin/node', stdinInfo: '', parentStatus: '' };

@@ -1,12 +1,12 @@
 /** Tests how the TUI renders commands and their replies as rows. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { formatValue } from '../../tui/grammar/index.js';
-import { errorReply, successReply } from '../../tui/session/execute.js';
-import type { OutputEntry } from '../../tui/session/state.js';
-import { createTheme } from '../../tui/view/look.js';
-import { outputRows, replyRows } from '../../tui/view/output-rows.js';
-import { rowText } from '../../tui/view/row.js';
+import { formatValue } from '../../tui/commands/parser/index.js';
+import { errorReply, successReply } from '../../tui/commands/runtime/execute.js';
+import type { OutputEntry } from '../../tui/screen/state/screen-state.js';
+import { outputRows, replyRows } from '../../tui/screen/view/output-rows.js';
+import { rowText } from '../../tui/screen/view/row.js';
+import { createTheme } from '../../tui/screen/view/theme.js';
 import { okReply, parsedField } from '../terminal/screen-world.js';
 
 const theme = createTheme({ ascii: false, colour: false });

@@ -9,8 +9,8 @@ import { readMemberAddresses } from '../../protocol/config/member-addresses.js';
 import { generateSecret } from '../../protocol/secrets/secret.js';
 import { keyIdOf } from '../../protocol/tls/chain.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import { withKnownMembers } from '../../tui/named-clusters.js';
-import { connectionForNode, findOwnNode } from '../../tui/own-node.js';
+import { withKnownMembers } from '../../tui/config/named-clusters.js';
+import { connectionForNode, findOwnNode } from '../../tui/config/own-node.js';
 
 describe('discovery of the node on this machine', () => {
   let directory: string;

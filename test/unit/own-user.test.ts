@@ -4,7 +4,7 @@ import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { currentUid, homeDirectory } from '../../tui/cluster/user-folder.js';
+import { currentUid, homeDirectory } from '../../tui/supervisor/user-directory.js';
 
 describe('user of the current process', () => {
   it('returns the UID and the home directory', () => {
@@ -15,8 +15,8 @@ describe('user of the current process', () => {
   it('derives a data directory and a short socket path for a UID without a name', function () {
     const uid = 54_321;
     const modules = [
-      import.meta.resolve('../../tui/cluster/socket-path.js'),
-      import.meta.resolve('../../tui/cluster/locate.js'),
+      import.meta.resolve('../../tui/supervisor/socket-path.js'),
+      import.meta.resolve('../../tui/supervisor/locate.js'),
     ];
     const program = `const [{ socketPath }, { configFile, dataFolder }] = await Promise.all(${JSON.stringify(modules)}.map((url) => import(url)));
       console.log(socketPath('/${'x'.repeat(100)}'), await dataFolder(configFile(null), null));`;

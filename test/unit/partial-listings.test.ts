@@ -3,8 +3,8 @@ import { expect } from 'chai';
 import { listKeys } from '../../protocol/client/cache/key-listing.js';
 import type { KeysOptions } from '../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
-import { exitCodeOf } from '../../tui/plain/exit-code.js';
-import { renderJson } from '../../tui/plain/render.js';
+import { exitCodeOf } from '../../tui/line-mode/exit-code.js';
+import { renderJson } from '../../tui/line-mode/render.js';
 import { createContext, FakeCluster, type RecordedRequest, runForErrorCode, runLine } from './terminal-fakes.js';
 
 describe('cache.keys', () => {

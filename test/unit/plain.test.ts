@@ -4,13 +4,13 @@ import { expect } from 'chai';
 import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { TextDecodingError } from '../../protocol/util/text-decoding.js';
-import { EXIT, exitCodeOf } from '../../tui/plain/exit-code.js';
-import { splitLines } from '../../tui/plain/lines.js';
-import { OutputWriter } from '../../tui/plain/output.js';
-import { renderJson, renderMetadata, renderText } from '../../tui/plain/render.js';
-import { type LineModeOptions, runLines } from '../../tui/plain/run-lines.js';
-import { errorReply, successReply } from '../../tui/session/execute.js';
-import type { Reply } from '../../tui/session/reply.js';
+import { errorReply, successReply } from '../../tui/commands/runtime/execute.js';
+import type { Reply } from '../../tui/commands/runtime/reply.js';
+import { EXIT, exitCodeOf } from '../../tui/line-mode/exit-code.js';
+import { splitLines } from '../../tui/line-mode/line-splitter.js';
+import { OutputWriter } from '../../tui/line-mode/output-writer.js';
+import { renderJson, renderMetadata, renderText } from '../../tui/line-mode/render.js';
+import { type LineModeOptions, runLines } from '../../tui/line-mode/run-lines.js';
 import {
   bodyOf,
   createContext,

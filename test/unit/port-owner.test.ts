@@ -3,11 +3,11 @@ import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { expect } from 'chai';
-import { describePortOwner, findPortOwner, type PortOwner } from '../../tui/cluster/port-owner.js';
+import { describePortOwner, findPortOwner, type PortOwner } from '../../tui/supervisor/port-owner.js';
 import { frameMessage } from '../integration/raw-client.js';
 import { welcome } from './greetings.js';
 
-const MODULE_URL = new URL('../../tui/cluster/port-owner.js', import.meta.url).href;
+const MODULE_URL = new URL('../../tui/supervisor/port-owner.js', import.meta.url).href;
 
 /**
  * A script that listens on a port and prints whether it is identified as the owner, on the platform in its argument.

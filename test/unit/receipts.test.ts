@@ -1,8 +1,8 @@
 /** Tests which message receipts the TUI offers for Tab completion. */
 import { expect } from 'chai';
-import { complete } from '../../tui/grammar/complete.js';
-import { findUnsettledReceipts } from '../../tui/session/receipts.js';
-import type { OutputEntry } from '../../tui/session/state.js';
+import { complete } from '../../tui/commands/parser/complete.js';
+import { findUnsettledReceipts } from '../../tui/screen/state/receipts.js';
+import type { OutputEntry } from '../../tui/screen/state/screen-state.js';
 import { okReply } from '../terminal/screen-world.js';
 
 /** Builds the TUI's output entries from commands and their results. */

@@ -3,10 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { expect } from 'chai';
 import type { GroupState } from '../../protocol/schema/node-state.js';
-import { buildRecording, type Recording } from '../../tui/session/recording.js';
-import { decodeRecording, encodeRecording } from '../../tui/session/recording-file.js';
-import { displayedState, timeAfterStep } from '../../tui/session/shown.js';
-import { pickRecordedState, type ScreenState } from '../../tui/session/state.js';
+import { buildRecording, type Recording } from '../../tui/screen/recording/recording.js';
+import { decodeRecording, encodeRecording } from '../../tui/screen/recording/recording-file.js';
+import { displayedState, timeAfterStep } from '../../tui/screen/rewind.js';
+import { pickRecordedState, type ScreenState } from '../../tui/screen/state/screen-state.js';
 import { downEvent, groupState, leaderState, okReply, statusEvent } from '../terminal/screen-world.js';
 import { type HeadlessScreen, healthyScreen } from './watched-screen.js';
 

@@ -4,8 +4,8 @@
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../protocol/schema/node-state.js';
-import { CommandCall } from '../../tui/session/call.js';
-import { awaitRemoval } from '../../tui/words/removal.js';
+import { awaitRemoval } from '../../tui/commands/definitions/removal.js';
+import { CommandCall } from '../../tui/connection/command-call.js';
 import {
   createContext,
   FakeCluster,

@@ -1,6 +1,6 @@
 /** Tests the short summary of which Raft groups one more node failure would stop, for both few and many groups. */
 import { expect } from 'chai';
-import { describeGroups, describeRisk } from '../../tui/session/risk.js';
+import { describeGroups, describeRisk } from '../../tui/health/risk.js';
 
 const shards = (...numbers: number[]) => numbers.map((number) => `s${number}`);
 

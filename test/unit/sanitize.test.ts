@@ -1,12 +1,12 @@
 /** Tests that untrusted text cannot control the terminal, and that all text has a known display width. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { initialScreenState } from '../../tui/session/state.js';
+import { initialScreenState } from '../../tui/screen/state/screen-state.js';
+import { promptRow } from '../../tui/screen/view/prompt-row.js';
+import { fitRow, rowWidth, span } from '../../tui/screen/view/row.js';
+import { createTheme } from '../../tui/screen/view/theme.js';
 import { displayWidth, fitToWidth, splitGraphemes, truncateEnd, wrapText } from '../../tui/terminal/cells.js';
 import { sanitize } from '../../tui/terminal/sanitize.js';
-import { createTheme } from '../../tui/view/look.js';
-import { promptRow } from '../../tui/view/prompt-row.js';
-import { fitRow, rowWidth, span } from '../../tui/view/row.js';
 
 const ESC = '\u001b';
 

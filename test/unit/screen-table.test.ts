@@ -1,7 +1,7 @@
 /** Tests how a TUI table shrinks when it is wider than the screen. */
 import { expect } from 'chai';
-import { createTheme } from '../../tui/view/look.js';
-import { tableRows } from '../../tui/view/table.js';
+import { tableRows } from '../../tui/screen/view/table.js';
+import { createTheme } from '../../tui/screen/view/theme.js';
 
 const NODES = [
   { id: 'n1', address: '127.0.0.1:7101', applied: 8, missing: [], since: 3000, note: null },

@@ -8,7 +8,7 @@ import { expect } from 'chai';
 import { generateSecret } from '../../protocol/secrets/secret.js';
 import { type SecretSource, SecretStore } from '../../protocol/secrets/secret-store.js';
 import { parseSecrets } from '../../protocol/secrets/secret-text.js';
-import { createLoginEnv } from '../../tui/session/login.js';
+import { createLoginEnv } from '../../tui/config/login.js';
 
 const CLUSTER = { tls_name: 'concord', authorityId: Buffer.alloc(16, 7) };
 const SECRET = generateSecret('ann', CLUSTER).text;

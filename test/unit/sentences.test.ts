@@ -1,6 +1,6 @@
 /** Tests the human-readable message that the TUI shows after a successful command. */
 import { expect } from 'chai';
-import { summarizeReply } from '../../tui/session/sentences.js';
+import { summarizeReply } from '../../tui/commands/runtime/reply-presentation.js';
 import { okReply } from '../terminal/screen-world.js';
 
 const lock = { lock: 'deploy', mode: 'x', token: 8, session: 7 };

@@ -8,7 +8,7 @@ import { expect } from 'chai';
 import { formatConfig, resolveConfig } from '../../node/config/config.js';
 import { formatQuantity, parseQuantity, unitOf } from '../../protocol/config/quantity.js';
 import { ALL_SETTINGS, toEnvVarName, toFlagName } from '../../protocol/config/settings.js';
-import { parseConfig } from '../../tui/cluster/config.js';
+import { parseConfig } from '../../tui/supervisor/config.js';
 
 const BASE_SETTINGS = { id: 'n1', listen: '127.0.0.1:7101', data: '/nowhere/n1', peers: 'n1=127.0.0.1:7101' };
 

@@ -2,10 +2,10 @@
 import { execFileSync } from 'node:child_process';
 import { expect } from 'chai';
 import { Command } from 'commander';
-import { createDrillCommand } from '../../tui/drill/options.js';
-import { addGlobalOptions } from '../../tui/options.js';
-import { generateCompletionScript, SHELLS } from '../../tui/shell/completion.js';
-import { PassthroughCommand } from '../../tui/shell/program.js';
+import { generateCompletionScript, SHELLS } from '../../tui/cli/completion.js';
+import { PassthroughCommand } from '../../tui/cli/program.js';
+import { addGlobalOptions } from '../../tui/config/global-options.js';
+import { createDrillCommand } from '../../tui/tools/drill/options.js';
 
 describe('shell completion script', () => {
   const program = addGlobalOptions(new Command('concord'));

@@ -3,10 +3,10 @@
  */
 import { expect } from 'chai';
 import { CommanderError } from 'commander';
-import { parseCommand } from '../../tui/grammar/index.js';
-import { DEFAULT_OPTIONS, faultModeOf, type GlobalOptions } from '../../tui/options.js';
-import { runProgram, toExecLines } from '../../tui/shell/program.js';
-import { WITH_LOCK_DEFAULTS } from '../../tui/with-lock/options.js';
+import { runProgram, toExecLines } from '../../tui/cli/program.js';
+import { parseCommand } from '../../tui/commands/parser/index.js';
+import { DEFAULT_OPTIONS, faultModeOf, type GlobalOptions } from '../../tui/config/global-options.js';
+import { WITH_LOCK_DEFAULTS } from '../../tui/tools/with-lock/options.js';
 
 interface Invocation {
   readonly action: string;

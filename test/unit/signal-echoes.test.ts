@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { SIGNAL_DEBOUNCE_MS } from '../../protocol/platform/signal-debounce.js';
-import { onInterrupt } from '../../tui/plain/line-mode.js';
+import { onInterrupt } from '../../tui/line-mode/line-mode.js';
 
 describe('interrupt signal handler', () => {
   let interrupts = 0;

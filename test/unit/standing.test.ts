@@ -1,7 +1,7 @@
 /** Tests a Raft group's quorum health against every single failure, including groups with voters under repair. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { computeQuorumHealth, type VoterStatus } from '../../tui/session/standing.js';
+import { computeQuorumHealth, type VoterStatus } from '../../tui/health/quorum-health.js';
 
 /**
  * Parses a list of voters: `n2*` is under repair, `n3-` is down, and `n4°` is under repair and follows no leader yet.

@@ -1,9 +1,9 @@
 /** Tests when the TUI's screen store notifies subscribers, and that its contents are bounded. */
 import { expect } from 'chai';
-import type { ScreenAction } from '../../tui/session/reducer.js';
-import { SCREEN_LIMITS } from '../../tui/session/state.js';
-import { NOTIFY_INTERVAL_MS_MIN, ReducerStore } from '../../tui/session/store.js';
-import { totalRates } from '../../tui/session/work.js';
+import { totalRates } from '../../tui/screen/state/rate-samples.js';
+import type { ScreenAction } from '../../tui/screen/state/reducer.js';
+import { SCREEN_LIMITS } from '../../tui/screen/state/screen-state.js';
+import { NOTIFY_INTERVAL_MS_MIN, ReducerStore } from '../../tui/screen/state/store.js';
 import { FakeClock } from '../terminal/fake-clock.js';
 import { downEvent, leaderState, okReply, statusEvent, upEvent } from '../terminal/screen-world.js';
 import { type HeadlessScreen, healthyScreen } from './watched-screen.js';

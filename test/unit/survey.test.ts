@@ -1,6 +1,6 @@
 /** Tests how long a cluster status query waits before it reports an unresponsive node as down. */
 import { expect } from 'chai';
-import { statusTimeoutMs } from '../../tui/session/survey.js';
+import { statusTimeoutMs } from '../../tui/health/cluster-status.js';
 
 describe('timeout for an unresponsive node in a status query', () => {
   it('uses the full timeout for an unconnected node only shortly after the CLI has started', () => {

@@ -1,6 +1,6 @@
 /** Tests the creation of a temporary cluster's directory. */
 import { expect } from 'chai';
-import { createTempDirectory } from '../../tui/cluster/temp-folders.js';
+import { createTempDirectory } from '../../tui/supervisor/temp-directories.js';
 
 describe('directory of a temporary cluster', () => {
   it('fails with START_FAILED and names the path if TMPDIR does not exist', () => {

@@ -23,12 +23,12 @@ import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../protocol/schema/node-state.js';
 import { type Destination, routeQueue } from '../../protocol/schema/routing.js';
-import type { LocalNode, NodeAction, Supervisor } from '../../tui/cluster/types.js';
-import type { CommandContext } from '../../tui/session/call.js';
-import { executeLine } from '../../tui/session/execute.js';
-import { OwnLocks } from '../../tui/session/own-locks.js';
-import type { Reply } from '../../tui/session/reply.js';
-import { TargetSelection } from '../../tui/session/view.js';
+import { executeLine } from '../../tui/commands/runtime/execute.js';
+import type { Reply } from '../../tui/commands/runtime/reply.js';
+import type { CommandContext } from '../../tui/connection/command-call.js';
+import { OwnLocks } from '../../tui/connection/own-locks.js';
+import { TargetSelection } from '../../tui/connection/selection.js';
+import type { LocalNode, NodeAction, Supervisor } from '../../tui/supervisor/types.js';
 import { GrantedLocks } from './granted-locks.js';
 
 export interface RecordedRequest {

@@ -1,11 +1,11 @@
 /** Tests that `concord up` and `concord down` affect only the local cluster, and only if it is the target. */
 import { Writable } from 'node:stream';
 import { expect } from 'chai';
-import type { LocalNode } from '../../tui/cluster/types.js';
-import { DEFAULT_OPTIONS, type GlobalOptions } from '../../tui/options.js';
-import { OutputWriter } from '../../tui/plain/output.js';
-import type { ReplyError } from '../../tui/session/reply.js';
-import { awaitNodesStarted, down, throwIfNodeFailed, up } from '../../tui/shell/up-down.js';
+import { awaitNodesStarted, down, throwIfNodeFailed, up } from '../../tui/cli/up-down.js';
+import type { ReplyError } from '../../tui/commands/runtime/reply.js';
+import { DEFAULT_OPTIONS, type GlobalOptions } from '../../tui/config/global-options.js';
+import { OutputWriter } from '../../tui/line-mode/output-writer.js';
+import type { LocalNode } from '../../tui/supervisor/types.js';
 import { FakeSupervisor } from './terminal-fakes.js';
 
 /** Options with a missing configuration file, so that these tests never start or stop a cluster. */

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { ConcordError } from '../../protocol/errors.js';
-import { moveData } from '../../tui/cluster/locate.js';
-import { toPersistentDirectory } from '../../tui/cluster/user-folder.js';
+import { moveData } from '../../tui/supervisor/locate.js';
+import { toPersistentDirectory } from '../../tui/supervisor/user-directory.js';
 
 describe('data directory of an installed Concord', () => {
   const resolveDirectory = (configured: string, environment = {}, platform: NodeJS.Platform = 'linux') =>

@@ -1,7 +1,7 @@
 /** Tests that the one-line health summary is accurate at each stage of a failure, and suggests a remedy. */
 import { expect } from 'chai';
 import type { Fault } from '../../protocol/schema/node-state.js';
-import { summarizeHealth } from '../../tui/session/verdict.js';
+import { summarizeHealth } from '../../tui/screen/state/health-summary.js';
 import { downEvent, groupState, leaderState, statusEvent, upEvent } from '../terminal/screen-world.js';
 import { HeadlessScreen, healthyScreen } from './watched-screen.js';
 

@@ -1,6 +1,6 @@
 /** Tests the text rendering of the wait-for graph of locks. */
 import { expect } from 'chai';
-import { drawWaitGraph, type WaitEdge } from '../../tui/words/wait-chains.js';
+import { drawWaitGraph, type WaitEdge } from '../../tui/commands/definitions/wait-graph.js';
 
 /** Parses an edge: `14/1 a(x) 17/1(s)` means that 14/1 waits in mode x for lock `a`, which 17/1 holds in mode s. */
 function parseEdge(text: string): WaitEdge {

@@ -1,10 +1,10 @@
 /** A TUI screen state without a terminal, to which tests send cluster observations. */
 import type { Observation } from '../../protocol/client/types.js';
-import { Recording } from '../../tui/session/recording.js';
-import { reduceScreen } from '../../tui/session/reducer.js';
-import { conditionOf, staleDuration } from '../../tui/session/selectors.js';
-import { initialScreenState, type NodeView, type ScreenState } from '../../tui/session/state.js';
-import { ReducerStore } from '../../tui/session/store.js';
+import { Recording } from '../../tui/screen/recording/recording.js';
+import { reduceScreen } from '../../tui/screen/state/reducer.js';
+import { initialScreenState, type NodeView, type ScreenState } from '../../tui/screen/state/screen-state.js';
+import { conditionOf, staleDuration } from '../../tui/screen/state/selectors.js';
+import { ReducerStore } from '../../tui/screen/state/store.js';
 import { FakeClock } from '../terminal/fake-clock.js';
 import { healthyEvents, localNode } from '../terminal/screen-world.js';
 

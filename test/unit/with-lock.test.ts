@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { type GuardOptions, runGuarded } from '../../tui/with-lock/guarded.js';
-import { parsePs, selectProcessTree } from '../../tui/with-lock/started.js';
+import { parsePs, selectProcessTree } from '../../tui/tools/with-lock/process-tree.js';
+import { type GuardOptions, runGuarded } from '../../tui/tools/with-lock/run-guarded.js';
 import { GrantedLock, GrantedLocks } from './granted-locks.js';
 
 /** A shell loop that runs much longer than a test, but not forever. */

@@ -1,7 +1,7 @@
 /** Tests the cache commands of the CLI, and the library calls that they make. */
 import { expect } from 'chai';
 import type { Cache, WriteOptions } from '../../protocol/client/types.js';
-import { summarizeReply } from '../../tui/session/sentences.js';
+import { summarizeReply } from '../../tui/commands/runtime/reply-presentation.js';
 import { createContext, FakeCluster, runForResult, runLine } from './terminal-fakes.js';
 
 const ENTRY = { value: 11 as never, version: 3, state: 'E', source: 'hit', node: 'n1' } as const;

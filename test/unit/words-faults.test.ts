@@ -2,11 +2,11 @@
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Fault } from '../../protocol/schema/node-state.js';
-import type { Supervisor } from '../../tui/cluster/types.js';
-import { renderText } from '../../tui/plain/render.js';
-import { executeLine } from '../../tui/session/execute.js';
-import { describeFaults } from '../../tui/session/faults.js';
-import type { Reply } from '../../tui/session/reply.js';
+import { executeLine } from '../../tui/commands/runtime/execute.js';
+import type { Reply } from '../../tui/commands/runtime/reply.js';
+import { describeFaults } from '../../tui/health/fault-text.js';
+import { renderText } from '../../tui/line-mode/render.js';
+import type { Supervisor } from '../../tui/supervisor/types.js';
 import { createContext, FakeCluster, FakeSupervisor, nodeState, type RecordedRequest } from './terminal-fakes.js';
 
 const EMPTY_FIELDS = { peer: null, way: null, ms: null, percent: null } as const;

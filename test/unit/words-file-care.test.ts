@@ -1,7 +1,7 @@
 /** Tests the CLI commands that verify, repair, scrub and corrupt stored files. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { exitCodeOf } from '../../tui/plain/exit-code.js';
+import { exitCodeOf } from '../../tui/line-mode/exit-code.js';
 import {
   createContext,
   FakeCluster,

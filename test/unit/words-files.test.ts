@@ -25,10 +25,10 @@ import type {
   PutOptions,
 } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { renderText } from '../../tui/plain/render.js';
-import type { CommandContext, RawStreams } from '../../tui/session/call.js';
-import { executeLine } from '../../tui/session/execute.js';
-import { ProgressMeter } from '../../tui/words/meter.js';
+import { ProgressMeter } from '../../tui/commands/definitions/progress-meter.js';
+import { executeLine } from '../../tui/commands/runtime/execute.js';
+import type { CommandContext, RawStreams } from '../../tui/connection/command-call.js';
+import { renderText } from '../../tui/line-mode/render.js';
 import { createContext, FakeCluster } from './terminal-fakes.js';
 
 const NEVER_ABORTED = new AbortController().signal;

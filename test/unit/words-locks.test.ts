@@ -5,15 +5,15 @@
 import { PassThrough, Writable } from 'node:stream';
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import { exitCodeOf } from '../../tui/plain/exit-code.js';
-import { OutputWriter } from '../../tui/plain/output.js';
-import { renderJson, renderText } from '../../tui/plain/render.js';
-import { runLines } from '../../tui/plain/run-lines.js';
-import { describeLockEvent } from '../../tui/session/own-locks.js';
-import type { Reply } from '../../tui/session/reply.js';
-import { createTheme } from '../../tui/view/look.js';
-import { replyRows } from '../../tui/view/output-rows.js';
-import { rowText } from '../../tui/view/row.js';
+import type { Reply } from '../../tui/commands/runtime/reply.js';
+import { describeLockEvent } from '../../tui/connection/own-locks.js';
+import { exitCodeOf } from '../../tui/line-mode/exit-code.js';
+import { OutputWriter } from '../../tui/line-mode/output-writer.js';
+import { renderJson, renderText } from '../../tui/line-mode/render.js';
+import { runLines } from '../../tui/line-mode/run-lines.js';
+import { replyRows } from '../../tui/screen/view/output-rows.js';
+import { rowText } from '../../tui/screen/view/row.js';
+import { createTheme } from '../../tui/screen/view/theme.js';
 import {
   createContext,
   FakeCluster,

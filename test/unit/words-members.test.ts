@@ -1,9 +1,9 @@
 /** Tests the membership and placement commands of the CLI, including that each error suggests a next step. */
 import { expect } from 'chai';
 import { ConcordError } from '../../protocol/errors.js';
-import type { CommandContext } from '../../tui/session/call.js';
-import { executeLine } from '../../tui/session/execute.js';
-import { describeActivity } from '../../tui/session/survey-rows.js';
+import { executeLine } from '../../tui/commands/runtime/execute.js';
+import type { CommandContext } from '../../tui/connection/command-call.js';
+import { describeActivity } from '../../tui/health/status-rows.js';
 import {
   createContext,
   FakeCluster,

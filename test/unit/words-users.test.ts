@@ -1,10 +1,10 @@
 /** Tests how the `user` command shows a new secret. */
 import { expect } from 'chai';
 import { parseSecret } from '../../protocol/secrets/secret.js';
-import { renderText } from '../../tui/plain/render.js';
-import { createTheme } from '../../tui/view/look.js';
-import { replyRows } from '../../tui/view/output-rows.js';
-import { rowText } from '../../tui/view/row.js';
+import { renderText } from '../../tui/line-mode/render.js';
+import { replyRows } from '../../tui/screen/view/output-rows.js';
+import { rowText } from '../../tui/screen/view/row.js';
+import { createTheme } from '../../tui/screen/view/theme.js';
 import { okReply } from '../terminal/screen-world.js';
 
 const look = createTheme({ ascii: false, colour: false });

@@ -1,0 +1,162 @@
+/** The `concord run` subcommand: reads batch files, runs them on a cluster, prints reports and handles interrupts. */
+import { once } from 'node:events';
+import { ConcordError } from '../../protocol/errors.js';
+import { errorReply } from '../commands/runtime/execute.js';
+import { type GlobalOptions, resolveAddresses } from '../config/global-options.js';
+import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';
+import { onInterrupt } from '../line-mode/line-mode.js';
+import { renderText } from '../line-mode/render.js';
+import { standardError, standardOutput } from '../line-mode/standard-streams.js';
+import { delay } from '../platform/control-flow.js';
+import { supportsColour, supportsUnicode } from '../terminal/environment.js';
+import type { BatchClock } from '../tools/batch/attempt.js';
+import { type Batch, type BatchTarget, countSteps } from '../tools/batch/batch.js';
+import { BATCH_DEFAULTS, type BatchOptions } from '../tools/batch/options.js';
+import { readBatch } from '../tools/batch/read.js';
+import { formatStepJson, formatSummaryJson } from '../tools/batch/report-json.js';
+import {
+  formatBatchErrors,
+  formatBatchHeader,
+  formatBatchSummary,
+  formatCountOf,
+  formatStep,
+  formatStepNotes,
+  type ReportStyle,
+} from '../tools/batch/report-text.js';
+import { runBatch } from '../tools/batch/run-batch.js';
+import type { BatchError } from '../tools/batch/source.js';
+import { type BatchTotals, createSyntheticReply } from '../tools/batch/step-result.js';
+import { BatchSessions, chooseTarget, describeTarget } from '../tools/batch/target.js';
+
+const NON_TTY_COLUMNS = 100;
+
+export const realClock: BatchClock = { now: () => performance.now(), sleep: delay };
+
+export async function runBatchFiles(
+  files: readonly string[],
+  options: GlobalOptions & Partial<BatchOptions>,
+): Promise<number> {
+  const { set, check } = { ...BATCH_DEFAULTS, ...options };
+  const [out, stderr] = [standardOutput(), standardError()];
+  const withErrorReport = async <T>(file: string, action: () => T | Promise<T>): Promise<T | number> => {
+    const started = performance.now();
+    try {
+      return await action();
+    } catch (error) {
+      const reply = errorReply(`run ${file}`, error, Math.round(performance.now() - started));
+      await (options.json
+        ? out.writeLine(formatSummaryJson(reply, null))
+        : stderr.writeLine(formatBatchError(error, file)));
+      return exitCodeOf(reply);
+    }
+  };
+  const batches: Batch[] = [];
+  let code: number = EXIT.ok;
+  for (const file of files) {
+    const batchOrCode = await withErrorReport(file, () => readBatch(file, { set }));
+    if (typeof batchOrCode === 'number') code = Math.max(code, batchOrCode);
+    else batches.push(batchOrCode);
+  }
+  // Run nothing if any batch file has an error.
+  if (code !== EXIT.ok && !check) return code;
+  for (const batch of batches) {
+    const action = () => (check ? reportValidBatch(batch, options) : runOneBatch(batch, options));
+    code = Math.max(code, await withErrorReport(batch.file, action));
+    if (code === EXIT.interrupted || out.closed || (options.stopOnError && code !== EXIT.ok)) break;
+  }
+  return code;
+}
+
+async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<number> {
+  const [out, stderr] = [standardOutput(), standardError()];
+  const clients = batch.clients.length;
+  const steps = countSteps(batch);
+  const reply = { ...createSyntheticReply(`run ${batch.file} --check`, 0), result: { clients, steps }, ms: null };
+  const clientsSuffix = clients === 1 ? '' : ` in ${clients} clients`;
+  await out.writeLine(
+    options.json
+      ? formatSummaryJson(reply, null)
+      : `${batch.file}: ${formatCountOf(steps, 'step')}${clientsSuffix}, no errors`,
+  );
+  for (const note of batch.notes ?? []) await stderr.writeLine(note);
+  return EXIT.ok;
+}
+
+async function runOneBatch(batch: Batch, options: GlobalOptions): Promise<number> {
+  const [out, stderr] = [standardOutput(), standardError()];
+  const target = chooseTarget(batch.target, await resolveAddresses(options, batch.target.kind === 'local'));
+  const style = detectStyle(process.stdout, options.ascii);
+  const { interrupt, hurry: forceStop, stopListening } = listenForInterrupts();
+  const sessions = createSessions(batch, target, options);
+  if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
+  for (const note of batch.notes ?? []) await stderr.writeLine(note);
+  let code: number;
+  try {
+    await openSessions(sessions, target, interrupt);
+    const totals = await runBatch(batch, {
+      context: (client) => sessions.context(client),
+      vanish: (client) => sessions.vanish(client),
+      report: (stepResult) => {
+        void out.writeLine(options.json ? formatStepJson(stepResult, batch) : formatStep(stepResult, batch, style));
+        for (const note of formatStepNotes(stepResult, batch)) void stderr.writeLine(note);
+        // Stop the batch if standard output is closed, because its remaining reports would be lost.
+        return !out.closed && !(options.stopOnError && stepResult.outcome === 'missed');
+      },
+      clock: realClock,
+      interrupt,
+      forceStop,
+    });
+    await out.writeLine(
+      options.json
+        ? formatSummaryJson(createSyntheticReply(`run ${batch.file}`, totals.ms), roundTotals(totals))
+        : formatBatchSummary(batch, totals, style),
+    );
+    code = totals.code;
+  } finally {
+    await sessions
+      .close()
+      .catch((error: unknown) => stderr.writeLine(`cleanup after the batch failed: ${(error as Error).message}`));
+    stopListening();
+  }
+  return code;
+}
+
+/** The first interrupt still runs the `finally` steps, the second skips them, and the third exits immediately. */
+export function listenForInterrupts(): { interrupt: AbortSignal; hurry: AbortSignal; stopListening: () => void } {
+  const [interrupt, hurry] = [new AbortController(), new AbortController()];
+  const stopListening = onInterrupt(() => {
+    if (hurry.signal.aborted) process.exit(EXIT.interrupted);
+    if (interrupt.signal.aborted) hurry.abort();
+    interrupt.abort();
+  });
+  return { interrupt: interrupt.signal, hurry: hurry.signal, stopListening };
+}
+
+export function createSessions(batch: Batch, target: BatchTarget, options: GlobalOptions): BatchSessions {
+  const ttls = new Map(batch.clients.map(({ name, ttl_ms }) => [name, ttl_ms]));
+  return new BatchSessions(target, options, (client) => ttls.get(client) ?? null);
+}
+
+/** Connects to the target cluster, or returns early if `signal` aborts. @throws ConcordError */
+export async function openSessions(sessions: BatchSessions, target: BatchTarget, signal: AbortSignal): Promise<void> {
+  await Promise.race([sessions.open(target, signal), once(signal, 'abort')]);
+}
+
+function roundTotals(totals: BatchTotals): BatchTotals {
+  return { ...totals, ms: Math.round(totals.ms) };
+}
+
+export function formatBatchError(error: unknown, file: string): string {
+  if (error instanceof ConcordError && error.code === 'BAD_CONFIG' && Array.isArray(error.details['mistakes']))
+    return formatBatchErrors(file, error.details['mistakes'] as BatchError[], Number(error.details['count']));
+  return renderText(errorReply('', error, null), null);
+}
+
+export function detectStyle(stream: NodeJS.WriteStream, ascii: boolean): ReportStyle {
+  const isTty = stream.isTTY === true;
+  return {
+    colour: isTty && supportsColour(process.env),
+    glyphs: isTty && !ascii && supportsUnicode(process.env),
+    columns: isTty ? stream.columns : NON_TTY_COLUMNS,
+  };
+}

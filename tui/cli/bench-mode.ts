@@ -1,0 +1,21 @@
+/** The `concord bench` subcommand: connects a benchmark to the standard streams and to interrupts. */
+
+import type { GlobalOptions } from '../config/global-options.js';
+import { EXIT } from '../line-mode/exit-code.js';
+import { onInterrupt } from '../line-mode/line-mode.js';
+import { standardError, standardOutput } from '../line-mode/standard-streams.js';
+import { bench } from '../tools/bench/bench.js';
+import type { BenchKind } from '../tools/bench/load/options.js';
+
+/** Runs a benchmark. The first interrupt stops it gracefully, and the second exits immediately. */
+export async function runBench(kind: BenchKind, options: GlobalOptions): Promise<number> {
+  const interruption = new AbortController();
+  const stopListening = onInterrupt(() => {
+    if (interruption.signal.aborted) process.exit(EXIT.interrupted);
+    interruption.abort();
+  });
+  const outputs = { out: standardOutput(), notes: standardError() };
+  const code = await bench(kind, options, interruption.signal, outputs);
+  stopListening();
+  return interruption.signal.aborted ? EXIT.interrupted : code;
+}

@@ -1,0 +1,177 @@
+/** The `concord drill` subcommand: runs drill files in sequence, each on its cluster, and reports the results. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { ConcordError } from '../../protocol/errors.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
+import { redactSecrets } from '../../protocol/secrets/secret-text.js';
+import { errorReply } from '../commands/runtime/execute.js';
+import type { GlobalOptions } from '../config/global-options.js';
+import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';
+import { renderJson } from '../line-mode/render.js';
+import { standardError, standardOutput } from '../line-mode/standard-streams.js';
+import { resolveDestination } from '../platform/local-file.js';
+import { RECORDING_FILE, savePrivateFile } from '../platform/private-file.js';
+import type { Recording } from '../screen/recording/recording.js';
+import { encodeRecording } from '../screen/recording/recording-file.js';
+import type { Batch } from '../tools/batch/batch.js';
+import { readBatch } from '../tools/batch/read.js';
+import { formatBatchHeader, formatCountOf, formatStep } from '../tools/batch/report-text.js';
+import { chooseTarget, describeTarget } from '../tools/batch/target.js';
+import type { DrillOptions } from '../tools/drill/options.js';
+import { DrillRecorder } from '../tools/drill/recorder.js';
+import {
+  type DrillError,
+  type DrillResult,
+  formatDrillJson,
+  formatDrillText,
+  formatJunit,
+  hasPassed,
+  listFailures,
+} from '../tools/drill/report.js';
+import { runDrill } from '../tools/drill/run-drill.js';
+import {
+  createSessions,
+  detectStyle,
+  formatBatchError,
+  listenForInterrupts,
+  openSessions,
+  realClock,
+} from './batch-mode.js';
+
+const RECORDER_CLIENT_NAME = 'witness';
+
+const TIME_COLUMN_WIDTH = 8;
+
+export async function runDrills(files: readonly string[], options: GlobalOptions & DrillOptions): Promise<number> {
+  const [out, stderr] = [standardOutput(), standardError()];
+  const reportError = async (error: unknown, file: string): Promise<number> => {
+    const reply = errorReply(`drill ${file}`, error, null);
+    await (options.json ? out.writeLine(renderJson(reply)) : stderr.writeLine(formatBatchError(error, file)));
+    return exitCodeOf(reply);
+  };
+  // Parse all files first, so that no fault is injected if any file has an error.
+  const batches: Batch[] = [];
+  let code: number = EXIT.ok;
+  for (const file of files) {
+    try {
+      batches.push(readBatch(file, { set: new Map() }));
+    } catch (error) {
+      code = Math.max(code, await reportError(error, file));
+    }
+  }
+  // Also check that the JUnit report can be written before injecting any fault.
+  if (code === EXIT.ok && options.junit !== null) code = await writeReport(options.junit, formatJunit([]), reportError);
+  if (code !== EXIT.ok) return code;
+
+  const results: (DrillResult | DrillError)[] = [];
+  const { interrupt, hurry, stopListening } = listenForInterrupts();
+  for (const batch of batches) {
+    if (interrupt.aborted) break;
+    try {
+      const outcome = await runOneDrill(batch, options, interrupt, hurry);
+      if (outcome === null) break;
+      const { result, recording } = outcome;
+      results.push(result);
+      const file = await saveRecording(recording, join(options.recordings, `${toFileName(batch.name)}.recording`));
+      if (file instanceof Error) await stderr.writeLine(`cannot save the recording of the drill: ${file.message}`);
+      await out.writeLine(
+        redactSecrets(
+          options.json ? formatDrillJson(result) : `${formatDrillText(result, file instanceof Error ? '' : file)}\n`,
+        ),
+      );
+      if (!hasPassed(result)) code = Math.max(code, EXIT.failed);
+    } catch (error) {
+      code = Math.max(code, await reportError(error, batch.file));
+      results.push({ drill: batch.name, file: batch.file, error: (error as Error).message });
+    }
+  }
+  stopListening();
+  if (options.junit !== null)
+    code = Math.max(code, await writeReport(options.junit, formatJunit(results), reportError));
+  if (!options.json && batches.length > 1) {
+    const passed = results.filter((drill) => !('error' in drill) && hasPassed(drill)).length;
+    await out.writeLine(`${passed} of ${formatCountOf(batches.length, 'drill')} passed`);
+  }
+  return interrupt.aborted ? EXIT.interrupted : code;
+}
+
+/** Runs one drill on its cluster. Returns null if it was interrupted. @throws ConcordError */
+async function runOneDrill(
+  batch: Batch,
+  options: GlobalOptions,
+  interrupt: AbortSignal,
+  forceStop: AbortSignal,
+): Promise<{ readonly result: DrillResult; readonly recording: Recording } | null> {
+  const out = standardOutput();
+  const target = chooseTarget(batch.target, options);
+  const style = detectStyle(process.stdout, options.ascii);
+  const stepStyle = { ...style, columns: style.columns - TIME_COLUMN_WIDTH - 1 };
+  const sessions = createSessions(batch, target, options);
+  const recorder = new DrillRecorder();
+  if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
+  try {
+    await openSessions(sessions, target, interrupt);
+    if (interrupt.aborted) return null;
+    await recorder.start(sessions.context(RECORDER_CLIENT_NAME));
+    const result = await runDrill(batch, {
+      sessions,
+      clock: realClock,
+      interrupt,
+      forceStop,
+      onStepsStart: recorder.markStepsStart,
+      report: (stepResult, at_ms) => {
+        if (stepResult.step.kind === 'sleep' && stepResult.outcome === 'held') return;
+        recorder.recordStep(stepResult.reply.command, stepResult.outcome === 'missed');
+        if (options.json) return;
+        void out.writeLine(
+          `${`${(at_ms / 1000).toFixed(1)} s`.padStart(TIME_COLUMN_WIDTH)} ${formatStep(stepResult, batch, stepStyle)}`,
+        );
+      },
+    });
+    return result && { result, recording: recorder.finish(batch.name, listFailures(result)) };
+  } finally {
+    recorder.close();
+    await sessions
+      .close()
+      .catch((error: unknown) =>
+        standardError().writeLine(`cleanup after the drill failed: ${(error as Error).message}`),
+      );
+  }
+}
+
+/** Returns the file's path, or the error instead of throwing, because a drill's result does not need a recording. */
+async function saveRecording(recording: Recording, file: string): Promise<string | Error> {
+  try {
+    const options = {
+      kind: RECORDING_FILE,
+      force: false,
+      advice: 'remove it, or choose another directory with --recordings',
+    };
+    await savePrivateFile(
+      () => Readable.from([encodeRecording(recording)]),
+      await resolveDestination(file, file),
+      options,
+    );
+    return file;
+  } catch (error) {
+    return error as Error;
+  }
+}
+
+function toFileName(name: string): string {
+  return name.replace(/[^\w.-]+/g, '-');
+}
+
+async function writeReport(
+  file: string,
+  text: string,
+  reportError: (error: unknown, file: string) => Promise<number>,
+): Promise<number> {
+  try {
+    writeFileSync(file, redactSecrets(text));
+    return EXIT.ok;
+  } catch (error) {
+    return reportError(new ConcordError('USAGE', `cannot write ${file}: ${describeSystemError(error)}`), file);
+  }
+}

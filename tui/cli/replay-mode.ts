@@ -1,0 +1,39 @@
+/** The `concord replay` subcommand: shows a recording in the TUI, without a cluster. */
+import { readFileSync } from 'node:fs';
+import { ConcordError } from '../../protocol/errors.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
+import type { GlobalOptions } from '../config/global-options.js';
+import { EXIT } from '../line-mode/exit-code.js';
+import { standardError } from '../line-mode/standard-streams.js';
+import type { Recording } from '../screen/recording/recording.js';
+import { decodeRecording } from '../screen/recording/recording-file.js';
+import { createReplayContext } from '../screen/replay-context.js';
+import { supportsFullScreen } from '../terminal/environment.js';
+import { reportFailureAsText } from './run-and-report.js';
+
+export async function runReplay(file: string, options: GlobalOptions): Promise<number> {
+  let recording: Recording;
+  try {
+    recording = decodeRecording(readRecordingFile(file), file);
+  } catch (error) {
+    return reportFailureAsText(error);
+  }
+  if (!process.stdin.isTTY || !process.stdout.isTTY || !supportsFullScreen(process.env)) {
+    await standardError().writeLine('error: replay requires an interactive terminal that can display the TUI');
+    return EXIT.usage;
+  }
+  return showRecording(recording, options.ascii);
+}
+
+export async function showRecording(recording: Recording, ascii: boolean): Promise<number> {
+  const { runScreen } = await import('../screen/app.js');
+  return runScreen(createReplayContext(recording, ascii));
+}
+
+function readRecordingFile(file: string): Buffer {
+  try {
+    return readFileSync(file);
+  } catch (error) {
+    throw new ConcordError('LOCAL_FILE', `cannot read ${file}: ${describeSystemError(error)}`);
+  }
+}

@@ -1,0 +1,44 @@
+/** Runs a shell-only subcommand and prints its result or error. */
+
+import { errorReply, successReply } from '../commands/runtime/execute.js';
+import type { GlobalOptions } from '../config/global-options.js';
+import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';
+import type { OutputWriter } from '../line-mode/output-writer.js';
+import { renderJson, renderText } from '../line-mode/render.js';
+import { standardError } from '../line-mode/standard-streams.js';
+
+/** Resolves with the exit code. `format` renders the result as text, and `exitCodeFor` defaults to 0. */
+export async function runAndReport<T>(
+  command: string,
+  { json }: Pick<GlobalOptions, 'json'>,
+  out: OutputWriter,
+  run: () => Promise<T>,
+  format: (result: T) => string,
+  exitCodeFor: (result: T) => number = () => EXIT.ok,
+): Promise<number> {
+  let result: T;
+  try {
+    result = await run();
+  } catch (error) {
+    return reportFailure(command, error, { json }, out);
+  }
+  await out.writeLine(json ? renderJson(successReply(command, { result }, null)) : format(result));
+  return exitCodeFor(result);
+}
+
+/** Prints an error as one line on stderr, or as one JSON object on `out`. Returns the exit code. */
+export async function reportFailure(
+  command: string,
+  error: unknown,
+  { json }: Pick<GlobalOptions, 'json'>,
+  out: OutputWriter,
+): Promise<number> {
+  const reply = errorReply(command, error, null);
+  await (json ? out.writeLine(renderJson(reply)) : standardError().writeLine(renderText(reply, null)));
+  return exitCodeOf(reply);
+}
+
+/** Prints an error as text on standard error, even with `--json`. Returns the exit code. */
+export function reportFailureAsText(error: unknown): Promise<number> {
+  return reportFailure('', error, { json: false }, standardError());
+}

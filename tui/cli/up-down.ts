@@ -1,0 +1,77 @@
+/** The `concord up` and `concord down` subcommands, which start and stop the local cluster in the background. */
+import { ConcordError } from '../../protocol/errors.js';
+import { faultModeOf, type GlobalOptions } from '../config/global-options.js';
+import { formatTable } from '../format/table.js';
+import type { OutputWriter } from '../line-mode/output-writer.js';
+import { attachOrStartSupervisor, stopLocalCluster } from '../supervisor/attach.js';
+import type { LocalNode, Supervisor } from '../supervisor/types.js';
+import { formatList } from '../syntax/names.js';
+import { runAndReport } from './run-and-report.js';
+
+/** Starts the local cluster and leaves it running. Prints its nodes once each has started or failed. */
+export function up(options: GlobalOptions, out: OutputWriter): Promise<number> {
+  const { config, data, temp } = options;
+  const start = async () => {
+    requireLocalTarget('up', options);
+    const supervisor = await attachOrStartSupervisor({
+      config,
+      data,
+      temp,
+      stay: true,
+      faults: faultModeOf(options) ?? 'off',
+    });
+    const nodes = await awaitNodesStarted(supervisor);
+    await supervisor.detach();
+    throwIfNodeFailed(nodes);
+    return nodes.map(({ id, address, state, pid, reason }) => ({ id, address, state, pid, reason }));
+  };
+  return runAndReport('up', options, out, start, formatTable);
+}
+
+/** Restarts failed nodes, in case the cause has been fixed, and resolves once no node is still starting. */
+export async function awaitNodesStarted(supervisor: Supervisor): Promise<readonly LocalNode[]> {
+  const failed = supervisor.nodes.filter((node) => node.state === 'failed');
+  // Ignore errors here, because a node that fails again has the reason in its state.
+  await Promise.all(failed.map(({ id }) => supervisor.control('start', id).catch(() => {})));
+  return new Promise((resolve) => {
+    const check = (nodes: readonly LocalNode[]) => {
+      if (nodes.every((node) => node.state !== 'starting')) resolve(nodes);
+    };
+    supervisor.watch(check);
+    check(supervisor.nodes);
+  });
+}
+
+export function throwIfNodeFailed(nodes: readonly LocalNode[]): void {
+  const failures = nodes.filter((node) => node.state === 'failed').map((node) => `${node.id}: ${node.reason}`);
+  if (failures.length === 0) return;
+  const running = nodes.filter((node) => node.state === 'running').map((node) => node.id);
+  const runningNote = `; ${formatList(running)} ${running.length === 1 ? 'keeps' : 'keep'} running until \`concord down\``;
+  throw new ConcordError('START_FAILED', `${failures.join('; ')}${running.length === 0 ? '' : runningNote}`);
+}
+
+/** Stops the local cluster, even if other clients are using it. */
+export function down(options: GlobalOptions, out: OutputWriter): Promise<number> {
+  const format = ({ stopped }: { stopped: boolean }) =>
+    stopped ? 'the local cluster has stopped' : 'no local cluster was running';
+  const stop = async () => {
+    requireLocalTarget('down', options);
+    return { stopped: await stopLocalCluster(options) };
+  };
+  return runAndReport('down', options, out, stop, format);
+}
+
+/** Rejects `--connect`, `--temp` and `--readonly`, so that the local cluster is not started or stopped by accident. */
+function requireLocalTarget(command: string, { connect, temp, readonly }: GlobalOptions): void {
+  if (connect.length > 0)
+    throw new ConcordError(
+      'USAGE',
+      `\`concord ${command}\` applies only to the local cluster, so it does not accept --connect`,
+    );
+  if (temp)
+    throw new ConcordError(
+      'USAGE',
+      `\`concord ${command}\` does not accept --temp: a temporary cluster exists only while the command that created it runs`,
+    );
+  if (readonly) throw new ConcordError('NOT_ALLOWED', `\`concord ${command}\` is not allowed with --readonly`);
+}

@@ -1,0 +1,127 @@
+/** The `concord with-lock` subcommand: acquires a lock, runs a program, and releases the lock. */
+import { Client } from '../../protocol/client/cluster.js';
+import type { Cluster, Lock } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { discountClockDrift } from '../../protocol/platform/clock.js';
+import { findStoredName } from '../commands/runtime/stored-names.js';
+import type { GlobalOptions } from '../config/global-options.js';
+import type { ClusterHandle } from '../connection/cluster-handle.js';
+import { describeLockEvent } from '../connection/own-locks.js';
+import { EXIT } from '../line-mode/exit-code.js';
+import { createClusterHandle, onInterrupt } from '../line-mode/line-mode.js';
+import type { OutputWriter } from '../line-mode/output-writer.js';
+import { standardError } from '../line-mode/standard-streams.js';
+import { shouldOutliveTerminal } from '../platform/nohup.js';
+import type { WithLockOptions } from '../tools/with-lock/options.js';
+import { runGuarded } from '../tools/with-lock/run-guarded.js';
+import { ignoreSignals, onDirectSignals } from '../tools/with-lock/signals.js';
+import { reportFailure } from './run-and-report.js';
+
+/** Runs `program` while holding the lock `name`. Prints errors to standard error and resolves with the exit code. */
+export async function runWithLock(
+  name: string,
+  program: readonly string[],
+  options: GlobalOptions & WithLockOptions,
+): Promise<number> {
+  const stderr = standardError();
+  let handle: ClusterHandle | undefined;
+  const reportError = (error: unknown) => reportFailure(`with-lock ${name}`, error, options, stderr);
+  // Signals must not kill this process while it holds the lock. Each step that can be cancelled handles them.
+  const stopIgnoring = ignoreSignals();
+  try {
+    if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'with-lock is not allowed with --readonly');
+    handle = createClusterHandle(options);
+    const held = await acquireLock(name, handle, options);
+    return held === null ? EXIT.interrupted : await runUnderLock(held, program, options, { stderr, reportError });
+  } catch (error) {
+    const code = await reportError(error);
+    // Even if the outcome of the lock request is unknown, the program definitely did not start.
+    return code === EXIT.unknown ? EXIT.failed : code;
+  } finally {
+    await handle?.close().catch(reportError);
+    stopIgnoring();
+  }
+}
+
+interface AcquiredLock {
+  readonly lock: Lock;
+  readonly cluster: Cluster;
+}
+
+/** Returns null if this process is interrupted while it waits for the lock. @throws ConcordError */
+async function acquireLock(
+  name: string,
+  handle: ClusterHandle,
+  options: GlobalOptions & WithLockOptions,
+): Promise<AcquiredLock | null> {
+  const { mode, wait, hold, delay, note, timeout } = options;
+  const cancellation = new AbortController();
+  const stopListening = onInterrupt(() => cancellation.abort());
+  const cancelled = new Promise<null>((resolve) => cancellation.signal.addEventListener('abort', () => resolve(null)));
+  const acquire = async (): Promise<AcquiredLock> => {
+    const cluster = await handle.context.cluster();
+    const lockOptions = { mode, wait_ms: wait, hold_ms: hold, delay_ms: delay, note, timeout_ms: timeout };
+    const lockName = await findStoredName('lock', name, cluster, { timeout_ms: timeout, signal: cancellation.signal });
+    const lock = await cluster.lock(lockName).acquire({ ...lockOptions, signal: cancellation.signal });
+    return { lock, cluster };
+  };
+  try {
+    return await Promise.race([acquire(), cancelled]);
+  } catch (error) {
+    if (cancellation.signal.aborted) return null;
+    throw error;
+  } finally {
+    stopListening();
+  }
+}
+
+interface ErrorReporter {
+  readonly stderr: OutputWriter;
+  /** Prints an error and resolves with its exit code. */
+  reportError(error: unknown): Promise<number>;
+}
+
+async function runUnderLock(
+  { lock, cluster }: AcquiredLock,
+  program: readonly string[],
+  { killAfter, timeout, hold, delay }: GlobalOptions & WithLockOptions,
+  { stderr, reportError }: ErrorReporter,
+): Promise<number> {
+  const stopLockEvents = cluster.onLockNews((event) => {
+    if (event.lock === lock.name && event.kind === 'asked') void stderr.writeLine(describeLockEvent(event));
+  });
+  const holdEnd_ms = hold === 0 ? Number.POSITIVE_INFINITY : performance.now() + discountClockDrift(hold);
+  const safeFor_ms = () => {
+    const session_ms = cluster instanceof Client ? cluster.leaseRemaining_ms : 0;
+    return Math.min(session_ms + discountClockDrift(delay), holdEnd_ms - performance.now());
+  };
+  const { code, failure } = await runGuarded(lock, program, {
+    environment: process.env,
+    killAfter_ms: killAfter,
+    safeFor_ms,
+    outlivesTerminal: shouldOutliveTerminal(),
+    onSignal: onDirectSignals,
+  });
+  stopLockEvents();
+  if (failure !== null) await stderr.writeLine(failure);
+  const lostError = await releaseLock(lock, timeout, reportError);
+  if (lostError === null) return code;
+  await reportError(lostError);
+  return EXIT.failed;
+}
+
+/** Releases the lock. Returns the LOCK_LOST error if the lock had already been lost, and otherwise null. */
+async function releaseLock(
+  lock: Lock,
+  timeout_ms: number,
+  reportError: ErrorReporter['reportError'],
+): Promise<ConcordError | null> {
+  try {
+    await lock.release({ timeout_ms });
+  } catch (error) {
+    if (error instanceof ConcordError && error.code === 'LOCK_LOST') return error;
+    // Only report the error: the session ends next, which releases the lock.
+    await reportError(error);
+  }
+  return null;
+}

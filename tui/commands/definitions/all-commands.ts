@@ -1,0 +1,40 @@
+/** The table of all CLI commands. */
+import { BACKUP_COMMANDS } from './backup.js';
+import { CACHE_COMMANDS } from './cache.js';
+import { CLUSTER_COMMANDS } from './cluster.js';
+import { FAULT_COMMANDS } from './faults.js';
+import { FILE_REPAIR_COMMANDS } from './file-repair.js';
+import { FILE_COMMANDS } from './files.js';
+import { INTEGRITY_COMMANDS } from './integrity.js';
+import { INTERACTIVE_COMMANDS } from './interactive.js';
+import { KEY_COMMANDS } from './keys.js';
+import { LOCK_COMMANDS } from './locks.js';
+import { NODE_COMMANDS } from './nodes.js';
+import { QUEUE_COMMANDS } from './queues.js';
+import { REPLICAS_COMMANDS } from './replicas.js';
+import { SCHEDULE_COMMANDS } from './schedules.js';
+import { SEMAPHORE_COMMANDS } from './semaphores.js';
+import { TRACE_COMMANDS } from './trace.js';
+import { USER_COMMANDS } from './users.js';
+
+export type { AnyCommandDefinition } from './define-command.js';
+
+export const CLI_COMMANDS = {
+  ...QUEUE_COMMANDS,
+  ...SCHEDULE_COMMANDS,
+  ...LOCK_COMMANDS,
+  ...SEMAPHORE_COMMANDS,
+  ...CACHE_COMMANDS,
+  ...KEY_COMMANDS,
+  ...FILE_COMMANDS,
+  ...FILE_REPAIR_COMMANDS,
+  ...CLUSTER_COMMANDS,
+  ...REPLICAS_COMMANDS,
+  ...INTEGRITY_COMMANDS,
+  ...TRACE_COMMANDS,
+  ...USER_COMMANDS,
+  ...BACKUP_COMMANDS,
+  ...NODE_COMMANDS,
+  ...FAULT_COMMANDS,
+  ...INTERACTIVE_COMMANDS,
+} as const;

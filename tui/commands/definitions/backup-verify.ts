@@ -1,0 +1,102 @@
+/** Implements `backup --verify` as a trial restore. It runs in a child process, because the node has that code. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { type FileHandle, mkdtemp, open, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import type { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { ARCHIVE_ERROR_PREFIX, ArchiveError, type BackupContents } from '../../../protocol/backup/backup-format.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import { isStandardInput } from '../../../protocol/platform/standard-paths.js';
+import { describeSystemError } from '../../../protocol/platform/system-error.js';
+import type { CommandCall } from '../../connection/command-call.js';
+import { NODE_PROGRAM } from '../../supervisor/attach.js';
+
+/** The child inherits the opened backup, because a path such as /dev/fd/63 is invalid in another process. */
+const INHERITED_FD_PATH = '/dev/fd/3';
+const ERROR_PREFIX = 'concord-node verify-backup: ';
+
+/** @throws ConcordError LOCAL_FILE if the backup does not restore */
+export async function verifyBackup(file: string, call: CommandCall): Promise<BackupContents> {
+  const rethrowAs = (context: string) => (error: unknown) => {
+    throw new ConcordError('LOCAL_FILE', `${context}: ${describeSystemError(error)}`);
+  };
+  const input = isStandardInput(file) ? takeStdin(call) : null;
+  const handle = input === null ? await open(file).catch(rethrowAs(`${file} cannot be read`)) : null;
+  try {
+    const scratchDir = await mkdtemp(join(resolve(tmpdir()), 'concord-verify-')).catch(
+      rethrowAs(`the trial restore cannot write to ${tmpdir()} (set TMPDIR to change it)`),
+    );
+    try {
+      // Reopening a FIFO would wait for a writer that may have exited, so pipe its bytes to the child instead.
+      const isFile = (await handle?.stat())?.isFile() === true;
+      const source = handle === null || isFile ? (input ?? handle) : handle.createReadStream({ autoClose: false });
+      return await restoreInChild(file, source as Readable | FileHandle, scratchDir, call);
+    } finally {
+      await rm(scratchDir, { recursive: true, force: true });
+    }
+  } finally {
+    // Not awaited, because `close` blocks on a pending read from a pipe whose writer is idle.
+    void handle?.close().catch(() => {});
+  }
+}
+
+function takeStdin(call: CommandCall): Readable {
+  const input = call.takeInput();
+  if (input !== null && !('isTTY' in input && input.isTTY)) return input;
+  throw new ConcordError(
+    'USAGE',
+    'cannot read a backup from standard input here: name a file, or pipe one into `concord backup --verify -`',
+  );
+}
+
+async function restoreInChild(
+  file: string,
+  source: Readable | FileHandle,
+  scratchDir: string,
+  call: CommandCall,
+): Promise<BackupContents> {
+  const isStream = 'pipe' in source;
+  const child = spawn(
+    process.execPath,
+    [NODE_PROGRAM, 'verify-backup', isStream ? '-' : INHERITED_FD_PATH, scratchDir],
+    {
+      stdio: isStream ? ['pipe', 'pipe', 'pipe'] : ['ignore', 'pipe', 'pipe', source.fd],
+    },
+  );
+  const childClosed = once(child, 'close');
+  const { stdin } = child;
+  let readError: Error | undefined;
+  if (isStream && stdin !== null) {
+    // Ignore write errors: the child stops reading at the first corrupt record and reports the corruption.
+    stdin.on('error', () => {});
+    source.pipe(stdin);
+    source.on('error', (error) => {
+      readError = error;
+      stdin.end();
+    });
+  }
+  try {
+    const output = Promise.all([text(child.stdout as Readable), text(child.stderr as Readable), childClosed]);
+    const [json, errors, [code, signal]] = await call.abortable(output, true);
+    if (readError !== undefined)
+      throw new ConcordError('LOCAL_FILE', `${file} cannot be read: ${describeSystemError(readError)}`);
+    if (code === 0) return JSON.parse(json) as BackupContents;
+    const reason = errors
+      .trim()
+      .replace(ERROR_PREFIX, '')
+      .replace(/^(\/dev\/fd\/3|standard input): /, '');
+    const name = isStandardInput(file) ? 'standard input' : file;
+    if (reason.startsWith(ARCHIVE_ERROR_PREFIX)) throw new ArchiveError(`${name} does not restore: ${reason}`);
+    throw new ConcordError(
+      'LOCAL_FILE',
+      `${name} does not restore: ${reason || `the trial ended with ${signal ?? code}`}`,
+    );
+  } finally {
+    if (isStream) source.destroy();
+    // The scratch directory can be removed only once the child has stopped writing to it.
+    child.kill('SIGKILL');
+    await childClosed;
+  }
+}

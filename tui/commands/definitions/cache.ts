@@ -1,0 +1,359 @@
+/** CLI commands for keys and the cache. Each node caches the keys that clients request, and no copy is ever stale. */
+import { ConcordError } from '../../../protocol/errors.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { routeOperation } from '../../../protocol/schema/routing.js';
+import { nodeOfCache } from '../../../protocol/schema/services/cache.js';
+import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
+import { adminQuery, type MemberResponse, queryMembers } from '../../health/cluster-status.js';
+import { formatList } from '../../syntax/names.js';
+import { defineCommand } from './define-command.js';
+import { fetchClientNames } from './list-sessions.js';
+import { markFailedNodes, PARTIAL_HELP } from './partial-results.js';
+
+const key = { name: 'key', kind: 'key', help: 'the name of the key' } as const;
+const value = { name: 'value', kind: 'value', help: 'the value to store under the key' } as const;
+const ifVersion = {
+  name: 'if-version',
+  kind: 'version',
+  help: 'change the key only if it has this version; 0: only if the key does not exist',
+} as const;
+
+const MESI_STATES = {
+  M: { help: 'modified: the newest value is in the memory of two nodes, not yet in the Raft log', effect: 'reads' },
+  E: { help: 'exclusive: only this node has a cached copy of the key', effect: 'reads' },
+  S: { help: 'shared: other nodes may also have a cached copy of the key', effect: 'reads' },
+  I: { help: 'invalid: the key was written elsewhere, so the next read fetches it', effect: 'reads' },
+} as const;
+type MesiState = keyof typeof MESI_STATES;
+
+const MESI_HELP = Object.entries(MESI_STATES)
+  .map(([mesiState, { help }]) => `${mesiState}: ${help}.`)
+  .join(' ');
+
+/** Maximum number of cache lines that `lines` requests from each node. Nodes return them sorted by key. */
+const LISTED_LINES_MAX = 500;
+
+type ReportedCacheLine = readonly [key: string, mesiState: MesiState, version: number];
+
+export const CACHE_COMMANDS = {
+  read: defineCommand({
+    section: 'cache',
+    arguments: [key],
+    flags: [
+      {
+        name: 'full',
+        kind: 'switch',
+        help: "also return the key's version, its cache state, and whether the read was a cache hit or miss",
+      },
+    ],
+    supportsFence: true,
+    effect: 'reads',
+    returns: 'the value; with --full {value, version, state, source}',
+    help: 'get the value of a key',
+    details:
+      'On a cache hit, the node replies from its own copy. On a miss, it fetches the value and caches it. If the key does not exist, the result is null and the JSON reply has "found": false.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).\n`source`: whether the read was a cache `hit` or `miss`.',
+    examples: ['read city', 'read city @n2', 'read city --full'],
+    format: 'value',
+    async run({ arguments: { key }, flags }, call) {
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.cache().entry(key, options),
+      );
+      if (entry === undefined) return { ...toOutcome(null), found: false };
+      const { value, version, state, source } = entry;
+      return toOutcome(flags.full ? { value, version, state, source } : value);
+    },
+    rawValues: (result, { full }) => [full ? (result as { readonly value: unknown }).value : result],
+    notFoundText: ({ arguments: { key } }) => `key ${key} does not exist`,
+  }),
+  write: defineCommand({
+    section: 'cache',
+    arguments: [key, value],
+    flags: [
+      ifVersion,
+      {
+        name: 'durability',
+        kind: 'durability',
+        help: 'when the write is acknowledged. memory: reply when two nodes have the value in memory, and persist it after the node setting cache_flush_ms; quorum: reply when a majority has it on disk (default: memory; always quorum with --fence)',
+      },
+      { name: 'expire', kind: 'span', help: 'delete the key after this time (default: never)' },
+    ],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{key, version, state, durability}',
+    help: 'set the value of a key',
+    details:
+      'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards.\n`version`: the new version of the key, for use with --if-version.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
+    examples: [
+      'write city Oslo',
+      'write(city, "Oslo") @n2',
+      'write stock {a: 5} --if-version 3',
+      'write seat 12 --expire 5m',
+    ],
+    tooManyMessage:
+      '`write` takes one key and one value. Quote a string that contains spaces. To set an expiry, add --expire 60s',
+    format: 'record',
+    async run({ arguments: { key, value }, flags }, call) {
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.cache().set(key, value, {
+          ...options,
+          ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
+          ...(flags.durability === undefined ? {} : { durability: flags.durability }),
+          ...(flags.expire === undefined ? {} : { expire_ms: flags.expire }),
+        }),
+      );
+      return toOutcome({ key, ...entry });
+    },
+    successText: describeWrite,
+  }),
+  cas: defineCommand({
+    section: 'cache',
+    arguments: [
+      key,
+      {
+        name: 'old',
+        kind: 'value',
+        help: 'the value that the key must currently have; null if the key must not exist',
+      },
+      { name: 'new', kind: 'value', help: 'the value to store under the key' },
+    ],
+    flags: [],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{key, version}',
+    help: 'compare and swap: set a key if it has the expected value',
+    details:
+      'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.\n`version`: the new version of the key.',
+    examples: ['cas seat null 11', 'cas seat 11 12'],
+    format: 'record',
+    async run({ arguments: { key, old, new: next } }, call) {
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.cache().cas(key, old ?? undefined, next, options),
+      );
+      return toOutcome({ key, version: entry.version });
+    },
+    successText: describeWrite,
+  }),
+  del: defineCommand({
+    section: 'cache',
+    arguments: [key],
+    flags: [ifVersion],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{key, version}',
+    help: 'delete a key',
+    details: 'If the key does not exist, nothing changes and the JSON reply has "found": false.',
+    examples: ['del city', 'del city --if-version 3'],
+    tooManyMessage: '`del` deletes one key: run it once for each key',
+    format: 'record',
+    async run({ arguments: { key }, flags }, call) {
+      if (!flags['if-version']) {
+        const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+          cluster.cache().entry(key, options),
+        );
+        if (entry === undefined) return { ...toOutcome({ key, version: 0 }), found: false };
+      }
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.cache().delete(key, {
+          ...options,
+          ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
+        }),
+      );
+      return toOutcome({ key, version: entry.version });
+    },
+    successText: ({ key }) => `deleted key ${key}`,
+    notFoundText: ({ arguments: { key } }) => `key ${key} does not exist: nothing was deleted`,
+  }),
+  evict: defineCommand({
+    section: 'cache',
+    arguments: [key],
+    flags: [],
+    effect: 'changes',
+    returns: '{key, state}',
+    help: "evict a key from one node's cache",
+    details:
+      'No data is lost: a value that is only in memory is first written to the Raft log.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
+    examples: ['evict city @n1'],
+    format: 'record',
+    async run({ arguments: { key } }, call) {
+      const cluster = await call.cluster();
+      const receipt = await cluster.admin('evict', { key }, call.callOptions(call.node));
+      return outcomeOf(receipt, { key, state: receipt.value });
+    },
+    successText: ({ key }, _, node) => `evicted ${key} from the cache of ${node}`,
+  }),
+  lines: defineCommand({
+    section: 'cache',
+    arguments: [
+      {
+        name: 'state',
+        kind: 'choice',
+        help: 'list only keys that a node has cached in this state (default: all)',
+        optional: true,
+        choices: MESI_STATES,
+      },
+    ],
+    flags: [],
+    effect: 'reads',
+    returns: '[{key, group, version, states: {n1: "M", n2: "I"}}]',
+    help: 'list cached keys and their cache state on each node',
+    details: `Each node reports at most ${LISTED_LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node.`,
+    failsIf: PARTIAL_HELP,
+    examples: ['lines', 'lines M'],
+    format: 'rows',
+    async run({ arguments: { state } }, call) {
+      const responses = await queryMembers(
+        call,
+        adminQuery('lines', { limit: LISTED_LINES_MAX, ...(state === undefined ? {} : { state }) }),
+      );
+      const cluster = await call.cluster();
+      return markFailedNodes({ result: toCacheLineRows(responses, cluster.groups.length - 1) }, responses);
+    },
+  }),
+  line: defineCommand({
+    section: 'cache',
+    arguments: [key],
+    flags: [],
+    effect: 'reads',
+    returns: '{key, group, owner, backup, sharers, version, waiting, states}',
+    help: 'show which nodes cache a key or have requested a copy',
+    details: `A client with a near cache is listed as near:<client name>. The cache states are: ${MESI_HELP}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for the key.\n\`group\`: the shard that stores the key.`,
+    examples: ['line city'],
+    format: 'record',
+    async run({ arguments: { key } }, call) {
+      const cluster = await call.cluster();
+      const [receipt, responses] = await Promise.all([
+        cluster.read('line.find', [], { ...call.callOptions(undefined), queue: key }),
+        queryMembers(call, adminQuery('lines', { key, limit: 1 })),
+      ]);
+      const states = mergeCacheLines(responses).get(key)?.states ?? {};
+      if (receipt.value === null) return { ...outcomeOf(receipt, { key, version: 0, states }), found: false };
+      const [version, , owner, backup, sharers, waiting] = receipt.value as NonNullable<ResultOf<'line.find'>>;
+      const clients = await fetchClientNames(call);
+      const cacheNameOf = (session: number) => {
+        const client = clients.get(session) ?? `session ${session}`;
+        return nodeOfCache(client) ?? client;
+      };
+      return outcomeOf(receipt, {
+        key,
+        group: receipt.group,
+        owner: owner === 0 ? null : cacheNameOf(owner),
+        backup: backup === 0 ? null : cacheNameOf(backup),
+        sharers: sharers.map(cacheNameOf).sort(),
+        version,
+        waiting,
+        states,
+      });
+    },
+    successText({ key, states }) {
+      const copies = Object.entries(states).map(([node, mesiState]) => `${mesiState} on ${node}`);
+      return copies.length === 0 ? `no node has ${key} in its cache` : `cache state of ${key}: ${formatList(copies)}`;
+    },
+    notFoundText: ({ arguments: { key } }) => `key ${key} does not exist`,
+  }),
+  cache: defineCommand({
+    section: 'cache',
+    arguments: [
+      {
+        name: 'action',
+        kind: 'choice',
+        help: 'the action to apply to the cache of every node, or of the node given as @node (default: only show statistics)',
+        optional: true,
+        choices: {
+          flush: { help: 'persist one key, or all values that are only in memory, to the Raft log', effect: 'changes' },
+          policy: {
+            help: 'set the cache eviction policy: lru (least recently used) or sieve (the SIEVE algorithm)',
+            effect: 'changes',
+          },
+          capacity: { help: 'set the maximum number of keys in each cache', effect: 'changes' },
+        },
+      },
+      {
+        name: 'value',
+        kind: 'text',
+        help: 'for `flush`, a key; for `policy`, lru or sieve; for `capacity`, the maximum number of cached keys',
+        optional: true,
+      },
+    ],
+    flags: [],
+    effect: 'reads',
+    returns: '[{node, hits, misses, invalidations, lines, dirty, backup}]',
+    help: 'show cache statistics for each node, or tune the caches',
+    details:
+      'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.',
+    failsIf: PARTIAL_HELP,
+    examples: ['cache', 'cache flush', 'cache capacity 1000 @n1'],
+    format: 'rows',
+    async run({ arguments: { action, value } }, call) {
+      const request = toCacheRequest(action, value);
+      if (call.namedNode !== undefined) {
+        const cluster = await call.cluster();
+        const receipt = await cluster.admin('cache', request, call.callOptions(call.namedNode));
+        return outcomeOf(receipt, [toCacheStatsRow(receipt.node, receipt.value)]);
+      }
+      const responses = await queryMembers(call, adminQuery('cache', request));
+      const result = responses.flatMap(({ id, response }) =>
+        response instanceof ConcordError ? [] : [toCacheStatsRow(id, response)],
+      );
+      return markFailedNodes({ result }, responses);
+    },
+  }),
+} as const;
+
+function describeWrite(_: unknown, __: unknown, node: string | null): string {
+  return `written on ${node}; other cached copies are invalidated`;
+}
+
+function toCacheStatsRow(node: string, stats: unknown): object {
+  const { hits, misses, invalidations, lines, dirty, backup } = stats as Readonly<Record<string, unknown>>;
+  return { node, hits, misses, invalidations, lines, dirty, backup: backup || null };
+}
+
+function toCacheRequest(action: string | undefined, value: string | undefined): Readonly<Record<string, unknown>> {
+  switch (action) {
+    case 'flush':
+      return { flush: value ?? true };
+    case 'policy':
+      if (value !== 'lru' && value !== 'sieve')
+        throw new ConcordError('USAGE', 'the cache policy must be lru or sieve, as in `cache policy lru`');
+      return { policy: value };
+    case 'capacity':
+      if (!/^[1-9]\d{0,8}$/.test(value ?? ''))
+        throw new ConcordError('USAGE', 'cache capacity n: expected a number of keys from 1 to 999999999');
+      return { capacity: Number(value) };
+    default:
+      return {};
+  }
+}
+
+interface MergedCacheLine {
+  version: number;
+  readonly states: Record<string, MesiState>;
+}
+
+function mergeCacheLines(responses: readonly MemberResponse[]): Map<string, MergedCacheLine> {
+  const lines = new Map<string, MergedCacheLine>();
+  for (const { id, response } of responses) {
+    if (response instanceof ConcordError) continue;
+    for (const [name, mesiState, version] of response as readonly ReportedCacheLine[]) {
+      const line = lines.get(name) ?? { version, states: {} };
+      line.version = Math.max(line.version, version);
+      line.states[id] = mesiState;
+      lines.set(name, line);
+    }
+  }
+  return lines;
+}
+
+function toCacheLineRows(responses: readonly MemberResponse[], shards: number): object[] {
+  // A node that returned a full page may have more keys, so results after the page's last key are incomplete.
+  const [lastCompleteKey] = responses
+    .flatMap(({ response }) => {
+      const lines = response instanceof ConcordError ? [] : (response as readonly ReportedCacheLine[]);
+      return lines.length < LISTED_LINES_MAX ? [] : lines.slice(-1).map(([name]) => name);
+    })
+    .sort();
+  return [...mergeCacheLines(responses)]
+    .filter(([name]) => lastCompleteKey === undefined || name <= lastCompleteKey)
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([name, line]) => ({ key: name, group: routeOperation('line.find', name, shards).group, ...line }));
+}

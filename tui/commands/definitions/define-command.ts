@@ -1,0 +1,54 @@
+/** The definition of a CLI command: its syntax, its implementation and the display of its result. */
+import type { DeliveryReceipt } from '../../../protocol/schema/receipt.js';
+import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
+import type { ArgumentSpec, CommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../../syntax/command-spec.js';
+
+/**
+ * How a result is rendered as text: `value` unchanged; `record` as one line of fields, or a table for an array; `rows`
+ * as a table; `text` by its `text` field, if any. A custom format has a function and a short description.
+ */
+export type ResultFormat<R = unknown> =
+  | 'value'
+  | 'record'
+  | 'rows'
+  | 'text'
+  | { readonly description: string; text(result: R): string };
+
+interface CommandInput<A extends readonly ArgumentSpec[], F extends readonly FlagSpec[]> {
+  readonly arguments: ParsedArguments<A>;
+  readonly flags: ParsedFlags<F>;
+}
+
+/** `R` is the result type of `run`. For type inference, list the callbacks that take a result after `run`. */
+export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends readonly FlagSpec[], R = unknown>
+  extends CommandSpec {
+  readonly arguments: A;
+  readonly flags: F;
+  readonly format: ResultFormat<NoInfer<R>>;
+  rawValues?(result: NoInfer<R>, flags: ParsedFlags<F>): readonly unknown[] | null;
+  run(command: CommandInput<A, F>, call: CommandCall): Promise<CommandOutcome<R>>;
+  /** The success message in the TUI, with suggested commands in backticks. Return '' to show only the result. */
+  successText?(result: NonNullable<R>, command: CommandInput<A, F>, node: string | null): string;
+  notFoundText?(command: CommandInput<A, F>): string;
+  /** If true, the TUI shows the result's rows below the success message. */
+  readonly showsRows?: true;
+  screenResult?(result: NonNullable<R>): unknown;
+  /** The command can block. If it is cancelled, anything granted to it is released, so it has no effect. */
+  readonly canBlock?: true;
+  /** True if the command writes a binary stream to standard output. Its reply then goes to standard error. */
+  ownsOutput?(command: CommandInput<A, F>): boolean;
+  /** True if the command removes its result from a queue, so that the reply is the only remaining copy. */
+  isOnlyCopy?(flags: ParsedFlags<F>): boolean;
+  /** Returns the receipts of the messages that the command consumed and that this session must ack or nack. */
+  consumedReceipts?(result: NoInfer<R>): readonly string[];
+  settledDeliveries?(command: CommandInput<A, F>): readonly DeliveryReceipt[];
+}
+
+export type AnyCommandDefinition = CommandDefinition<readonly ArgumentSpec[], readonly FlagSpec[]>;
+
+/** Returns its argument unchanged. It exists only to infer the types of arguments, flags and result. */
+export function defineCommand<const A extends readonly ArgumentSpec[], const F extends readonly FlagSpec[], R>(
+  definition: CommandDefinition<A, F, R>,
+): CommandDefinition<A, F> {
+  return definition;
+}

@@ -1,0 +1,300 @@
+/** CLI commands that inject and remove faults in nodes and network links. */
+import { ConcordError } from '../../../protocol/errors.js';
+import type { Fault } from '../../../protocol/schema/node-state.js';
+import { type CommandCall, type CommandOutcome, requireNode } from '../../connection/command-call.js';
+import { pluralize } from '../../format/format.js';
+import { formatTable } from '../../format/table.js';
+import { type ClusterStatus, fetchClusterStatus, type MemberStatus } from '../../health/cluster-status.js';
+import { formatList } from '../../syntax/names.js';
+import { defineCommand } from './define-command.js';
+
+const node = { name: 'node', kind: 'node', help: 'the node ID' } as const;
+
+const FAULTS_FORMAT = { description: 'a table, or `no faults`', text: formatFaults } as const;
+const NEEDS_FAULTS_HELP =
+  'Requires nodes started with --faults, which --temp implies. The fault lasts until `heal`, or until the node exits.';
+
+export const FAULT_COMMANDS = {
+  partition: defineCommand({
+    section: 'nodes',
+    synonyms: ['cut', 'isolate', 'disconnect', 'split'],
+    arguments: [
+      {
+        name: 'sides',
+        kind: 'sides',
+        placeholder: 'n1 | n2 n3',
+        help: 'the two sides of the network partition: two lists of node IDs, separated by |',
+      },
+    ],
+    flags: [
+      {
+        name: 'one-way',
+        kind: 'switch',
+        help: 'drop only the messages from the nodes left of the | to the nodes right of it',
+      },
+    ],
+    effect: 'changes',
+    returns: '{faults}',
+    help: 'simulate a network partition between nodes',
+    details: `Drops all messages between the two sides. Existing connections stay open, and clients can still reach every node. In a shell, quote the |.\n${NEEDS_FAULTS_HELP}`,
+    examples: ['partition n1 | n2 n3', 'partition n1 n2 | n3 --one-way'],
+    format: FAULTS_FORMAT,
+    run({ arguments: { sides }, flags }, call) {
+      const { left, right } = sides;
+      const oneWay = flags['one-way'] === true;
+      const toRequest = (node: string, peers: readonly string[], way: string): FaultRequest => ({
+        node,
+        argument: { peers, way },
+      });
+      // Both sides get the request, so that the nodes on each side report the fault.
+      return injectFault('partition', [...left, ...right], call, [
+        ...left.map((node) => toRequest(node, right, oneWay ? 'out' : 'both')),
+        ...right.map((node) => toRequest(node, left, oneWay ? 'in' : 'both')),
+      ]);
+    },
+    successText(_, { arguments: { sides }, flags }) {
+      const [left, right] = [formatList(sides.left), formatList(sides.right)];
+      const summary = flags['one-way']
+        ? `messages from ${left} to ${right} are dropped`
+        : `${left} partitioned from ${right}`;
+      return `${summary} until \`heal\``;
+    },
+  }),
+  slow: defineCommand({
+    section: 'nodes',
+    synonyms: ['lag', 'latency'],
+    arguments: [node, { name: 'time', kind: 'duration', help: 'the latency to add; 0 removes the added latency' }],
+    flags: [
+      {
+        name: 'disk',
+        kind: 'switch',
+        help: 'slow the disk instead of the network: every fsync takes at least this long',
+      },
+    ],
+    effect: 'changes',
+    returns: '{faults}',
+    help: "add latency to a node's network or disk",
+    details: `Delays every message that the node sends to other nodes. The order of messages is preserved.\n${NEEDS_FAULTS_HELP}`,
+    examples: ['slow n2 200ms', 'slow n2 10ms --disk', 'slow n2 0'],
+    format: FAULTS_FORMAT,
+    run({ arguments: { node, time }, flags }, call) {
+      const argument = { ms: time, disk: flags.disk === true, peers: null };
+      return injectFault('slow', [node], call, [{ node, argument }]);
+    },
+    successText: summarizeFaults,
+  }),
+  lose: defineCommand({
+    section: 'nodes',
+    arguments: [
+      node,
+      {
+        name: 'part',
+        kind: 'percent',
+        placeholder: 'percent',
+        help: 'the percentage of messages to drop, 0% to 100%; 0% removes the fault',
+      },
+    ],
+    flags: [],
+    effect: 'changes',
+    returns: '{faults}',
+    help: 'drop some of the messages that a node sends to its peers',
+    details: NEEDS_FAULTS_HELP,
+    examples: ['lose n2 10%'],
+    format: FAULTS_FORMAT,
+    run: ({ arguments: { node, part } }, call) =>
+      injectFault('lose', [node], call, [{ node, argument: { percent: part, peers: null } }]),
+    successText: summarizeFaults,
+  }),
+  fill: defineCommand({
+    section: 'nodes',
+    arguments: [node],
+    flags: [],
+    effect: 'changes',
+    returns: '{faults}',
+    help: 'simulate a full disk on a node',
+    details: `The node's files can no longer grow. Once its log needs more space, the node transfers its leaderships to other nodes. Commands that need space fail with NO_SPACE only if no majority of the replicas has space.\n${NEEDS_FAULTS_HELP}`,
+    examples: ['fill n2'],
+    format: FAULTS_FORMAT,
+    run: ({ arguments: { node } }, call) => injectFault('fill', [node], call, [{ node, argument: {} }]),
+    successText: summarizeFaults,
+  }),
+  throw: defineCommand({
+    section: 'nodes',
+    arguments: [
+      { name: 'operation', kind: 'text', help: 'the name of a wire protocol operation, such as queue.produce' },
+      { ...node, help: 'the node on which the operation throws (default: all nodes that are up)', optional: true },
+    ],
+    flags: [],
+    effect: 'changes',
+    returns: '{faults}',
+    help: 'make an operation throw an exception, as a bug would',
+    details: `If the operation is a read, it then fails with INTERNAL. If it is a write, it stops the replica that applies it: see \`health\` and \`skip\`.\n${NEEDS_FAULTS_HELP}`,
+    examples: ['throw queue.produce', 'throw lock.acquire n2'],
+    format: FAULTS_FORMAT,
+    async run({ arguments: { operation, node } }, call) {
+      const nodes =
+        node === undefined ? getFaultableMembers(await fetchClusterStatus(call)).map(({ id }) => id) : [node];
+      const requests = nodes.map((id) => ({ node: id, argument: { operation } }));
+      return injectFault('throw', nodes, call, requests);
+    },
+    successText: summarizeFaults,
+  }),
+  heal: defineCommand({
+    section: 'nodes',
+    synonyms: ['reconnect', 'unpartition', 'mend'],
+    arguments: [
+      {
+        ...node,
+        help: 'remove only the faults of this node and of the links to it (default: all nodes)',
+        optional: true,
+      },
+    ],
+    flags: [],
+    effect: 'changes',
+    returns: '{faults}',
+    help: 'remove injected faults',
+    details: 'The result lists the faults that are still active.',
+    examples: ['heal', 'heal n2'],
+    format: FAULTS_FORMAT,
+    run: ({ arguments: { node } }, call) => heal(node, call),
+    successText: summarizeFaults,
+  }),
+  faults: defineCommand({
+    section: 'nodes',
+    arguments: [{ ...node, help: 'list only the faults of this node (default: all nodes)', optional: true }],
+    flags: [],
+    effect: 'reads',
+    returns: '{faults}',
+    help: 'list the active injected faults',
+    details:
+      'Each row is {node, fault, peer, way, ms, percent}, plus `operation` if any fault is a throw. A slow fault without a peer affects the disk.\n`way`: the direction of the affected messages: in, out or both.\n`peer`: the node at the other end of the affected network link.\n`ms`: the latency that `slow` adds, in milliseconds.\n`percent`: the percentage of messages that `lose` drops.',
+    examples: ['faults', 'faults n2'],
+    format: FAULTS_FORMAT,
+    async run({ arguments: { node } }, call) {
+      const status = await fetchClusterStatus(call);
+      if (node === undefined) return { result: { faults: toFaultRows(getFaultableMembers(status)) } };
+      requireNode(node, status.members);
+      const selected = status.members.filter(({ id }) => id === node);
+      for (const member of selected) requireFaultsEnabled(member);
+      return { result: { faults: toFaultRows(selected) } };
+    },
+    successText: (result) => (result.faults.length === 0 ? summarizeFaults(result) : ''),
+  }),
+} as const;
+
+interface FaultRow extends Omit<Fault, 'operation'> {
+  readonly node: string;
+  /** If any listed fault is a `throw`, every row has this field. */
+  readonly operation?: string | null;
+}
+
+interface FaultRequest {
+  readonly node: string;
+  readonly argument: Readonly<Record<string, unknown>>;
+}
+
+interface ActiveFaults {
+  readonly faults: readonly FaultRow[];
+}
+
+function formatFaults({ faults }: ActiveFaults): string {
+  return faults.length === 0 ? 'no faults' : formatTable(faults);
+}
+
+function summarizeFaults({ faults }: ActiveFaults): string {
+  return faults.length === 0
+    ? 'no active faults'
+    : `${pluralize(faults.length, 'fault')} active: \`heal\` removes ${faults.length === 1 ? 'it' : 'them'}`;
+}
+
+/** Returns the remaining faults. A node that is down has none, but an unresponsive node keeps its faults. */
+async function heal(node: string | undefined, call: CommandCall): Promise<CommandOutcome<ActiveFaults>> {
+  const status = await fetchClusterStatus(call);
+  if (node !== undefined) requireNode(node, status.members);
+  const members = getFaultableMembers(status, node);
+  const requests = members.map(({ id }) => ({
+    node: id,
+    argument: { peers: node === undefined || node === id ? null : [node] },
+  }));
+  const result = await sendFaultRequests('heal', requests, status, call);
+  const unresponsive = await findUnresponsive(status, call);
+  const unhealed = unresponsive.filter((id) => node === undefined || node === id);
+  if (unhealed.length === 0) return { result };
+  throw new ConcordError(
+    'UNREACHABLE',
+    `no response from ${unhealed.join(', ')}, so the faults there are still active; the other nodes are healed`,
+    {
+      details: { nodes: unhealed },
+    },
+  );
+}
+
+async function findUnresponsive(status: ClusterStatus, call: CommandCall): Promise<string[]> {
+  const { members } = await call.cluster();
+  const connected = new Set(members.filter((member) => member.connected).map(({ id }) => id));
+  return status.members
+    .filter(({ id, condition, state }) => state === null && (condition === 'paused' || connected.has(id)))
+    .map(({ id }) => id);
+}
+
+async function injectFault(
+  command: string,
+  targets: readonly string[],
+  call: CommandCall,
+  requests: readonly FaultRequest[],
+): Promise<CommandOutcome<ActiveFaults>> {
+  const status = await fetchClusterStatus(call);
+  for (const node of targets) requireNode(node, status.members);
+  for (const member of status.members) if (targets.includes(member.id)) requireFaultsEnabled(member);
+  return { result: await sendFaultRequests(command, requests, status, call) };
+}
+
+/** Sends the fault requests and returns the faults that are then active on all nodes. */
+async function sendFaultRequests(
+  command: string,
+  requests: readonly FaultRequest[],
+  status: ClusterStatus,
+  call: CommandCall,
+): Promise<ActiveFaults> {
+  const cluster = await call.cluster();
+  const faultsByNode = new Map<string, readonly Fault[]>();
+  const send = async ({ node, argument }: FaultRequest) => {
+    const { value } = await cluster.admin(command, argument, call.callOptions(node));
+    faultsByNode.set(node, (value as { readonly faults: readonly Fault[] }).faults);
+  };
+  await Promise.all(requests.map(send));
+  return { faults: toFaultRows(status.members, (member) => faultsByNode.get(member.id) ?? activeFaultsOf(member)) };
+}
+
+/** @throws ConcordError FAULTS_OFF if fault injection is disabled on all responding members, or on `node` */
+function getFaultableMembers(status: ClusterStatus, node?: string): readonly MemberStatus[] {
+  const members = status.members.filter(({ state }) => state?.faults !== undefined);
+  const target = status.members.find(({ id }) => id === node);
+  const memberToCheck = target?.state != null ? target : status.members.find(({ state }) => state !== null);
+  if (members.length === 0 || target?.state != null) requireFaultsEnabled(memberToCheck);
+  return members;
+}
+
+function requireFaultsEnabled(member: MemberStatus | undefined): void {
+  if (member === undefined) throw new ConcordError('UNREACHABLE');
+  const { id, condition, state } = member;
+  const details = { node: id };
+  if (state === null)
+    throw new ConcordError('UNREACHABLE', `cannot inject or list faults on ${id}: the node is ${condition}`, {
+      details,
+    });
+  if (state.faults === undefined)
+    throw new ConcordError('FAULTS_OFF', `${id} was started without --faults`, { details });
+}
+
+function toFaultRows(members: readonly MemberStatus[], faultsOf = activeFaultsOf): FaultRow[] {
+  const rows = members.flatMap((member) => faultsOf(member).map((fault) => ({ node: member.id, ...fault })));
+  const hasThrow = rows.some(({ operation }) => operation !== undefined);
+  return rows.map(({ node, fault, peer, way, ms, percent, operation = null }) => {
+    return { node, fault, peer, way, ms, percent, ...(hasThrow ? { operation } : {}) };
+  });
+}
+
+function activeFaultsOf({ state }: MemberStatus): readonly Fault[] {
+  return state?.faults ?? [];
+}

@@ -1,0 +1,49 @@
+/** Lists the sessions of a cluster, page by page. */
+import { ConcordError } from '../../../protocol/errors.js';
+import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
+import { SESSION_SERVICE } from '../../../protocol/schema/services/sessions.js';
+import { type CommandCall, type CommandOutcome, outcomeOf } from '../../connection/command-call.js';
+
+/**
+ * Maps session IDs to client names; empty if the user may not list sessions. The names annotate responses of other Raft
+ * groups, so the query ignores the node that the command names.
+ */
+export async function fetchClientNames(call: CommandCall): Promise<ReadonlyMap<number, string>> {
+  try {
+    const { result } = await listSessions(call, undefined);
+    return new Map(result.map(({ id, client }) => [Number(id), String(client)]));
+  } catch (error) {
+    if (error instanceof ConcordError && error.code === 'FORBIDDEN') return new Map();
+    throw error;
+  }
+}
+
+const COLUMNS = ['id', 'client', 'user', 'address', 'node', 'ttl', 'age', 'locks', 'inflight'] as const;
+
+/** One session, by column. A column is null if the cluster does not report it. */
+export type SessionRow = Readonly<Record<(typeof COLUMNS)[number], unknown>>;
+
+type RawSessionRow = Readonly<Record<string, unknown>>;
+
+function idOf(row: RawSessionRow | undefined): number {
+  return Number(row?.['id'] ?? 0);
+}
+
+/** Only the leader of `c` knows the sessions. If `node` is given, the response must come from that node. */
+export async function listSessions(call: CommandCall, node: string | undefined): Promise<CommandOutcome<SessionRow[]>> {
+  const cluster = await call.cluster();
+  // The client library finds the leader, regardless of the node selected by `use`.
+  const fetchPage = (after: number) => cluster.admin('sessions', { after }, call.callOptions(node));
+  let receipt = await fetchPage(0);
+  let page = receipt.value as RawSessionRow[];
+  const rawRows = [...page];
+  while (page.length === SESSION_SERVICE.limits.session_rows_max.value) {
+    const lastId = idOf(rawRows.at(-1));
+    receipt = await fetchPage(lastId);
+    // A node of an earlier release ignores `after` and repeats its first page, which is all that it returns.
+    page = (receipt.value as RawSessionRow[]).filter((row) => idOf(row) > lastId);
+    rawRows.push(...page);
+  }
+  const rows = rawRows.map((row) => Object.fromEntries(COLUMNS.map((name) => [name, row[name] ?? null])) as SessionRow);
+  return { ...outcomeOf(receipt, rows), group: COORDINATION_GROUP };
+}

@@ -1,0 +1,396 @@
+/** CLI commands for locks. */
+import { type Cluster, type Lock, type LockMode, WAIT_MS } from '../../../protocol/client/index.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
+import { LOCK_MODES } from '../../../protocol/schema/services/locks.js';
+import { type CommandCall, type CommandOutcome, outcomeOf, runForOutcome } from '../../connection/command-call.js';
+import { formatDuration, pluralize } from '../../format/format.js';
+import { formatRecord, formatTable, type TableRow } from '../../format/table.js';
+import { formatValue } from '../../syntax/format-value.js';
+import { formatList } from '../../syntax/names.js';
+import { defineCommand } from './define-command.js';
+import { fetchClientNames } from './list-sessions.js';
+import { decodeLockMode, findLock, type LockListRow, listLocks, listWaits, withModeNames } from './lock-pages.js';
+import { withWaitPosition } from './lock-wait-progress.js';
+import { drawWaitGraph, type WaitEdge, type WaitParty } from './wait-graph.js';
+
+const lock = { name: 'lock', kind: 'lock', help: 'the lock name' } as const;
+const locks = {
+  name: 'locks',
+  kind: 'locks',
+  placeholder: 'lock...',
+  help: 'one or more lock names; all are acquired together, or none',
+} as const;
+
+const HOLD_FLAGS = [
+  {
+    name: 'mode',
+    kind: 'modes',
+    help: 'the lock mode: x (exclusive), u (update) or s (shared), or one mode per lock, as in s,x (default: x)',
+  },
+  { name: 'hold', kind: 'duration', help: 'release the lock automatically after this time (default: no limit)' },
+  {
+    name: 'delay',
+    kind: 'duration',
+    help: 'if this session expires, keep the lock unavailable for this long (default: 0)',
+  },
+  { name: 'note', kind: 'text', help: 'attach a note to the lock; the `lock` command shows it next to the holder' },
+] as const;
+
+const HELD_RESULT_SHAPE = '{lock, mode, token, session}; an array if several';
+const LOCK_ROW_FIELDS = 'lock, mode, holders, queue, lastToken, sessions';
+
+export const LOCK_COMMANDS = {
+  acquire: defineCommand({
+    section: 'locks',
+    synonyms: ['hold', 'grab'],
+    arguments: [locks],
+    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for the locks (default: 30s)' }, ...HOLD_FLAGS],
+    supportsFence: true,
+    effect: 'changes',
+    returns: HELD_RESULT_SHAPE,
+    help: 'acquire one or more locks, waiting if necessary',
+    details:
+      'Mode x (exclusive) excludes all other holders. Mode s (shared) is compatible with s and u. Mode u (update) is for a reader that may later `convert` to x. Waiters are served in order. The time of --wait is added to the --timeout of the command.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves mode x. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so `concord acquire k` in a shell releases k as soon as it exits. To hold a lock while a program runs, use `concord with-lock k -- program`.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
+    examples: [
+      'acquire build',
+      'acquire build --wait 5s --note "nightly build"',
+      'acquire(a, b) --mode s,x',
+      'acquire k --hold 1m',
+    ],
+    format: 'record',
+    run: ({ arguments: { locks }, flags }, call) => acquireLocks(locks, flags, flags.wait ?? WAIT_MS, call),
+    successText: describeAcquired,
+    canBlock: true,
+  }),
+  try: defineCommand({
+    section: 'locks',
+    synonyms: ['trylock', 'tryacquire'],
+    arguments: [locks],
+    flags: HOLD_FLAGS,
+    supportsFence: true,
+    effect: 'changes',
+    returns: HELD_RESULT_SHAPE,
+    help: 'acquire one or more locks without waiting',
+    details:
+      'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
+    examples: ['try build', 'try(a, b) --mode s'],
+    format: 'record',
+    run: ({ arguments: { locks }, flags }, call) => acquireLocks(locks, flags, 0, call),
+    successText: describeAcquired,
+  }),
+  release: defineCommand({
+    section: 'locks',
+    synonyms: ['unlock', 'free', 'unhold'],
+    arguments: [lock],
+    flags: [{ name: 'token', kind: 'token', help: 'release the lock only if this is still its fencing token' }],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{lock, held}',
+    help: 'release a lock',
+    details: '`held`: how many more times this session must release the lock. At 0, the session no longer holds it.',
+    examples: ['release build', 'release build --token 118'],
+    format: 'record',
+    async run({ arguments: { lock }, flags: { token } }, call) {
+      const cluster = await call.cluster();
+      const { owner } = call.locks.owner(cluster);
+      const hold = call.locks.latestHold(lock);
+      if (hold === undefined || (token !== undefined && token !== hold.token)) {
+        // This CLI session has no such hold. Send the release anyway, so that the cluster returns the error.
+        const receipt = await cluster.command(
+          'lock.release',
+          [owner, lock, token ?? 0, 1],
+          call.callOptions(call.node),
+        );
+        const [, held] = receipt.value as ResultOf<'lock.release'>;
+        return outcomeOf(receipt, { lock, held });
+      }
+      return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
+        await hold.release(callOptions);
+        return { lock, held: call.locks.holdCount(lock) };
+      });
+    },
+    successText: ({ lock, held }) =>
+      held === 0 ? `released ${lock}` : `you still hold ${lock}: release it ${pluralize(held, 'more time')}`,
+  }),
+  convert: defineCommand({
+    section: 'locks',
+    synonyms: ['upgrade', 'downgrade'],
+    arguments: [
+      lock,
+      {
+        name: 'mode',
+        kind: 'mode',
+        placeholder: 's|u|x',
+        help: 'the new lock mode: s (shared), u (update) or x (exclusive)',
+      },
+    ],
+    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for the lock to be upgraded (default: 30s)' }],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{lock, mode, token, session}',
+    help: 'upgrade or downgrade the mode of a held lock',
+    details:
+      'A downgrade is immediate. An upgrade waits for the other holders, ahead of all waiters that do not hold the lock yet. If two holders in mode s both upgrade, the second fails immediately with DEADLOCK. To avoid that, acquire mode u if you may need to upgrade.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
+    examples: ['convert build x', 'convert(build, s)', 'convert build x --wait 5s'],
+    format: 'record',
+    async run({ arguments: { lock, mode }, flags: { wait: wait_ms = WAIT_MS } }, call) {
+      const cluster = await call.cluster();
+      const { owner } = call.locks.owner(cluster);
+      const hold = call.locks.latestHold(lock);
+      if (hold === undefined) {
+        const argument = [owner, lock, LOCK_MODES[mode], 0, 0] as const;
+        const receipt = await cluster.command('lock.convert', argument, call.callOptions(call.node));
+        const [, newMode, token] = receipt.value as ResultOf<'lock.convert'>;
+        return outcomeOf(receipt, { lock, mode: decodeLockMode(newMode), token, session: cluster.session.id });
+      }
+      return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
+        const converting = withModeNames(() => hold.convert(mode, { ...callOptions, wait_ms }));
+        await (wait_ms === 0 ? converting : withWaitPosition([lock], cluster, call, converting));
+        return toHeldLockRow(hold, cluster);
+      });
+    },
+    successText: ({ lock, mode }) => `converted: ${describeHold(lock, mode)}`,
+    canBlock: true,
+  }),
+  holds: defineCommand({
+    section: 'locks',
+    arguments: [],
+    flags: [],
+    supportsFence: true,
+    effect: 'reads',
+    returns: `[{${LOCK_ROW_FIELDS}}]`,
+    help: 'list the locks that this session holds',
+    details:
+      '`holders`, `queue`: the numbers of holders and of waiters of the lock.\n`lastToken`: the newest fencing token of the lock.\n`sessions`: the session IDs of the first few holders.',
+    examples: ['holds'],
+    format: 'rows',
+    async run(_, call) {
+      const cluster = await call.cluster();
+      const { id } = cluster.session;
+      // A client without a session holds no locks, and session ID 0 would list all locks.
+      if (id === 0) return { result: [] };
+      const { receipt, value } = await listLocks(cluster, '*', id, call.callOptions(call.node));
+      return outcomeOf(receipt, value.map(toLockRow));
+    },
+  }),
+  locks: defineCommand({
+    section: 'locks',
+    arguments: [
+      { name: 'glob', kind: 'glob', help: 'a glob for lock names, with * and ? (default: all locks)', optional: true },
+    ],
+    flags: [],
+    supportsFence: true,
+    effect: 'reads',
+    returns: `[{${LOCK_ROW_FIELDS}, clients}]`,
+    help: 'list the locks that have holders or waiters',
+    details:
+      '`holders`: the number of holders of the lock.\n`queue`: the number of waiters for the lock.\n`sessions`, `clients`: the session IDs and client names of the first few holders.\n`lastToken`: the newest fencing token of the lock.',
+    examples: ['locks', 'locks build*'],
+    format: 'rows',
+    async run({ arguments: { glob = '*' } }, call) {
+      const { receipt, value } = await listLocks(await call.cluster(), glob, 0, call.callOptions(call.node));
+      const clients = value.length === 0 ? new Map<number, string>() : await fetchClientNames(call);
+      const rows = value.map((lock) => {
+        const row = toLockRow(lock);
+        return { ...row, clients: row.sessions.map((session) => clients.get(session) ?? null) };
+      });
+      return outcomeOf(receipt, rows);
+    },
+    // On the screen, show client names instead of session IDs.
+    screenResult: (rows) => rows.map(({ sessions: _, ...row }) => row),
+  }),
+  lock: defineCommand({
+    section: 'locks',
+    arguments: [lock],
+    flags: [],
+    supportsFence: true,
+    effect: 'reads',
+    returns: '{lock, mode, holders, queue, lastToken, delay}',
+    help: 'show the holders and waiters of a lock',
+    details:
+      "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note}, where `left` is the remaining --hold time.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
+    examples: ['lock build'],
+    tooManyMessage:
+      '`lock <name>` only shows a lock. To take it, use `acquire <name>`; to run a program under it, use `concord with-lock <name> -- <program>`',
+    format: { description: 'one line, a table of holders and a table of waiters', text: formatLock },
+    async run({ arguments: { lock } }, call) {
+      const cluster = await call.cluster();
+      const { receipt, value: lockState } = await findLock(cluster, lock, call.callOptions(call.node));
+      const { token: lastToken = null, holders = [], queue = [], delay_ms } = lockState ?? {};
+      const withModeLetter = <T extends { mode: number }>(party: T) => ({ ...party, mode: decodeLockMode(party.mode) });
+      const mode = decodeLockMode(Math.max(0, ...holders.map((holder) => holder.mode)));
+      const parties = { holders: holders.map(withModeLetter), queue: queue.map(withModeLetter) };
+      return outcomeOf(receipt, { lock, mode, ...parties, lastToken, delay: delay_ms || null });
+    },
+    successText({ lock, holders, queue, lastToken }) {
+      if (holders.length === 0) return `lock ${lock} is not held: \`acquire ${formatValue(lock)}\` takes it`;
+      const wait = queue.length === 0 ? '' : `, and has ${pluralize(queue.length, 'waiter')}`;
+      return `${lock} is held with token ${lastToken}${wait}`;
+    },
+    showsRows: true,
+  }),
+  waits: defineCommand({
+    section: 'locks',
+    arguments: [],
+    flags: [],
+    supportsFence: true,
+    effect: 'reads',
+    returns: '{edges: [{waiter, holder, lock}]}',
+    help: 'show which lock owners are waiting for which',
+    details:
+      'Draws a tree. Its roots are the holders that are not waiting, and each waiter is indented below the owner that blocks it. If a client has several owners, session/owner identifies each one.\n`waiter`, `holder`: the owner that waits for the lock and the owner that blocks it, each as {session, client, owner, mode}.',
+    examples: ['waits', 'waits --json'],
+    format: { description: 'a drawing', text: formatWaits },
+    async run(_, call) {
+      const cluster = await call.cluster();
+      const { receipt, value: waitRows } = await listWaits(cluster, call.callOptions(call.node));
+      const clients = waitRows.length === 0 ? new Map<number, string>() : await fetchClientNames(call);
+      const toParty = (session: number, owner: number, mode: number): WaitParty => {
+        return { session, client: clients.get(session) ?? null, owner, mode: decodeLockMode(mode) };
+      };
+      const edges = waitRows.map(
+        ([waiterSession, waiter, waiterMode, holderSession, holder, lock, holderMode]): WaitEdge => {
+          return {
+            waiter: toParty(waiterSession, waiter, waiterMode),
+            holder: toParty(holderSession, holder, holderMode),
+            lock,
+          };
+        },
+      );
+      return outcomeOf(receipt, { edges });
+    },
+    screenResult: (result) => ({ text: formatWaits(result) }),
+  }),
+  revoke: defineCommand({
+    section: 'locks',
+    synonyms: ['steal', 'break'],
+    arguments: [lock],
+    flags: [
+      {
+        name: 'after',
+        kind: 'duration',
+        help: 'ask the holders to release the lock, and revoke it only after this grace period (default: 0)',
+      },
+    ],
+    supportsFence: true,
+    effect: 'destroys',
+    returns: '{lock, burnt, holders}',
+    help: 'forcibly take a lock from its holders',
+    details:
+      'The holders are notified immediately. With --after, a lock that is released within the grace period is not revoked.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
+    examples: ['revoke build --yes', 'revoke build --after 10s --yes'],
+    format: 'record',
+    async run({ arguments: { lock }, flags: { after = 0 } }, call) {
+      const cluster = await call.cluster();
+      const receipt = await cluster.command('lock.revoke', [lock, after], call.callOptions(call.node));
+      const [burnt, holders] = receipt.value as ResultOf<'lock.revoke'>;
+      return outcomeOf(receipt, { lock, burnt: burnt || null, holders });
+    },
+    successText({ lock, holders }, { flags: { after } }) {
+      if (holders === 0) return `lock ${lock} was not held`;
+      return after
+        ? `asked the holders to release ${lock}; it will be revoked in ${formatDuration(after)}`
+        : `revoked ${lock}`;
+    },
+  }),
+  fence: defineCommand({
+    section: 'locks',
+    arguments: [{ name: 'fence', kind: 'fence', placeholder: 'lock:token', help: 'a lock name and a fencing token' }],
+    flags: [],
+    effect: 'reads',
+    returns: '{lock, token, valid, current}',
+    help: 'check that a fencing token is still valid',
+    details:
+      "Check the token before you write to a resource outside Concord.\n`current`: the lock's current token, or null if the lock is not held.",
+    failsIf: 'the token is not valid',
+    examples: ['fence build:118'],
+    format: 'record',
+    async run({ arguments: { fence } }, call) {
+      const { lock, token } = fence;
+      const cluster = await call.cluster();
+      const receipt = await cluster.read('lock.fence', [lock, token], call.callOptions(call.node));
+      const [valid, current] = receipt.value as ResultOf<'lock.fence'>;
+      const answer = outcomeOf(receipt, { lock, token, valid, current: current || null });
+      return valid ? answer : { ...answer, unwell: true };
+    },
+    successText: ({ lock, token, valid }) =>
+      valid
+        ? `${lock}:${token} is valid: the lock is held with this token`
+        : `${lock}:${token} is not valid: the lock is not held with this token`,
+  }),
+} as const;
+
+interface HoldFlags {
+  readonly mode?: readonly LockMode[];
+  readonly hold?: number;
+  readonly delay?: number;
+  readonly note?: string;
+}
+
+async function acquireLocks(
+  locks: readonly string[],
+  flags: HoldFlags,
+  wait_ms: number,
+  call: CommandCall,
+): Promise<CommandOutcome<HeldLockRow | HeldLockRow[]>> {
+  const { mode: modes = ['x'], hold, delay, note } = flags;
+  const [first = 'x'] = modes;
+  if (modes.length > 1 && modes.length !== locks.length)
+    throw new ConcordError(
+      'USAGE',
+      `got ${modes.length} modes for ${pluralize(locks.length, 'lock')}: specify one mode for all locks, or one per lock`,
+    );
+  const requests = locks.map((lock, i) => [lock, modes[i] ?? first] as const);
+  const cluster = await call.cluster();
+  const options = {
+    wait_ms,
+    ...(hold === undefined ? {} : { hold_ms: hold }),
+    ...(delay === undefined ? {} : { delay_ms: delay }),
+    ...(note === undefined ? {} : { note }),
+  };
+  return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
+    const acquiring = withModeNames(() => call.locks.owner(cluster).acquire(requests, { ...callOptions, ...options }));
+    const held = await (wait_ms === 0 ? acquiring : withWaitPosition(locks, cluster, call, acquiring));
+    const rows = held.map((lock) => toHeldLockRow(lock, cluster));
+    const [only] = rows;
+    return only === undefined || rows.length > 1 ? rows : only;
+  });
+}
+
+type HeldLockRow = ReturnType<typeof toHeldLockRow>;
+
+function toHeldLockRow({ name, mode, token }: Lock, cluster: Cluster) {
+  return { lock: name, mode, token, session: cluster.session.id };
+}
+
+function describeAcquired(
+  held: HeldLockRow | HeldLockRow[],
+  { arguments: { locks }, flags }: { arguments: { locks: readonly string[] }; flags: HoldFlags },
+): string {
+  const [first = ''] = locks;
+  const [summary, release] = Array.isArray(held)
+    ? [`you hold ${formatList(locks)}`, 'you release them']
+    : [describeHold(first, held.mode), `\`release ${formatValue(first)}\``];
+  if (flags.hold) return `${summary} for ${formatDuration(flags.hold)}, or until ${release}`;
+  return `${summary} until ${release} or exit`;
+}
+
+function describeHold(lock: string, mode: LockMode | null): string {
+  if (mode === 's') return `you hold ${lock} in shared mode`;
+  return mode === 'u' ? `you hold ${lock} in update mode` : `you hold ${lock} exclusively`;
+}
+
+function toLockRow([lock, token, mode, holders, queue, sessions]: LockListRow) {
+  return { lock, mode: decodeLockMode(mode), holders, queue, lastToken: token, sessions };
+}
+
+function formatLock({ holders, queue, ...rest }: { readonly holders: TableRow[]; readonly queue: TableRow[] }): string {
+  const titledTable = (name: string, rows: readonly TableRow[]) => (rows.length === 0 ? [] : [name, formatTable(rows)]);
+  return [formatRecord(rest), ...titledTable('holders', holders), ...titledTable('queue', queue)].join('\n');
+}
+
+function formatWaits({ edges }: { readonly edges: readonly WaitEdge[] }): string {
+  return drawWaitGraph(edges).join('\n');
+}

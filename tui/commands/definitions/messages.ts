@@ -1,0 +1,161 @@
+/** Implements the CLI commands that consume, settle and inspect queue messages. */
+
+import { type AckResults, isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
+import { fetchStacks, peekPage } from '../../../protocol/client/queues/queue-admin.js';
+import type { CallOptions, Cluster, Queue, Receipt } from '../../../protocol/client/types.js';
+import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
+import { type DeliveryReceipt, formatReceipt } from '../../../protocol/schema/receipt.js';
+import { PRIORITY } from '../../../protocol/schema/services/queues.js';
+import {
+  type CommandCall,
+  type CommandOutcome,
+  captureReceipt,
+  outcomeOf,
+  runWithReceipt,
+} from '../../connection/command-call.js';
+import type { MessageArgument } from '../../syntax/command-spec.js';
+
+type ConsumeResponse = ResultOf<'queue.consume'>;
+type PeekedMessage = ResultOf<'queue.peek'>[number];
+
+interface ConsumeFlags {
+  readonly n?: number;
+  readonly wait?: number;
+  readonly visibility?: number;
+  readonly 'auto-ack'?: true;
+}
+
+export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {
+  const { n = 1, wait = 0, visibility = 0 } = flags;
+  const cluster = await call.cluster();
+  const consuming = flags['auto-ack']
+    ? cluster.command('queue.consume', [n, wait, visibility, true], { ...call.callOptions(call.node, wait), queue })
+    : captureReceipt(call.callOptions(call.node), (options) =>
+        // Consume through the client library, which requeues unacknowledged messages when the CLI exits.
+        cluster.queue(queue).consume({ ...options, n, wait_ms: wait, visibility_ms: visibility }),
+      ).then(({ receipt }) => receipt);
+  const receipt = await call.withWaitNotice(`waiting for a message in ${queue}`, wait, consuming);
+  if (receipt === undefined) throw new ConcordError('INTERNAL', 'the response to `consume` has no metadata');
+  const rows = (receipt.value as ConsumeResponse).map(([id, body, delivery, failures]) => ({
+    id,
+    body: decodePlainBody(body),
+    receipt: flags['auto-ack'] ? null : formatReceipt({ group: receipt.group, queue, id, delivery }),
+    deliveries: delivery,
+    failures,
+  }));
+  return outcomeOf(receipt, rows);
+}
+
+export async function acknowledge(
+  receipts: readonly DeliveryReceipt[],
+  produce: MessageArgument | undefined,
+  call: CommandCall,
+): Promise<CommandOutcome<{ readonly receipt: string; readonly late: boolean }[]>> {
+  const cluster = await call.cluster();
+  const queues = new Map<string, DeliveryReceipt[]>();
+  for (const delivery of receipts) {
+    requireOwnReceipt(delivery, cluster);
+    queues.set(delivery.queue, [...(queues.get(delivery.queue) ?? []), delivery]);
+  }
+  if (produce !== undefined && queues.size > 1)
+    throw new ConcordError('USAGE', 'with --produce, all receipts must belong to the same queue');
+  const effects = produce === undefined ? [] : [toFollowUpMessage(produce)];
+  const rows: { receipt: string; late: boolean }[] = [];
+  const errors: ConcordError[] = [];
+  let lastReceipt: Receipt | undefined;
+  for (const [queue, deliveries] of queues) {
+    const keys = deliveries.map(({ id, delivery }) => [id, delivery] as const);
+    lastReceipt = await cluster.command('queue.ack', [keys, effects], { ...call.callOptions(call.node), queue });
+    for (const [i, key] of keys.entries()) {
+      const response = (lastReceipt.value as AckResults)[i];
+      const rejection = toAckError(queue, key, response);
+      if (rejection !== undefined) errors.push(rejection);
+      else rows.push({ receipt: formatReceipt(deliveries[i] as DeliveryReceipt), late: isLateAck(response) });
+    }
+  }
+  const [first] = errors;
+  if (first !== undefined) throw rows.length === 0 ? first : partialAckError(first, rows);
+  return lastReceipt === undefined ? { result: rows } : outcomeOf(lastReceipt, rows);
+}
+
+function partialAckError(error: ConcordError, rows: readonly { readonly receipt: string }[]): ConcordError {
+  const done = rows.map(({ receipt }) => receipt);
+  const message = `${error.message}; these receipts were acknowledged: ${done.join(' ')}`;
+  return new ConcordError(error.code, message, { definite: false, details: { ...error.details, done } });
+}
+
+function toFollowUpMessage({ queue, body }: MessageArgument): [string, Buffer, number, number] {
+  return [queue, encode(body), 0, PRIORITY.normal];
+}
+
+/** Nacks, extends or rejects one message. `toFields` converts the cluster's response to result fields. */
+export async function changeMessage<N extends 'queue.nack' | 'queue.extend' | 'queue.reject', S extends object>(
+  operation: N,
+  delivery: DeliveryReceipt,
+  argument: ArgumentOf<N>,
+  call: CommandCall,
+  toFields: (value: ResultOf<N>) => S,
+): Promise<CommandOutcome<{ readonly id: number } & S>> {
+  const cluster = await call.cluster();
+  requireOwnReceipt(delivery, cluster);
+  const receipt = await cluster.command(operation, argument, { ...call.callOptions(call.node), queue: delivery.queue });
+  return outcomeOf(receipt, { id: delivery.id, ...toFields(receipt.value as ResultOf<N>) });
+}
+
+function requireOwnReceipt(delivery: DeliveryReceipt, cluster: Cluster): void {
+  const group = cluster.groupOf(delivery.queue);
+  if (group === delivery.group) return;
+  const text = formatReceipt(delivery);
+  throw new ConcordError(
+    'INVALID',
+    `receipt ${text} belongs to another cluster: in this cluster, queue ${delivery.queue} is in shard ${group}`,
+  );
+}
+
+/** Returns the first `n` messages in `state` ('' for any). Large messages can take several requests. */
+export async function peekMessages(queue: string, state: string, n: number, call: CommandCall) {
+  const cluster = await call.cluster();
+  const rows: PeekedMessage[] = [];
+  let receipt: Receipt | undefined;
+  while (rows.length < n) {
+    const [id = 0, , , , , , , priority = PRIORITY.highest] = rows.at(-1) ?? [];
+    const argument: ArgumentOf<'queue.peek'> = [state as '', priority, id, n - rows.length];
+    const page = await peekPage(argument, async (name) => {
+      receipt = await cluster.read(name, argument, { ...call.callOptions(call.node), queue });
+      return receipt.value as PeekedMessage[];
+    });
+    if (page.length === 0) break;
+    rows.push(...page);
+  }
+  const result = rows.map(([id, messageState, body, deliveries, failures, until, reason]) => ({
+    ...{ id, state: messageState, body: decodePlainBody(body), deliveries, failures },
+    until: messageState === 'delayed' || messageState === 'taken' ? until : null,
+    reason: reason || null,
+  }));
+  return receipt === undefined ? { result } : outcomeOf(receipt, result);
+}
+
+export async function peekDeadLetters(queue: string, n: number, call: CommandCall) {
+  const response = await peekMessages(queue, 'dead', n, call);
+  const cluster = await call.cluster();
+  const deadLetters = response.result;
+  const stacks = await fetchStacks(
+    deadLetters.map(({ id }) => id),
+    async (ids) =>
+      (await cluster.read('queue.stacks', ids, { ...call.callOptions(call.node), queue })).value as string[],
+  );
+  return { ...response, result: deadLetters.map((letter, i) => ({ ...letter, stack: stacks[i] || null })) };
+}
+
+export async function runBulkOperation(
+  queue: string,
+  call: CommandCall,
+  run: (queue: Queue, options: CallOptions) => Promise<number>,
+): Promise<CommandOutcome<{ readonly queue: string; readonly count: number }>> {
+  const handle = (await call.cluster()).queue(queue);
+  const { entry, toOutcome } = await runWithReceipt(call, (options) => run(handle, options));
+  return toOutcome({ queue, count: entry });
+}

@@ -1,0 +1,62 @@
+/** Previews the next runs of a schedule. The schedule is already stored, so a failure only empties the preview. */
+import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
+import { nextCronTime } from '../../../protocol/cron/search.js';
+import { TimeZone } from '../../../protocol/cron/time-zone.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
+
+const PREVIEWED_RUNS = 3;
+const PAGE_SIZE = 1000;
+/** The end of the year 9999, in ms since the Unix epoch. */
+const TIMESTAMP_MAX = 253_402_300_799_000;
+
+/** Returns the next runs of a cron expression in its time zone, or none if this machine does not know the zone. */
+export function previewCronRuns(cron: string, timezone: string, now = Date.now()): string[] {
+  const runs: string[] = [];
+  try {
+    for (let after: number | null = now; runs.length < PREVIEWED_RUNS; ) {
+      after = nextCronTime(cron, timezone, after);
+      if (after === null) break;
+      runs.push(formatTime(after, TimeZone.fromName(timezone).offsetAt(after)));
+    }
+    return runs;
+  } catch {
+    return [];
+  }
+}
+
+/** Returns the next runs in UTC. They are read from the cluster, because an unchanged schedule keeps its phase. */
+export async function previewIntervalRuns(
+  cluster: Cluster,
+  options: CallOptions & { readonly queue: string },
+  name: string,
+): Promise<string[]> {
+  try {
+    // Start the listing after a prefix of the name, which skips most other schedules.
+    for (let after = [...name].slice(0, -1).join(''); ; ) {
+      const rows = (await cluster.read('queue.schedules', [after, PAGE_SIZE], options))
+        .value as ResultOf<'queue.schedules'>;
+      const row = rows.find(([rowName]) => rowName === name);
+      if (row !== undefined) {
+        const [, , , , , every_ms, , next_ms] = row;
+        if (next_ms === null) return [];
+        const first = Date.now() + next_ms;
+        const runs = Array.from({ length: PREVIEWED_RUNS }, (_, i) => first + i * every_ms);
+        return runs.filter((run) => run <= TIMESTAMP_MAX).map((run) => formatTime(run, 0));
+      }
+      const [last] = rows.at(-1) ?? [];
+      if (last === undefined || last === after) return [];
+      after = last;
+    }
+  } catch (error) {
+    if (error instanceof ConcordError) return [];
+    throw error;
+  }
+}
+
+/** Formats as ISO 8601 without fractional seconds, such as 2027-01-05T03:00:00+01:00. */
+function formatTime(instant: number, offset_ms: number): string {
+  const local = new Date(instant + offset_ms).toISOString().slice(0, -'.000Z'.length);
+  if (offset_ms === 0) return `${local}Z`;
+  return `${local}${offset_ms < 0 ? '-' : '+'}${new Date(Math.abs(offset_ms)).toISOString().slice(11, 16)}`;
+}

@@ -1,0 +1,99 @@
+/** CLI commands that control the processes of local nodes. */
+import { ConcordError } from '../../../protocol/errors.js';
+import { type CommandCall, requireNode } from '../../connection/command-call.js';
+import { withTimeout } from '../../platform/control-flow.js';
+import type { NodeAction } from '../../supervisor/types.js';
+import type { CommandSpec } from '../../syntax/command-spec.js';
+import { defineCommand } from './define-command.js';
+
+export const NODE_COMMANDS = {
+  start: defineNodeCommand('start', {
+    help: 'start a local node',
+    details: 'Returns when the node is ready to serve requests.',
+    successText: ({ node }) => `started ${node}`,
+  }),
+  stop: defineNodeCommand('stop', {
+    help: 'stop a local node gracefully',
+    details: 'The node first transfers the leadership of its Raft groups to other nodes.',
+    successText: ({ node }) => `stopped ${node}: \`start ${node}\` restarts it`,
+  }),
+  kill: defineNodeCommand('kill', {
+    synonyms: ['crash'],
+    help: 'kill a local node to simulate a crash',
+    details: 'Sends SIGKILL. No acknowledged data is lost.',
+    successText: ({ node }) => `killed ${node}: \`start ${node}\` restarts it`,
+  }),
+  restart: defineNodeCommand('restart', {
+    help: 'stop a local node and start it again',
+    details: '',
+    successText: ({ node }) => `restarted ${node}`,
+  }),
+  pause: defineNodeCommand('pause', {
+    synonyms: ['freeze', 'suspend'],
+    help: 'freeze the process of a local node',
+    details: 'Sends SIGSTOP. The node keeps its connections open but stops responding until `resume`.',
+    successText: ({ node }) => `paused ${node} until \`resume ${node}\``,
+  }),
+  resume: defineNodeCommand('resume', {
+    synonyms: ['unfreeze', 'unpause', 'continue'],
+    help: 'resume a paused local node',
+    details: '',
+    successText: ({ node }) => `resumed ${node}`,
+  }),
+} as const;
+
+function defineNodeCommand(
+  verb: NodeAction,
+  texts: Pick<CommandSpec, 'synonyms' | 'help' | 'details'> & {
+    successText(result: { readonly node: string }): string;
+  },
+) {
+  return defineCommand({
+    section: 'nodes',
+    arguments: [{ name: 'node', kind: 'node', help: 'the node ID' }],
+    flags: [],
+    effect: 'changes',
+    returns: '{node, state, pid}',
+    examples: [`${verb} n2`],
+    format: 'record',
+    run: ({ arguments: { node } }, call) => controlNode(verb, node, call),
+    ...texts,
+  });
+}
+
+const SYSTEMCTL_VERBS: { readonly [V in NodeAction]: string } = {
+  start: 'start',
+  stop: 'stop',
+  restart: 'restart',
+  kill: 'kill --signal=KILL',
+  pause: 'kill --signal=STOP',
+  resume: 'kill --signal=CONT',
+};
+
+function remoteNodeError(verb: NodeAction, node: string): ConcordError {
+  const command = `sudo systemctl ${SYSTEMCTL_VERBS[verb]} concord-node`;
+  return new ConcordError(
+    'NO_KEEPER',
+    `${verb} works only for local nodes that \`concord\` started. On the machine of ${node}, run: ${command}`,
+  );
+}
+
+/** These verbs first wait for a new cluster to bootstrap, because bootstrapping needs all of its nodes. */
+const DISRUPTIVE_VERBS: ReadonlySet<NodeAction> = new Set(['stop', 'kill', 'restart', 'pause']);
+
+/** Sends the command to the supervisor and waits for it to finish. There is no timeout unless `--timeout` is set. */
+async function controlNode(verb: NodeAction, node: string, call: CommandCall) {
+  const supervisor = await call.supervisor();
+  if (supervisor === null) throw remoteNodeError(verb, node);
+  requireNode(node, supervisor.nodes);
+  if (DISRUPTIVE_VERBS.has(verb)) await call.awaitBootstrap();
+  const pending = call.abortable(supervisor.control(verb, node), false);
+  const { explicit_timeout_ms } = call;
+  const throwTimeout = () => {
+    throw new ConcordError('TIMEOUT');
+  };
+  const { id, state, pid } = await (explicit_timeout_ms === undefined
+    ? pending
+    : withTimeout(pending, explicit_timeout_ms, throwTimeout));
+  return { result: { node: id, state, pid } };
+}

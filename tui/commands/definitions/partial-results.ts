@@ -1,0 +1,61 @@
+/** Partial results: a listing across shards or nodes returns the available data and names what is missing. */
+import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import type { CommandCall, CommandOutcome, UnavailableParts } from '../../connection/command-call.js';
+import type { MemberResponse } from '../../health/cluster-status.js';
+import { compareNames, formatNames } from '../../syntax/names.js';
+
+/** Longer than an election, so that a listing during a failover is still complete. */
+const LEADERLESS_TIMEOUT_MS = 3000;
+
+/** Completes the help sentence "the exit code is also 1 if ...". */
+export const PARTIAL_HELP = 'the result is partial; the JSON reply then has "unavailable": {groups, nodes}';
+
+export class ShardListing {
+  readonly options: CallOptions;
+  readonly #cluster: Cluster;
+  readonly #shardCount: number;
+  readonly #errors = new Map<string, ConcordError>();
+
+  constructor(cluster: Cluster, call: CommandCall) {
+    const shards = cluster.groups.slice(1);
+    const isDegraded = call.explicit_timeout_ms === undefined && shards.some((shard) => cluster.leaderOf(shard) === '');
+    const timeout = isDegraded ? { timeout_ms: Math.min(call.timeout_ms, LEADERLESS_TIMEOUT_MS) } : {};
+    this.options = { ...call.callOptions(call.node), ...timeout };
+    this.#cluster = cluster;
+    this.#shardCount = shards.length;
+  }
+
+  readonly onUnavailable = (shard: string, error: ConcordError): void => {
+    this.#errors.set(shard, error);
+  };
+
+  /** Marks the result as partial if a shard was unavailable. @throws ConcordError if every shard failed */
+  finish<R>(answer: CommandOutcome<R[]>): CommandOutcome<R[]> {
+    const [error] = this.#errors.values();
+    if (error !== undefined && this.#errors.size === this.#shardCount && answer.result.length === 0)
+      throw this.#refineError(error);
+    return markPartial(answer, { groups: [...this.#errors.keys()].sort(compareNames), nodes: [] });
+  }
+
+  /** Turns DEADLINE into NO_LEADER if a shard has no leader, because a longer timeout would not help. */
+  #refineError(error: ConcordError): ConcordError {
+    const leaderless = [...this.#errors.keys()]
+      .filter((shard) => this.#cluster.leaderOf(shard) === '')
+      .sort(compareNames);
+    if (error.code !== 'DEADLINE' || leaderless.length === 0) return error;
+    return new ConcordError('NO_LEADER', `no shard answered, and no leader is known for ${formatNames(leaderless)}`);
+  }
+}
+
+export function markFailedNodes<R>(answer: CommandOutcome<R>, responses: readonly MemberResponse[]): CommandOutcome<R> {
+  const nodes = responses.filter((response) => response.response instanceof ConcordError).map(({ id }) => id);
+  return markPartial(answer, { groups: [], nodes });
+}
+
+export function markPartial<R>(answer: CommandOutcome<R>, unavailable: UnavailableParts): CommandOutcome<R> {
+  const names = [...unavailable.groups, ...unavailable.nodes];
+  if (names.length === 0) return answer;
+  const note = `partial result: ${names.join(', ')} ${names.length === 1 ? 'is' : 'are'} unavailable; see \`health\``;
+  return { ...answer, unwell: true, unavailable, notes: [note, ...(answer.notes ?? [])] };
+}

@@ -1,0 +1,174 @@
+/** Lists and changes queues for the `queues` and `queue` commands, returning their counts and settings as rows. */
+
+import type { CallOptions, Cluster, QueueSettings } from '../../../protocol/client/types.js';
+import { ConcordError, isUnavailable } from '../../../protocol/errors.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
+import {
+  cliNameOf,
+  formatSetting,
+  fromPositional,
+  isSettingDisabled,
+  QUEUE_DEFAULTS,
+  type QueueSettingDeclaration,
+  type QueueSettingValue,
+  type QueueSettingValues,
+  SETTING_ENTRIES,
+} from '../../../protocol/schema/services/queue-settings.js';
+import { type CommandCall, type CommandOutcome, runForOutcome } from '../../connection/command-call.js';
+import { DURATION_MS_MAX } from '../../syntax/limits.js';
+import { parseDuration } from '../../syntax/value.js';
+import { ShardListing } from './partial-results.js';
+import { deleteSchedules } from './schedules.js';
+
+type ListedQueue = ResultOf<'queue.list'>[number];
+
+const PAGE_SIZE = 1000;
+
+export async function listQueues(glob: string, call: CommandCall): Promise<CommandOutcome<QueueRow[]>> {
+  const cluster = await call.cluster();
+  const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
+  const listing = new ShardListing(cluster, call);
+  const rows = await Promise.all(
+    shards.map((group) =>
+      listShardQueues(group, glob, cluster, listing.options).catch((error: unknown) => {
+        if (!isUnavailable(error)) throw error;
+        listing.onUnavailable(group, error);
+        return [];
+      }),
+    ),
+  );
+  return listing.finish({ result: rows.flat().sort((a, b) => (a.queue < b.queue ? -1 : 1)) });
+}
+
+async function listShardQueues(group: string, glob: string, cluster: Cluster, options: CallOptions) {
+  const rows: QueueRow[] = [];
+  for (let after = ''; ; ) {
+    const { value } = await cluster.read('queue.list', [glob, after, PAGE_SIZE], { ...options, group });
+    const page = value as ListedQueue[];
+    rows.push(...page.map((listed) => toQueueRow(listed, group)));
+    if (page.length < PAGE_SIZE) return rows;
+    after = rows.at(-1)?.queue ?? '';
+  }
+}
+
+type QueueRow = ReturnType<typeof toQueueRow>;
+
+function toQueueRow(
+  [queue, ready, delayed, taken, dead, oldest, workers, settings, blocked = 0]: ListedQueue,
+  group: string,
+) {
+  const counts = { ready, delayed: delayed - blocked, blocked, taken, dead };
+  return {
+    queue,
+    ...counts,
+    oldest,
+    workers,
+    group,
+    settings: settingsToJson(fromPositional(settings), isSettingDisabled),
+  };
+}
+
+/** Converts settings to their JSON keys, such as `dedupWindow`. Durations are in ms, and null means off. */
+function settingsToJson(values: Partial<QueueSettingValues>, isNull: typeof isSettingDisabled): object {
+  const json: Record<string, QueueSettingValue | null> = {};
+  for (const [name, setting] of SETTING_ENTRIES) {
+    const value = values[name];
+    const key = cliNameOf(name).replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
+    if (value !== undefined) json[key] = isNull(setting, value) ? null : value;
+  }
+  return json;
+}
+
+export async function changeQueue(
+  queue: string,
+  action: string | undefined,
+  args: readonly string[],
+  call: CommandCall,
+): Promise<CommandOutcome<QueueRow & { readonly deletedSchedules?: number }>> {
+  const cluster = await call.cluster();
+  const options = call.callOptions(call.node);
+  const handle = cluster.queue(queue);
+  if (action !== 'set' && action !== 'remove' && args.length > 0)
+    throw new ConcordError('USAGE', `too many arguments: \`queue ${queue} ${action}\` takes no further arguments`);
+  switch (action) {
+    case 'pause':
+      await handle.pause(options);
+      break;
+    case 'resume':
+      await handle.resume(options);
+      break;
+    case 'set':
+      await handle.settings(parseSettings(args), options);
+      break;
+    case 'remove':
+      await handle.remove(parseMessageId(args), options);
+      break;
+    case 'delete': {
+      // Delete the schedules first, or they would refill the queue.
+      const deletedSchedules = await deleteSchedules(handle, options);
+      await handle.purge(options);
+      await handle.purge({ ...options, state: 'taken' });
+      // Setting the deduplication window to 0 discards the queue's stored deduplication IDs.
+      const current = await handle.settings({ dedup_window_ms: 0 }, options);
+      // Reset only changed settings: older nodes reject an unknown setting, even with its default value.
+      const custom = SETTING_ENTRIES.filter(([name]) => current[name] !== QUEUE_DEFAULTS[name]);
+      await handle.settings(Object.fromEntries(custom.map(([name]) => [name, QUEUE_DEFAULTS[name]])), options);
+      const answer = await readQueueRow(queue, cluster, call.callOptions(call.node));
+      return { ...answer, result: { ...answer.result, deletedSchedules } };
+    }
+    default:
+  }
+  return await readQueueRow(queue, cluster, call.callOptions(call.node));
+}
+
+/** Reads the current state of one queue, including the details that the queue listing omits. */
+async function readQueueRow(queue: string, cluster: Cluster, options: CallOptions): Promise<CommandOutcome<QueueRow>> {
+  const handle = cluster.queue(queue);
+  const group = cluster.groupOf(queue);
+  return await runForOutcome(group, options, async (callOptions) => {
+    const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await handle.counts(callOptions);
+    const values = await handle.settings(undefined, callOptions);
+    const settings = settingsToJson(values, ({ off }, value) => off !== undefined && value === 0);
+    return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings };
+  });
+}
+
+function parseMessageId(args: readonly string[]): number {
+  const [id = ''] = args;
+  if (args.length === 1 && /^[1-9]\d{0,14}$/.test(id)) return Number(id);
+  throw new ConcordError('USAGE', 'expected one message ID as listed by `peek`, as in `queue jobs remove 17`');
+}
+
+function parseSettings(args: readonly string[]): Partial<QueueSettings> {
+  const settings: Record<string, QueueSettingValue> = {};
+  for (const arg of args) {
+    const [, cliName, text = ''] = /^([a-z-]+)=(.*)$/.exec(arg) ?? [];
+    const [name, setting] = CLI_SETTINGS.find(([name]) => cliNameOf(name) === cliName) ?? [];
+    const value = setting && parseSetting(setting, text);
+    if (name === undefined || value === undefined)
+      throw new ConcordError('USAGE', `invalid queue setting ${arg}; valid examples: ${SETTINGS_EXAMPLES}`);
+    if (Number(value) > DURATION_MS_MAX)
+      throw new ConcordError('USAGE', `the duration in ${arg} is too long (maximum: 49d)`);
+    settings[name] = value;
+  }
+  if (args.length === 0)
+    throw new ConcordError('USAGE', `expected at least one queue setting, such as ${SETTINGS_EXAMPLES}`);
+  return settings;
+}
+
+function parseSetting({ type }: QueueSettingDeclaration, text: string): QueueSettingValue | undefined {
+  if (type === 'duration') return parseDuration(text);
+  if (type === 'count') return /^\d{1,9}$/.test(text) ? Number(text) : undefined;
+  return /^(true|false)$/.test(text) ? text === 'true' : undefined;
+}
+
+const CLI_SETTINGS = SETTING_ENTRIES.filter(([, { example }]) => example !== undefined);
+const SETTINGS_EXAMPLES = CLI_SETTINGS.map(([name, { example }]) => `${cliNameOf(name)}=${example}`).join(', ');
+
+export const SETTINGS_HELP = CLI_SETTINGS.map(([name, setting]) => {
+  const { example, help, off } = setting;
+  const line = `\`${cliNameOf(name)}=${example}\`: ${help}`;
+  if (off?.value === setting.default) return `${line} (default: 0, ${off.meaning}).`;
+  return `${line}${off ? `; 0 for ${off.meaning}` : ''} (default: ${formatSetting(setting, setting.default)}).`;
+}).join('\n');

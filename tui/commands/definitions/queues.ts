@@ -1,0 +1,534 @@
+/** CLI commands for queues and their messages. */
+import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import { type ArgumentOf, DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
+import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queues.js';
+import { outcomeOf } from '../../connection/command-call.js';
+import { formatDuration, pluralize } from '../../format/format.js';
+import { formatValue } from '../../syntax/format-value.js';
+import { formatList } from '../../syntax/names.js';
+import { bodyTooBigError, readBodyFile } from './body-file.js';
+import { defineCommand } from './define-command.js';
+import {
+  acknowledge,
+  changeMessage,
+  consumeMessages,
+  peekDeadLetters,
+  peekMessages,
+  runBulkOperation,
+} from './messages.js';
+import { PARTIAL_HELP } from './partial-results.js';
+import { changeQueue, listQueues, SETTINGS_HELP } from './queue-rows.js';
+
+const queue = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
+const receipt = {
+  name: 'receipt',
+  kind: 'receipt',
+  help: 'the receipt that `consume` returned with the message; it identifies the delivery',
+} as const;
+const file = { name: 'file', kind: 'path', help: 'use the contents of this local file as the message body' } as const;
+
+const MESSAGE_STATES = {
+  ready: { help: 'messages that are available for delivery', effect: 'reads' },
+  delayed: { help: 'messages that wait for their delay or retry backoff to end', effect: 'reads' },
+  blocked: { help: 'messages that wait for an earlier message of their message group', effect: 'reads' },
+  taken: { help: 'messages in flight: delivered, but not yet acknowledged', effect: 'reads' },
+  dead: { help: 'messages in the dead-letter queue, which failed too often or were rejected', effect: 'reads' },
+} as const;
+
+const PEEK_COUNT_DEFAULT = 20;
+
+export const QUEUE_COMMANDS = {
+  enqueue: defineCommand({
+    section: 'queue',
+    synonyms: ['push', 'send', 'offer'],
+    arguments: [{ name: 'x', kind: 'value', placeholder: 'value', help: 'the message body', replacedByFlag: 'file' }],
+    flags: [file],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{queue, id}',
+    help: 'add a message to the queue `default`',
+    details: 'Returns when a majority of the replicas has the message on disk. For any other queue, use `produce`.',
+    examples: ['enqueue(5)', 'enqueue hello', 'enqueue {job: 7, tags: ["a", "b"]}', 'enqueue hex:00ff'],
+    tooManyMessage:
+      'enqueue takes one value. To use a queue other than `default`: produce jobs 5. Quote a string that contains spaces: enqueue "hello world"',
+    format: 'record',
+    async run({ arguments: { x }, flags }, call) {
+      const body = await encodeBody(x, flags.file);
+      const cluster = await call.cluster();
+      const receipt = await cluster.command('queue.enqueue', [body], call.callOptions(call.node));
+      return outcomeOf(receipt, { queue: DEFAULT_QUEUE, id: receipt.value });
+    },
+    successText: ({ queue, id }) => `added message ${id} to queue ${queue}`,
+  }),
+  dequeue: defineCommand({
+    section: 'queue',
+    synonyms: ['pop', 'take', 'receive', 'poll'],
+    arguments: [],
+    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for a message if the queue is empty (default: 0)' }],
+    supportsFence: true,
+    effect: 'changes',
+    returns: 'the value',
+    help: 'remove and return the next message of the queue `default`',
+    details:
+      'The message needs no acknowledgement. If the queue is empty, the result is null and the JSON reply has "found": false. The time of --wait is added to the --timeout of the command.',
+    examples: ['dequeue', 'dequeue --wait 5s'],
+    tooManyMessage: 'dequeue reads only the queue `default`. For another queue: consume jobs --auto-ack',
+    format: 'value',
+    async run({ flags: { wait = 0 } }, call) {
+      const cluster = await call.cluster();
+      const dequeuing = cluster.command('queue.dequeue', [wait], call.callOptions(call.node, wait));
+      const receipt = await call.withWaitNotice('waiting for a message', wait, dequeuing);
+      if (receipt.value === null) return { ...outcomeOf(receipt, null), found: false };
+      const [, body] = receipt.value as [number, Buffer];
+      return outcomeOf(receipt, decodePlainBody(body));
+    },
+    rawValues: (value) => [value],
+    notFoundText: () => 'queue default is empty',
+    canBlock: true,
+    isOnlyCopy: () => true,
+  }),
+  size: defineCommand({
+    section: 'queue',
+    synonyms: ['length', 'len', 'count', 'llen'],
+    arguments: [
+      { name: 'queue', kind: 'queue', help: 'the queue name (default: the queue named `default`)', optional: true },
+    ],
+    flags: [],
+    supportsFence: true,
+    effect: 'reads',
+    returns: 'the number of messages',
+    help: 'count the messages that are ready in a queue',
+    details: 'A queue is created by its first message. The size of a queue that does not exist is 0.',
+    examples: ['size', 'size jobs', 'size @n2'],
+    format: 'value',
+    async run({ arguments: { queue = DEFAULT_QUEUE } }, call) {
+      const cluster = await call.cluster();
+      const receipt = await cluster.read('queue.size', [], { ...call.callOptions(call.node), queue });
+      return outcomeOf(receipt, receipt.value);
+    },
+    rawValues: (size) => [size],
+  }),
+  produce: defineCommand({
+    section: 'queue',
+    aliases: ['publish'],
+    arguments: [queue, { name: 'body', kind: 'value', help: 'the message body', replacedByFlag: 'file' }],
+    flags: [
+      { name: 'delay', kind: 'span', help: 'deliver the message only after this time (default: 0)' },
+      {
+        name: 'priority',
+        kind: 'priority',
+        help: 'set the message priority, from 0 (lowest) to 9 (highest) (default: 4)',
+      },
+      {
+        name: 'dedup',
+        kind: 'text',
+        help: "set a deduplication ID: another message with this ID is not added within the queue's dedup-window (default: 5m)",
+      },
+      {
+        name: 'expire',
+        kind: 'span',
+        help: 'discard the message if it is not delivered within this time after its delay (default: never)',
+      },
+      {
+        name: 'every',
+        kind: 'span',
+        help: 'repeat the message at this interval until `queue <queue> remove <id>`; replaces a recurring message with the same --dedup ID',
+      },
+      {
+        name: 'group',
+        kind: 'text',
+        help: 'add the message to a message group, whose messages are delivered one at a time, in order',
+      },
+      file,
+    ],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{queue, id, duplicate}',
+    help: 'add a message to a queue',
+    details:
+      'Returns when a majority of the replicas has the message on disk. The queue is created if it does not exist.\n`duplicate`: true if --dedup matched an earlier message. `id` is then the ID of that message.',
+    examples: [
+      'produce jobs {resize: "a.png"}',
+      'produce jobs 5 --delay 10s --priority 9',
+      'publish mail hi --dedup 7',
+      'produce jobs {pay: 7} --group "customer 7"',
+    ],
+    format: 'record',
+    async run({ arguments: { queue, body }, flags }, call) {
+      const { delay = 0, priority = PRIORITY.normal, dedup = '', expire = 0, every = 0, group } = flags;
+      if (group !== undefined && delay + every > 0)
+        throw new ConcordError(
+          'USAGE',
+          '--group cannot be combined with --delay or --every, because a message group is delivered in order',
+        );
+      const messages: ArgumentOf<'queue.line'>[1] = [
+        [await encodeBody(body, flags.file), delay, priority, dedup, expire],
+      ];
+      const cluster = await call.cluster();
+      const options = { ...call.callOptions(call.node), queue };
+      const receipt =
+        group === undefined
+          ? await cluster.command('queue.produce', [messages, every], options)
+          : await cluster.command('queue.line', [group, messages], options);
+      const [[id, duplicate]] = receipt.value as [[number, boolean]];
+      return outcomeOf(receipt, { queue, id, duplicate });
+    },
+    successText: ({ queue, id, duplicate }) =>
+      duplicate
+        ? `duplicate of message ${id} in queue ${queue}: nothing was added`
+        : `added message ${id} to queue ${queue}`,
+  }),
+  consume: defineCommand({
+    section: 'queue',
+    synonyms: ['reserve', 'subscribe', 'work'],
+    arguments: [queue],
+    flags: [
+      { name: 'n', kind: 'count', help: 'the maximum number of messages to receive (default: 1)' },
+      { name: 'wait', kind: 'wait', help: 'how long to wait for a message if the queue is empty (default: 0)' },
+      {
+        name: 'visibility',
+        kind: 'duration',
+        help: "the visibility timeout, after which an unacknowledged message is redelivered (default: the queue's setting, initially 30s)",
+      },
+      {
+        name: 'auto-ack',
+        kind: 'switch',
+        help: 'acknowledge each message on delivery, so that it is never redelivered',
+      },
+    ],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '[{id, body, receipt, deliveries, failures}]',
+    help: 'receive messages from a queue, to ack or nack later',
+    details:
+      'A message stays in the queue until `ack`. It is redelivered if its visibility timeout expires or this session ends. In a shell, each `concord consume` is a separate session, so use --auto-ack there. The time of --wait is added to the --timeout of the command.\n`receipt`: identifies this delivery to `ack`, `nack`, `extend` and `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
+    examples: ['consume jobs', 'consume jobs --n 10 --wait 5s'],
+    format: 'rows',
+    run: ({ arguments: { queue }, flags }, call) => consumeMessages(queue, flags, call),
+    rawValues: getBodies,
+    successText([first, ...others], { arguments: { queue }, flags }) {
+      if (first === undefined) return `no message is available in queue ${queue}`;
+      const count = pluralize(others.length + 1, 'message');
+      if (flags['auto-ack']) return count;
+      const until = flags.visibility ? ` within ${formatDuration(flags.visibility)}` : '';
+      return `${count}: when done, \`ack ${first.receipt}\`${until}`;
+    },
+    showsRows: true,
+    canBlock: true,
+    isOnlyCopy: (flags) => flags['auto-ack'] === true,
+    consumedReceipts: (messages) => messages.flatMap(({ receipt }) => receipt ?? []),
+  }),
+  ack: defineCommand({
+    section: 'queue',
+    synonyms: ['acknowledge', 'commit', 'complete', 'done', 'xack'],
+    arguments: [
+      {
+        name: 'receipts',
+        kind: 'receipts',
+        help: 'the receipts that `consume` returned with the messages to acknowledge',
+        placeholder: 'receipt...',
+      },
+    ],
+    flags: [
+      {
+        name: 'produce',
+        kind: 'message',
+        help: 'atomically add a message to another queue, which must be in the same shard',
+      },
+    ],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '[{receipt, late}]',
+    help: 'acknowledge messages and remove them from their queue',
+    details:
+      'Fails with STALE_RECEIPT if the message has been redelivered. Queues whose names have the same part in braces, such as jobs{a} and done{a}, are in the same shard.\n`late`: true if the visibility timeout had expired but the message was not yet redelivered, or if the message was already acknowledged.',
+    examples: ['ack s7.jobs.1042.1', 'ack s7.jobs{a}.3.1 --produce done{a} {id: 3}'],
+    format: 'rows',
+    run: ({ arguments: { receipts }, flags }, call) => acknowledge(receipts, flags.produce, call),
+    successText: (_, { arguments: { receipts } }) =>
+      receipts.length === 1 ? 'acknowledged 1 message' : `acknowledged ${receipts.length} messages`,
+    settledDeliveries: ({ arguments: { receipts } }) => receipts,
+  }),
+  nack: defineCommand({
+    section: 'queue',
+    synonyms: ['retry', 'requeue', 'fail'],
+    arguments: [receipt],
+    flags: [
+      { name: 'delay', kind: 'span', help: 'retry the message after this time (default: exponential backoff)' },
+      { name: 'release', kind: 'switch', help: 'requeue the message without counting a failure' },
+    ],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{id, state, until}',
+    help: 'report that a message failed, so that it is retried',
+    details:
+      'After max-deliver failures (a queue setting, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
+    examples: ['nack s7.jobs.1042.1', 'nack s7.jobs.1042.1 --delay 1m', 'nack s7.jobs.1042.1 --release'],
+    format: 'record',
+    run: ({ arguments: { receipt }, flags: { delay = null, release = false } }, call) =>
+      changeMessage('queue.nack', receipt, [receipt.id, receipt.delivery, delay, release], call, (response) => {
+        const [state, retry_ms] = response;
+        return { state, until: state === 'dead' ? null : retry_ms };
+      }),
+    successText({ id, state, until }) {
+      if (state === 'dead') return `message ${id} failed too often and moved to the dead-letter queue`;
+      return until
+        ? `message ${id} will be retried in ${formatDuration(until)}`
+        : `message ${id} is ready for redelivery`;
+    },
+    settledDeliveries: ({ arguments: { receipt } }) => [receipt],
+  }),
+  extend: defineCommand({
+    section: 'queue',
+    synonyms: ['touch', 'renew'],
+    arguments: [
+      receipt,
+      {
+        name: 'time',
+        kind: 'duration',
+        help: "the message's new visibility timeout, counted from now (default: the queue's setting)",
+        optional: true,
+      },
+    ],
+    flags: [],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{id, state, until}',
+    help: 'extend the visibility timeout of a consumed message',
+    details: '`until`: milliseconds until the message is redelivered.',
+    examples: ['extend s7.jobs.1042.1 2m'],
+    format: 'record',
+    run: ({ arguments: { receipt, time = 0 } }, call) =>
+      changeMessage('queue.extend', receipt, [receipt.id, receipt.delivery, time], call, (until) => ({
+        state: 'taken',
+        until,
+      })),
+    successText: ({ id, until }) => `extended the visibility timeout of message ${id}: ${formatDuration(until)} left`,
+  }),
+  reject: defineCommand({
+    section: 'queue',
+    synonyms: ['bury', 'term', 'discard'],
+    arguments: [
+      receipt,
+      {
+        name: 'reason',
+        kind: 'text',
+        help: 'why the message is rejected; the `dead` command shows this text',
+        optional: true,
+      },
+    ],
+    flags: [],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{id, state, until}',
+    help: 'move a message to the dead-letter queue without retrying',
+    details: '`state`, `until`: `dead` and null, because the message is not delivered again.',
+    examples: ['reject s7.jobs.1042.1 "no such file"'],
+    format: 'record',
+    run: ({ arguments: { receipt, reason = '' } }, call) =>
+      changeMessage('queue.reject', receipt, [receipt.id, receipt.delivery, reason], call, (state) => ({
+        state,
+        until: null,
+      })),
+    successText: ({ id }) => `moved message ${id} to the dead-letter queue`,
+    settledDeliveries: ({ arguments: { receipt } }) => [receipt],
+  }),
+  peek: defineCommand({
+    section: 'queue',
+    arguments: [
+      queue,
+      {
+        name: 'state',
+        kind: 'choice',
+        help: 'list only messages in this state (default: all states)',
+        optional: true,
+        choices: MESSAGE_STATES,
+      },
+      {
+        name: 'n',
+        kind: 'count',
+        help: 'the maximum number of messages to list',
+        optional: true,
+        default: PEEK_COUNT_DEFAULT,
+      },
+    ],
+    flags: [],
+    effect: 'reads',
+    returns: '[{id, state, body, deliveries, failures, until, reason}]',
+    help: 'list the messages in a queue without consuming them',
+    details:
+      'Messages are listed in delivery order.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
+    examples: ['peek jobs', 'peek jobs delayed 5'],
+    format: 'rows',
+    run: ({ arguments: { queue, state = '', n } }, call) => peekMessages(queue, state, n, call),
+    rawValues: getBodies,
+  }),
+  dead: defineCommand({
+    section: 'queue',
+    arguments: [
+      queue,
+      {
+        name: 'n',
+        kind: 'count',
+        help: 'the maximum number of messages to list',
+        optional: true,
+        default: PEEK_COUNT_DEFAULT,
+      },
+    ],
+    flags: [],
+    effect: 'reads',
+    returns: '[{id, state, body, deliveries, failures, until, reason, stack}]',
+    help: "list the messages in a queue's dead-letter queue",
+    details:
+      'Dead letters failed too often or were rejected, and are not delivered. Retry them with `redrive`, or delete one with `queue <queue> remove <id>`.\n`reason`, `stack`: the message and stack trace of the last error, or the reason given to `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
+    examples: ['dead jobs'],
+    format: 'rows',
+    run: ({ arguments: { queue, n } }, call) => peekDeadLetters(queue, n, call),
+    rawValues: getBodies,
+  }),
+  redrive: defineCommand({
+    section: 'queue',
+    synonyms: ['kick'],
+    arguments: [
+      queue,
+      {
+        name: 'n',
+        kind: 'index',
+        help: 'the maximum number of dead letters to retry, or `all` (default: all)',
+        optional: true,
+        keywords: ['all'],
+      },
+    ],
+    flags: [],
+    effect: 'changes',
+    returns: '{queue, count}',
+    help: 'retry dead letters, resetting their failure counts',
+    details: '`count`: the number of dead letters that were requeued.',
+    examples: ['redrive jobs', 'redrive jobs 1'],
+    format: 'record',
+    run: ({ arguments: { queue, n } }, call) =>
+      runBulkOperation(queue, call, (handle, options) =>
+        handle.redrive(typeof n === 'number' ? { ...options, n } : options),
+      ),
+    successText: ({ queue, count }) => `requeued ${pluralize(count, 'dead letter')} in queue ${queue}`,
+  }),
+  purge: defineCommand({
+    section: 'queue',
+    arguments: [
+      queue,
+      {
+        name: 'state',
+        kind: 'choice',
+        help: 'delete only messages in this state (default: all states except taken)',
+        optional: true,
+        choices: MESSAGE_STATES,
+      },
+    ],
+    flags: [],
+    effect: 'destroys',
+    returns: '{queue, count}',
+    help: 'delete the messages in a queue, except those in flight',
+    details:
+      'Without a state, deletes ready, delayed, blocked and dead messages. The state `taken` deletes the messages in flight and aborts their handlers.\n`count`: the number of messages that were deleted.',
+    examples: ['purge jobs --yes', 'purge jobs dead --yes'],
+    format: 'record',
+    run: ({ arguments: { queue, state } }, call) =>
+      runBulkOperation(queue, call, (handle, options) =>
+        handle.purge(state === undefined ? options : { ...options, state: state as MessageState }),
+      ),
+    successText: ({ queue, count }) => `deleted ${pluralize(count, 'message')} from queue ${queue}`,
+  }),
+  queues: defineCommand({
+    section: 'queue',
+    synonyms: ['topics'],
+    arguments: [
+      {
+        name: 'glob',
+        kind: 'glob',
+        help: 'a glob for queue names, with * and ? (default: all queues)',
+        optional: true,
+      },
+    ],
+    flags: [],
+    effect: 'reads',
+    returns: '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}]',
+    help: 'list queues with their message counts',
+    details:
+      '`blocked`: messages that wait for an earlier message of their message group.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.\n`ready`, `delayed`, `dead`: the numbers of messages that are available for delivery, waiting for a delay or retry, and in the dead-letter queue.',
+    failsIf: PARTIAL_HELP,
+    examples: ['queues', 'queues mail*'],
+    format: 'rows',
+    run: ({ arguments: { glob = '*' } }, call) => listQueues(glob, call),
+    // Omit the settings on the screen; `queue <name>` shows them.
+    screenResult: (rows) => rows.map(({ settings: _, ...row }) => row),
+  }),
+  queue: defineCommand({
+    section: 'queue',
+    arguments: [
+      queue,
+      {
+        name: 'action',
+        kind: 'choice',
+        help: 'the action to apply (default: only show the queue)',
+        optional: true,
+        choices: {
+          pause: { help: 'stop delivering messages; producers can still add messages', effect: 'changes' },
+          resume: { help: 'resume delivering messages', effect: 'changes' },
+          set: {
+            help: "change the queue's settings, given as name=value",
+            effect: 'changes',
+          },
+          remove: {
+            help: 'delete one message by its ID',
+            effect: 'destroys',
+            needs: 'a message ID, as listed by `peek`',
+          },
+          delete: { help: 'delete the queue with all its messages, settings and schedules', effect: 'destroys' },
+        },
+      },
+      {
+        name: 'what',
+        kind: 'texts',
+        help: 'for `set`, queue settings as name=value; for `remove`, the ID of the message to delete',
+        optional: true,
+        placeholder: 'argument...',
+      },
+    ],
+    flags: [],
+    effect: 'reads',
+    returns: '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}',
+    help: 'show, configure, pause, resume or delete a queue',
+    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules, the number of schedules that it deleted. \`set\` accepts these settings:\n${SETTINGS_HELP}`,
+    examples: [
+      'queue jobs',
+      'queue jobs pause',
+      'queue jobs set concurrency=3 visibility=2m',
+      'queue jobs remove 17 --yes',
+    ],
+    format: 'record',
+    run: ({ arguments: { queue, action, what = [] } }, call) => changeQueue(queue, action, what, call),
+    successText({ queue, deletedSchedules }, { arguments: { action, what = [] } }) {
+      if (action === 'pause')
+        return `paused queue ${queue}: no messages are delivered until \`queue ${formatValue(queue)} resume\``;
+      if (action === 'resume') return `resumed queue ${queue}`;
+      if (action === 'set') return `set ${formatList(what)} on queue ${queue}`;
+      if (action === 'remove') return `deleted message ${what[0]} from queue ${queue}`;
+      if (deletedSchedules)
+        return `deleted queue ${queue} with its messages, settings and ${pluralize(deletedSchedules, 'schedule')}`;
+      return action === 'delete' ? `deleted queue ${queue} with its messages and settings` : '';
+    },
+  }),
+} as const;
+
+function getBodies(messages: readonly { readonly body: unknown }[]): unknown[] {
+  return messages.map(({ body }) => body);
+}
+
+async function encodeBody(value: unknown, path: string | undefined): Promise<Buffer> {
+  const body = encode(path === undefined ? value : await readBodyFile(path));
+  if (body.length > LIMITS.body_bytes_max) throw bodyTooBigError(`this value has ${body.length} bytes`);
+  return body;
+}

@@ -1,0 +1,142 @@
+/** Finds the reason why the removal of a member cannot finish. Pure. */
+
+import {
+  fileQuorumOf,
+  isFileQuorum,
+  majorityOf,
+  REPLICAS_DEFAULT,
+} from '../../../protocol/schema/primitives/replication.js';
+import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
+import { type ClusterStatus, clusterMapOf, isUp } from '../../health/cluster-status.js';
+import { type GroupRow, groupRows, isLeaving } from '../../health/status-rows.js';
+import { formatList, formatNames } from '../../syntax/names.js';
+
+export interface RemovalObstacle {
+  readonly code: 'LAST_MEMBER' | 'REMOVAL_BLOCKED';
+  readonly reason: string;
+  /** Empty if the standard hint for `code` already gives the next step. */
+  readonly nextStep: string;
+  readonly groups: readonly string[];
+  /** True if the node is down and blocked only by other down members. Removing those too clears the obstacle. */
+  readonly isMutual?: boolean;
+}
+
+interface RemainingMembers {
+  readonly all: readonly string[];
+  readonly up: readonly string[];
+  /** Members that are up and have free disk space. */
+  readonly writable: readonly string[];
+}
+
+/** The coordination group can shrink to this number of voters if necessary. */
+const COORDINATION_VOTERS_MIN = 3;
+
+/** Returns null if all Raft groups can spare the node. `isKilled`: the command kills the node's process first. */
+export function findGroupObstacle(status: ClusterStatus, node: string, isKilled: boolean): RemovalObstacle | null {
+  const remaining = getRemainingMembers(status, node);
+  if (remaining.all.length === 0)
+    return { code: 'LAST_MEMBER', reason: 'no other member would remain', nextStep: '', groups: [] };
+  const rows = groupRows(status, status.groups);
+  const up = status.members.filter(isUp).map(({ id }) => id);
+  const down = status.members.filter((member) => !isUp(member)).map(({ id }) => id);
+  // A Raft group's voters are unknown if none of them responded. Note that a group can have just one voter.
+  const unchecked = findGroups(rows, (voters) => voters.length === 0);
+  const unreachable = status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id);
+  const lost = findGroups(rows, (voters) =>
+    voters.length === 0 ? unreachable.length === 0 : !hasMajority(voters, up),
+  );
+  if (lost.length > 0 && down.length > 0)
+    return {
+      code: 'REMOVAL_BLOCKED',
+      reason: `there is no quorum in ${formatNames(lost)} because ${formatList(down)} ${down.length === 1 ? 'is' : 'are'} unavailable, and a Raft group cannot change its members without a quorum`,
+      nextStep: `Bring back ${formatList(down)}. If their data is permanently lost, rebuild the cluster with \`concord-node recover\``,
+      groups: lost,
+    };
+
+  if (unchecked.length > 0 && down.length > 0)
+    return {
+      code: 'REMOVAL_BLOCKED',
+      reason: `cannot check for a quorum in ${formatNames(unchecked)}: ${formatList(down)} did not respond, and no other node has a replica`,
+      nextStep: `Retry when this client can reach ${formatList(unreachable)}`,
+      groups: unchecked,
+    };
+
+  const hosted = rows.filter(({ replicas }) => replicas.includes(node));
+  const survivors = up.filter((id) => id !== node);
+  const stopped = isKilled ? [...findGroups(hosted, (voters) => !hasMajority(voters, survivors)), ...unchecked] : [];
+  if (stopped.length > 0)
+    return {
+      code: 'REMOVAL_BLOCKED',
+      reason: `--force kills ${node}, which would leave ${formatNames(stopped)} without a quorum`,
+      nextStep: 'Remove it without --force',
+      groups: stopped,
+    };
+
+  const stuck = hosted.filter((row) => !canMoveGroup(row, remaining)).map(({ group }) => group);
+  if (stuck.length === 0) return null;
+  const reason = `too few nodes can take over its replicas of ${formatNames(stuck)}: ${describeUnusableNodes(remaining)}`;
+  const isMutual = down.includes(node) && hosted.every((row) => canMoveGroup(row, { ...remaining, all: remaining.up }));
+  return { code: 'REMOVAL_BLOCKED', reason, nextStep: suggestNextStep(remaining), groups: stuck, isMutual };
+}
+
+function canMoveGroup({ group, replicas: voters }: GroupRow, { all, up, writable }: RemainingMembers): boolean {
+  const size = Math.min(group === COORDINATION_GROUP ? COORDINATION_VOTERS_MIN : voters.length, all.length);
+  // An existing voter can remain while it is down, but a new voter must be able to catch up.
+  const candidates = all.filter((id) => voters.includes(id) || writable.includes(id));
+  return candidates.length >= size && up.length >= majorityOf(size);
+}
+
+/** False if enough remaining members can fetch any file, in which case the files need not be listed. */
+export function canFilesBlockRemoval(status: ClusterStatus, node: string): boolean {
+  const remaining = getRemainingMembers(status, node);
+  // The cluster does not wait for the files of a member that is down.
+  return (
+    status.members.some((member) => member.id === node && isUp(member)) &&
+    !hasEnoughCopies(status, remaining, remaining.writable)
+  );
+}
+
+/** Returns null if enough other members have the file or can fetch it. `on` lists its current holders. */
+export function findFileObstacle(
+  status: ClusterStatus,
+  node: string,
+  { path, on }: { readonly path: string; readonly on: readonly string[] },
+): RemovalObstacle | null {
+  const remaining = getRemainingMembers(status, node);
+  const possibleHolders = remaining.all.filter((id) => on.includes(id) || remaining.writable.includes(id));
+  if (!on.includes(node) || hasEnoughCopies(status, remaining, possibleHolders)) return null;
+  const reason = `it has one of the last copies of the file ${path}, and too few other nodes can store it: ${describeUnusableNodes(remaining)}`;
+  return { code: 'REMOVAL_BLOCKED', reason, nextStep: suggestNextStep(remaining), groups: [] };
+}
+
+function hasEnoughCopies(status: ClusterStatus, { all }: RemainingMembers, holders: readonly string[]): boolean {
+  const { replicas, zoneOf } = clusterMapOf(status);
+  return isFileQuorum(holders, zoneOf, fileQuorumOf(all, zoneOf, replicas ?? REPLICAS_DEFAULT));
+}
+
+function getRemainingMembers(status: ClusterStatus, node: string): RemainingMembers {
+  const all = status.members.filter(({ id }) => id !== node && !isLeaving(status, id));
+  const up = all.filter(isUp);
+  const writable = up.filter(({ state }) => state?.space !== 'full');
+  return { all: all.map(({ id }) => id), up: up.map(({ id }) => id), writable: writable.map(({ id }) => id) };
+}
+
+function describeUnusableNodes({ all, up, writable }: RemainingMembers): string {
+  const down = all.filter((id) => !up.includes(id)).map((id) => `${id} is down`);
+  const full = up.filter((id) => !writable.includes(id)).map((id) => `the disk of ${id} is full`);
+  return formatList([...down, ...full]);
+}
+
+function suggestNextStep({ all, up }: RemainingMembers): string {
+  const down = all.filter((id) => !up.includes(id));
+  if (down.length === 0) return 'Free disk space, or add a node';
+  return `Bring back ${formatList(down)}, or add a node. If a node is permanently lost, remove that node with --force`;
+}
+
+function hasMajority(voters: readonly string[], up: readonly string[]): boolean {
+  return voters.filter((id) => up.includes(id)).length >= majorityOf(voters.length);
+}
+
+function findGroups(rows: readonly GroupRow[], matches: (voters: readonly string[]) => boolean): string[] {
+  return rows.filter(({ replicas }) => matches(replicas)).map(({ group }) => group);
+}

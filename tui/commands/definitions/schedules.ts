@@ -1,0 +1,161 @@
+/** CLI commands for schedules, which add messages to a queue at set times, even if no client is connected. */
+
+import type { CallOptions, Queue, Schedule } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import { runWithReceipt } from '../../connection/command-call.js';
+import { formatDuration } from '../../format/format.js';
+import { readBodyFile } from './body-file.js';
+import { defineCommand } from './define-command.js';
+
+const DELETE_BATCH_SIZE = 500;
+
+const queue = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
+const schedule = { name: 'schedule', kind: 'text', help: 'the schedule name, unique within the queue' } as const;
+
+export const SCHEDULE_COMMANDS = {
+  schedules: defineCommand({
+    section: 'queue',
+    synonyms: ['crontab'],
+    arguments: [queue],
+    flags: [],
+    effect: 'reads',
+    returns: '[{schedule, until, cron, timezone, every, missed, priority, body, problem}]',
+    help: 'list the schedules of a queue',
+    details:
+      '`until`: milliseconds until the next run; briefly null after the schedule is created or has run.\n`problem`: why the schedule cannot run, or may run at unintended times; otherwise null.',
+    examples: ['schedules jobs'],
+    format: 'rows',
+    async run({ arguments: { queue } }, call) {
+      const cluster = await call.cluster();
+      const { entry, toOutcome } = await runWithReceipt(call, (options) => cluster.queue(queue).schedules(options));
+      return toOutcome(entry.map(toScheduleRow));
+    },
+    screenResult: (rows) => (rows.some(({ problem }) => problem) ? rows : rows.map(({ problem: _, ...row }) => row)),
+    rawValues: (schedules) => schedules.map(({ body }) => body),
+  }),
+  schedule: defineCommand({
+    section: 'queue',
+    synonyms: ['cron'],
+    arguments: [queue, schedule, { name: 'body', kind: 'value', help: 'the message body', replacedByFlag: 'file' }],
+    flags: [
+      {
+        name: 'cron',
+        kind: 'text',
+        help: 'run at the times of this cron expression, such as "0 3 * * *" or @daily; an optional first field sets the seconds',
+      },
+      {
+        name: 'timezone',
+        kind: 'text',
+        help: 'the time zone of --cron: an IANA name such as Europe/Berlin, or an offset such as +02:00 (default: UTC)',
+      },
+      {
+        name: 'every',
+        kind: 'span',
+        help: 'run the schedule at this fixed interval, instead of at the times of --cron',
+      },
+      {
+        name: 'missed',
+        kind: 'choice',
+        help: 'if scheduled runs were missed by more than a minute: `once` runs one to catch up, `skip` drops them (default: once)',
+        choices: {
+          once: { help: 'run once, however many runs were missed', effect: 'none' },
+          skip: { help: 'skip the missed runs', effect: 'none' },
+        },
+      },
+      {
+        name: 'priority',
+        kind: 'priority',
+        help: 'set the message priority, from 0 (lowest) to 9 (highest) (default: 4)',
+      },
+      { name: 'file', kind: 'path', help: 'use the contents of this local file as the message body' },
+    ],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{queue, schedule, next}',
+    help: 'add a message to a queue on a cron schedule or interval',
+    details:
+      "The cluster runs the schedule, even if no client is connected. An existing schedule with the same name is replaced.\n`next`: the next three runs as ISO 8601 times, according to this machine's clock.",
+    examples: [
+      'schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin',
+      'schedule jobs pulse 1 --every 1m --missed skip',
+    ],
+    format: 'record',
+    async run({ arguments: { queue, schedule, body }, flags }, call) {
+      const { cron, timezone, every, missed, priority, file } = flags;
+      if (!cron === !every)
+        throw new ConcordError(
+          'INVALID',
+          'specify exactly one of --cron and --every; the interval must be greater than 0',
+        );
+      const value = file === undefined ? body : await readBodyFile(file);
+      const timing = {
+        ...(cron === undefined ? {} : { cron }),
+        ...(timezone === undefined ? {} : { timezone }),
+        ...(every === undefined ? {} : { every_ms: every }),
+        ...(missed === undefined ? {} : { missed: missed as Schedule['missed'] }),
+        ...(priority === undefined ? {} : { priority }),
+      };
+      const cluster = await call.cluster();
+      const { toOutcome } = await runWithReceipt(call, (options) =>
+        cluster.queue(queue).schedule(schedule, value, { ...options, ...timing }),
+      );
+      // Imported lazily, so that other commands do not load the cron parser.
+      const { previewCronRuns, previewIntervalRuns } = await import('./next-runs.js');
+      const next =
+        cron === undefined
+          ? await previewIntervalRuns(cluster, { ...call.callOptions(call.node), queue }, schedule)
+          : previewCronRuns(cron, timezone ?? '');
+      return toOutcome({ queue, schedule, next });
+    },
+    successText: ({ queue, schedule, next }, { flags: { cron, every = 0 } }) =>
+      `scheduled ${schedule} in queue ${queue} ${cron === undefined ? `every ${formatDuration(every)}` : `with cron ${cron}`}${next.length === 0 ? '' : `; next: ${next.join(', ')}`}`,
+  }),
+  unschedule: defineCommand({
+    section: 'queue',
+    arguments: [queue, schedule],
+    flags: [],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{queue, schedule}',
+    help: 'delete a schedule',
+    details:
+      'Messages that the schedule has already added stay in the queue. If the schedule does not exist, nothing changes and the JSON reply has "found": false.',
+    examples: ['unschedule jobs nightly'],
+    format: 'record',
+    async run({ arguments: { queue, schedule } }, call) {
+      const cluster = await call.cluster();
+      const { entry, toOutcome } = await runWithReceipt(call, (options) =>
+        cluster.queue(queue).unschedule(schedule, options),
+      );
+      const response = toOutcome({ queue, schedule });
+      return entry ? response : { ...response, found: false };
+    },
+    successText: ({ queue, schedule }) => `deleted schedule ${schedule} from queue ${queue}`,
+    notFoundText: ({ arguments: { queue, schedule } }) => `queue ${queue} has no schedule ${schedule}`,
+  }),
+} as const;
+
+/** Deletes all schedules of a queue, and returns their number. */
+export async function deleteSchedules(queue: Queue, options: CallOptions): Promise<number> {
+  const schedules = await queue.schedules(options);
+  let count = 0;
+  for (let start = 0; start < schedules.length; start += DELETE_BATCH_SIZE) {
+    const batch = schedules.slice(start, start + DELETE_BATCH_SIZE).map(({ name }) => queue.unschedule(name, options));
+    count += (await Promise.all(batch)).filter(Boolean).length;
+  }
+  return count;
+}
+
+function toScheduleRow({ name, next_ms, cron, timezone, every_ms, missed, priority, body, problem }: Schedule) {
+  return {
+    schedule: name,
+    until: next_ms,
+    cron: cron ?? null,
+    timezone: timezone ?? null,
+    every: every_ms ?? null,
+    missed,
+    priority,
+    body,
+    problem: problem ?? null,
+  };
+}

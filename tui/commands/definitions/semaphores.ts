@@ -1,0 +1,84 @@
+/** The `sem` command, which shows, creates, acquires and releases semaphores. */
+import { type Receipt, WAIT_MS } from '../../../protocol/client/index.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { outcomeOf } from '../../connection/command-call.js';
+import { defineCommand } from './define-command.js';
+
+export const SEMAPHORE_COMMANDS = {
+  sem: defineCommand({
+    section: 'locks',
+    synonyms: ['semaphore', 'permits'],
+    arguments: [
+      { name: 'name', kind: 'semaphore', help: 'the semaphore name' },
+      {
+        name: 'action',
+        kind: 'choice',
+        help: 'the action to apply (default: only show the semaphore)',
+        optional: true,
+        choices: {
+          set: { help: 'create the semaphore with n permits, or change its limit; 0 deletes it', effect: 'changes' },
+          acquire: { help: 'acquire n permits of the semaphore (default: 1)', effect: 'changes' },
+          release: { help: 'release n permits of the semaphore (default: 1)', effect: 'changes' },
+        },
+      },
+      {
+        name: 'n',
+        kind: 'permits',
+        help: 'the number of semaphore permits to set, acquire or release',
+        optional: true,
+      },
+    ],
+    flags: [{ name: 'wait', kind: 'wait', help: 'how long `acquire` waits for the permits (default: 30s)' }],
+    supportsFence: true,
+    effect: 'reads',
+    returns: '{name, limit, free, held}',
+    help: 'show, create, acquire or release a semaphore',
+    details:
+      'Permits are released when their session ends.\n`held`: after acquire and release, the permits that this session holds; otherwise the permits that all sessions hold.\n`limit`, `free`: the total number of permits, and the number that are available.',
+    examples: ['sem pool set 3', 'sem pool acquire', 'sem pool acquire 2 --wait 0', 'sem pool release 2', 'sem pool'],
+    format: 'record',
+    async run({ arguments: { name, action, n }, flags }, call) {
+      const wait_ms = action === 'acquire' ? (flags.wait ?? WAIT_MS) : 0;
+      if (flags.wait !== undefined && action !== 'acquire')
+        throw new ConcordError('USAGE', '--wait applies only to `sem <name> acquire`');
+      const cluster = await call.cluster();
+      const options = call.callOptions(call.node, wait_ms);
+      const { owner } = call.locks.owner(cluster);
+      switch (action) {
+        case 'set':
+          if (n === undefined)
+            throw new ConcordError('USAGE', `missing the number of permits, as in \`sem ${name} set 3\``);
+          return toChangeResult(await cluster.command('sem.set', [name, n], options), name);
+        case 'acquire': {
+          const acquiring = cluster.command('sem.acquire', [owner, name, n ?? 1, wait_ms], options);
+          return toChangeResult(
+            await call.withWaitNotice(`waiting for permits of semaphore ${name}`, wait_ms, acquiring),
+            name,
+          );
+        }
+        case 'release':
+          return toChangeResult(await cluster.command('sem.release', [owner, name, n ?? 1], options), name);
+        default:
+          return toLookupResult(await cluster.read('sem.find', [name], options), name);
+      }
+    },
+    successText: ({ name, limit, free }) => `${free} of ${limit} permits of ${name} are free`,
+    canBlock: true,
+  }),
+} as const;
+
+function toChangeResult(receipt: Receipt, name: string) {
+  const [limit, free, held] = receipt.value as ResultOf<'sem.set' | 'sem.acquire' | 'sem.release'>;
+  return outcomeOf(receipt, { name, limit, free, held });
+}
+
+function toLookupResult(receipt: Receipt, name: string) {
+  const semaphore = receipt.value as ResultOf<'sem.find'>;
+  if (semaphore === null)
+    throw new ConcordError('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { details: { name } });
+  const [limit, free, holders] = semaphore;
+  // Take the higher count: holders can exceed a lowered limit, and the response may not list all holders.
+  const listedPermits = holders.reduce((sum, [, , , permits]) => sum + permits, 0);
+  return outcomeOf(receipt, { name, limit, free, held: Math.max(listedPermits, limit - free) });
+}

@@ -1,0 +1,68 @@
+/** Looks up commands in the command table, and defines the global flags and the type of a parsed command. */
+
+import type { CommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../../syntax/command-spec.js';
+import { type AnyCommandDefinition, CLI_COMMANDS } from '../definitions/all-commands.js';
+
+/**
+ * Flags of all commands, except that `--fence` requires `supportsFence` and `--raw` requires `rawValues` in the spec.
+ */
+export const GLOBAL_FLAGS = [
+  { name: 'json', kind: 'switch', help: 'print the reply as one JSON object' },
+  { name: 'raw', kind: 'switch', help: 'print only the returned value, without field names, for scripts' },
+  { name: 'timeout', kind: 'wait', help: 'how long to wait for the reply (default: 5s)' },
+  {
+    name: 'fence',
+    kind: 'fence',
+    help: "guard the command with a lock's fencing token: fail if a newer token of that lock has been seen",
+  },
+  { name: 'yes', kind: 'switch', help: 'confirm a destructive command without a prompt' },
+] as const satisfies readonly FlagSpec[];
+
+/** The canonical name of a command: `exit`, not its aliases `quit` and `-1`. */
+export type CommandName = keyof typeof CLI_COMMANDS;
+
+export interface ParsedCommandOf<Name extends CommandName> {
+  readonly word: Name;
+  readonly line: string;
+  readonly arguments: ParsedArguments<(typeof CLI_COMMANDS)[Name]['arguments']>;
+  readonly flags: ParsedFlags<(typeof CLI_COMMANDS)[Name]['flags']> & ParsedFlags<typeof GLOBAL_FLAGS>;
+  /** The node given as a trailing `@node`, or null. */
+  readonly node: string | null;
+  /** Warnings about values that may be unintended, such as `3.10`, which is stored as the number 3.1. */
+  readonly notes: readonly string[];
+  readonly effect: CommandSpec['effect'];
+  /** The prefix command, such as `trace`, that wraps this command. */
+  readonly ahead?: { readonly word: CommandName; readonly flags: Readonly<Record<string, unknown>> };
+}
+
+export type ParsedCommand = { [Name in CommandName]: ParsedCommandOf<Name> }[CommandName];
+
+const CANONICAL_NAMES = new Map<string, CommandName>();
+for (const [name, spec] of listCommands()) {
+  CANONICAL_NAMES.set(name, name);
+  for (const alias of spec.aliases ?? []) CANONICAL_NAMES.set(alias, name);
+}
+
+export function listCommands(): [CommandName, CommandSpec][] {
+  return Object.entries(CLI_COMMANDS) as [CommandName, CommandSpec][];
+}
+
+export function getCommandDefinition(name: CommandName): AnyCommandDefinition {
+  return CLI_COMMANDS[name];
+}
+
+export function getSupportedFlags(spec: CommandSpec): readonly FlagSpec[] {
+  const unsupported = { fence: spec.supportsFence !== true, raw: spec.rawValues === undefined };
+  return [
+    ...spec.flags,
+    ...GLOBAL_FLAGS.filter(({ name }) => !(name in unsupported && unsupported[name as 'fence' | 'raw'])),
+  ];
+}
+
+export function resolveCommandName(text: string): CommandName | undefined {
+  return CANONICAL_NAMES.get(text);
+}
+
+export function listNamesAndAliases(): string[] {
+  return [...CANONICAL_NAMES.keys()];
+}

@@ -1,0 +1,210 @@
+/** Tab completion for a partially typed command line. */
+import { METRICS } from '../../../protocol/schema/metrics.js';
+import {
+  type ArgumentSpec,
+  type CommandSpec,
+  countValueTokens,
+  type FlagSpec,
+  isVariadic,
+} from '../../syntax/command-spec.js';
+import { formatValue } from '../../syntax/format-value.js';
+import { type LexedLine, lex, type Token } from '../../syntax/lexer.js';
+import { LOCK_MODE_HELP } from '../../syntax/locks.js';
+import { getCommandDefinition, getSupportedFlags, listCommands, resolveCommandName } from './command-lookup.js';
+import { blankPrefixCommand, isPrefixCommand } from './prefix-commands.js';
+
+export interface CompletionNames {
+  readonly nodes: readonly string[];
+  readonly groups: readonly string[];
+  readonly heldLocks: readonly string[];
+  readonly activeQueues?: readonly string[];
+  readonly recentKeys?: readonly string[];
+  readonly recentFiles?: readonly string[];
+  readonly pendingReceipts?: readonly string[];
+}
+
+export const NO_NAMES: CompletionNames = { nodes: [], groups: [], heldLocks: [] };
+
+export interface CompletionCandidate {
+  /** Replaces the line from `Completion.from` to the cursor. */
+  readonly text: string;
+  readonly help: string;
+}
+
+export interface Completion {
+  /** UTF-16 index in the line at which the text being completed starts. Never after the cursor. */
+  readonly from: number;
+  readonly candidates: readonly CompletionCandidate[];
+}
+
+/** Returns the completions at `cursor`, best first. There are none inside quotes or brackets. */
+export function complete(line: string, cursor: number, names: CompletionNames): Completion {
+  const typed = line.slice(0, cursor);
+  const lexed = lex(typed);
+  const tokens = [...lexed.argumentTokens, ...lexed.trailingTokens];
+  const last = tokens.at(-1) ?? lexed.nameToken;
+  const current = last !== null && last.end === typed.length && last.form === 'bare' ? last : null;
+  const from = current?.start ?? typed.length;
+  const prefix = current?.text ?? '';
+  if (lexed.nameToken === null || current === lexed.nameToken)
+    return { from, candidates: filterByPrefix(prefix, completeCommandName(prefix !== '')) };
+  const name = resolveCommandName(lexed.nameToken.text);
+  if (name !== undefined && isPrefixCommand(getCommandDefinition(name)))
+    return complete(blankPrefixCommand(line, lexed), cursor, names);
+  if (name === undefined || isInsideLiteral(lexed, typed)) return { from, candidates: [] };
+  const preceding = current === null ? tokens : tokens.slice(0, -1);
+  return {
+    from,
+    candidates: filterByPrefix(prefix, findCandidates(lexed, getCommandDefinition(name), preceding, prefix, names)),
+  };
+}
+
+/** True if the input ends inside a quoted string or brackets, or directly after their closing character. */
+function isInsideLiteral(lexed: LexedLine, typed: string): boolean {
+  const last = [...lexed.argumentTokens, ...lexed.trailingTokens].at(-1);
+  if (last !== undefined && last.form !== 'bare' && last.end === typed.length) return true;
+  if (lexed.error === null) return false;
+  return lexed.state === 'closed' || /["{[]/.test(typed.slice(last?.end ?? lexed.nameToken?.end ?? 0));
+}
+
+function findCandidates(
+  lexed: LexedLine,
+  spec: CommandSpec,
+  preceding: readonly Token[],
+  prefix: string,
+  names: CompletionNames,
+): readonly CompletionCandidate[] {
+  const inCall = lexed.isCall && lexed.state !== 'closed';
+  if (inCall) {
+    const expectsArgument = lexed.state === 'item' || prefix !== '';
+    return expectsArgument ? completePosition(spec, preceding.length, preceding, names) : [];
+  }
+  if (preceding.some((token) => token.form === 'bare' && token.text === '--')) return [];
+  const usedFlags = preceding
+    .filter((token) => token.form === 'bare' && token.text.startsWith('--'))
+    .map((token) => token.text);
+  const flags = getSupportedFlags(spec).filter(({ name }) => name !== 'yes' || isDestructive(spec, preceding));
+  const pendingFlag = flags.find((flag) => preceding.at(-1)?.text === `--${flag.name}` && flag.kind !== 'switch');
+  if (pendingFlag !== undefined) return completeArgument(pendingFlag, names);
+  if (flags.some((flag) => preceding.at(-2)?.text === `--${flag.name}` && countValueTokens(flag.kind) === 2)) return [];
+  if (prefix.startsWith('@'))
+    return names.nodes.map((id) => ({ text: `@${id}`, help: 'send the command to this node' }));
+  const unusedFlags = flags.filter((flag) => !usedFlags.includes(`--${flag.name}`)).map(toFlagCandidate);
+  if (prefix.startsWith('-')) return unusedFlags;
+  const position = countPositionals(preceding, flags);
+  const argument = lexed.isCall ? undefined : spec.arguments[position];
+  const argumentCandidates = lexed.isCall ? [] : completePosition(spec, position, preceding, names);
+  const canEnd =
+    prefix === '' && argumentCandidates.length === 0 && (argument === undefined || argument.optional === true);
+  return canEnd
+    ? unusedFlags.filter((item) => spec.flags.some((flag) => item.text === `--${flag.name}`))
+    : argumentCandidates;
+}
+
+function isDestructive(spec: CommandSpec, preceding: readonly Token[]): boolean {
+  const chosenEffects = spec.arguments.flatMap(({ choices }) => preceding.map(({ text }) => choices?.[text]?.effect));
+  return [spec.effect, ...chosenEffects].includes('destroys');
+}
+
+function countPositionals(preceding: readonly Token[], flags: readonly FlagSpec[]): number {
+  let count = 0;
+  for (let i = 0; i < preceding.length; i++) {
+    const token = preceding[i];
+    const flag = token?.form === 'bare' ? flags.find((item) => token.text === `--${item.name}`) : undefined;
+    if (flag === undefined) count++;
+    else i += countValueTokens(flag.kind);
+  }
+  return count;
+}
+
+/** Returns candidates for the argument at `position`. A variadic argument repeats, without duplicate values. */
+function completePosition(
+  spec: CommandSpec,
+  position: number,
+  preceding: readonly Token[],
+  names: CompletionNames,
+): readonly CompletionCandidate[] {
+  const last = spec.arguments.at(-1);
+  if (last === undefined || !isVariadic(last.kind) || position < spec.arguments.length - 1)
+    return completeArgument(spec.arguments[position], names);
+  return completeArgument(last, names).filter(({ text }) => !preceding.some((token) => token.text === text));
+}
+
+function completeArgument(
+  argument: ArgumentSpec | FlagSpec | undefined,
+  names: CompletionNames,
+): readonly CompletionCandidate[] {
+  if (argument === undefined) return [];
+  const choices = Object.entries(argument.choices ?? {}).map(([text, choice]) => ({ text, help: choice.help }));
+  const keywords = ('keywords' in argument ? (argument.keywords ?? []) : []).map((text) => ({ text, help: '' }));
+  return [...choices, ...completeKind(argument.kind, names), ...keywords];
+}
+
+function completeKind(kind: ArgumentSpec['kind'], names: CompletionNames): readonly CompletionCandidate[] {
+  switch (kind) {
+    case 'word':
+      return completeCommandName(false);
+    case 'node':
+      return names.nodes.map((text) => ({ text, help: 'a node' }));
+    case 'group':
+      return names.groups.map((text) => ({ text, help: 'a Raft group' }));
+    case 'lock':
+      return filterUnquoted(names.heldLocks).map((text) => ({ text, help: 'a lock that this session holds' }));
+    case 'mode':
+    case 'modes':
+      return Object.entries(LOCK_MODE_HELP).map(([text, help]) => ({ text, help }));
+    case 'queue':
+    case 'message':
+      return [
+        ...filterUnquoted(names.activeQueues)
+          .filter((text) => text !== 'default')
+          .map((text) => ({ text, help: 'a queue' })),
+        { text: 'default', help: 'the queue that enqueue and dequeue use' },
+      ];
+    case 'key':
+      return filterUnquoted(names.recentKeys).map((text) => ({ text, help: 'a key' }));
+    case 'file':
+      return filterUnquoted(names.recentFiles).map((text) => ({ text, help: 'a file' }));
+    case 'receipt':
+    case 'receipts':
+      return (names.pendingReceipts ?? []).map((text) => ({
+        text,
+        help: 'the receipt of a message that you consumed',
+      }));
+    case 'metric':
+      return Object.entries(METRICS).map(([text, { help }]) => ({ text, help }));
+    case 'sides':
+      return [
+        ...names.nodes.map((text) => ({ text, help: 'a node' })),
+        { text: '|', help: 'separates the two sides of the partition' },
+      ];
+    case 'percent':
+      return ['1%', '10%', '30%'].map((text) => ({ text, help: 'a percentage' }));
+    case 'duration':
+    case 'span':
+    case 'wait':
+      return ['200ms', '5s', '2m', '1h', '30d'].map((text) => ({ text, help: 'a duration' }));
+    default:
+      return [];
+  }
+}
+
+/** Keeps only names that need no quotes, because completion cannot insert an opening quote. */
+function filterUnquoted(names: readonly string[] = []): readonly string[] {
+  return names.filter((text) => formatValue(text) === text);
+}
+
+function completeCommandName(includeAliases: boolean): CompletionCandidate[] {
+  return listCommands().flatMap(([name, spec]) => [
+    { text: name, help: spec.help },
+    ...(includeAliases ? (spec.aliases ?? []) : []).map((text) => ({ text, help: `${spec.help} (alias of ${name})` })),
+  ]);
+}
+
+function toFlagCandidate(flag: FlagSpec): CompletionCandidate {
+  return { text: `--${flag.name}`, help: flag.help };
+}
+
+function filterByPrefix(prefix: string, candidates: readonly CompletionCandidate[]): CompletionCandidate[] {
+  return candidates.filter((item) => item.text.startsWith(prefix));
+}

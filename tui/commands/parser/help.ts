@@ -1,0 +1,116 @@
+/** Formats usage lines and help text for CLI commands. */
+
+import type { ArgumentKind, ArgumentSpec, CommandSpec, FlagSpec } from '../../syntax/command-spec.js';
+import { lex } from '../../syntax/lexer.js';
+import {
+  type CommandName,
+  GLOBAL_FLAGS,
+  getCommandDefinition,
+  listCommands,
+  resolveCommandName,
+} from './command-lookup.js';
+import { blankPrefixCommand } from './prefix-commands.js';
+import { formatTerms, wrapParagraph } from './text-layout.js';
+import { HELP_TOPICS, isShellOnly, SHELL_ONLY_COMMANDS } from './topics.js';
+import { explainUnknownCommand } from './unknown-command.js';
+
+/** Returns a command's usage line, such as `log [n=20] [--from index] [--group group]`. */
+export function formatUsage(name: CommandName, form: 'plain' | 'call' = 'plain'): string {
+  const spec = getCommandDefinition(name);
+  const args = spec.arguments.map(formatArgument);
+  const synopsis = form === 'call' ? `${name}(${args.join(', ')})` : [name, ...args].join(' ');
+  return [synopsis, ...spec.flags.map((flag) => `[${formatFlag(flag)}]`)].join(' ');
+}
+
+/** Returns the usage of the command being typed, in plain or call syntax to match `line`, or '' if unknown. */
+export function usageForLine(line: string): string {
+  const inner = lex(blankPrefixCommand(line));
+  const { nameToken, isCall } = inner.nameToken === null ? lex(line) : inner;
+  const name = nameToken === null ? undefined : resolveCommandName(nameToken.text);
+  return name === undefined ? '' : formatUsage(name, isCall ? 'call' : 'plain');
+}
+
+export function help(command?: string): string {
+  if (command === undefined) return formatCommandList();
+  const name = resolveCommandName(command);
+  if (name === undefined) throw explainUnknownCommand(command, 0);
+  return formatCommandHelp(name, getCommandDefinition(name));
+}
+
+function formatCommandList(): string {
+  const width = Math.max(...listCommands().map(([name]) => name.length));
+  const topics = Object.entries(HELP_TOPICS).flatMap(([title, names]) => {
+    const rows = names.flatMap((name) =>
+      isShellOnly(name) ? [] : `  ${name.padEnd(width)}  ${getCommandDefinition(name).help}`,
+    );
+    return rows.length === 0 ? [] : [`${title}:`, ...rows].join('\n');
+  });
+  const flags = GLOBAL_FLAGS.map((flag) => [formatFlag(flag), flag.help] as const);
+  return [
+    ...topics,
+    wrapText(`Available only in a shell (see \`concord --help\`): ${SHELL_ONLY_COMMANDS.join(', ')}.`),
+    `Common flags:\n${formatTerms(flags, PROSE_WIDTH)}`,
+    wrapText(SYNTAX_HELP),
+  ].join('\n\n');
+}
+
+const FLAG_PLACEHOLDERS: { readonly [K in ArgumentKind]?: string } = {
+  span: 'duration',
+  wait: 'duration',
+  durability: 'memory|quorum',
+  priority: '0-9',
+  modes: 'mode',
+  fence: 'lock:token',
+  message: 'queue value',
+};
+
+/** The width of an 80-column screen, minus its frame and the indentation of a reply. */
+const PROSE_WIDTH = 72;
+
+const SYNTAX_HELP = [
+  '`command a b --flag v` and `command(a, b) --flag v` are equivalent. Add @n2 to send a command to node n2.',
+  'A value is JSON, bytes such as hex:00ff, or else a string. A line that starts with # is a comment.',
+  'Type `help <command>` for its arguments, flags and examples.',
+].join('\n');
+
+function formatCommandHelp(name: CommandName, spec: CommandSpec): string {
+  const parts = [
+    `${formatUsage(name)}\n${spec.help}${spec.aliases === undefined ? '' : ` (also: ${spec.aliases.join(', ')})`}`,
+    wrapText(spec.details),
+    formatTerms(describeParameters(spec), PROSE_WIDTH),
+    `returns ${spec.returns}`,
+    spec.failsIf === undefined ? '' : wrapText(`In a shell, the exit code is also 1 if ${spec.failsIf}.`),
+    ['Examples:', ...spec.examples.map((example) => `  ${example}`)].join('\n'),
+  ];
+  return parts.filter((part) => part !== '').join('\n\n');
+}
+
+export function describeParameters(spec: CommandSpec): (readonly [string, string])[] {
+  return [
+    ...spec.arguments.flatMap(({ name, placeholder = name, help, choices = {}, default: defaultValue }) => [
+      [placeholder, defaultValue === undefined ? help : `${help} (default: ${defaultValue})`] as const,
+      ...Object.entries(choices).map(([text, choice]) => [`  ${text}`, choice.help] as const),
+    ]),
+    ...spec.flags.map((flag) => [formatFlag(flag), flag.help] as const),
+  ];
+}
+
+function wrapText(text: string): string {
+  return text
+    .split('\n')
+    .flatMap((paragraph) => wrapParagraph(paragraph, PROSE_WIDTH))
+    .join('\n');
+}
+
+function formatArgument(argument: ArgumentSpec): string {
+  const choices = Object.keys(argument.choices ?? {});
+  const name = choices.length > 0 ? choices.join('|') : (argument.placeholder ?? argument.name);
+  const text = argument.default === undefined ? name : `${name}=${argument.default}`;
+  return argument.optional === true ? `[${text}]` : text;
+}
+
+export function formatFlag(flag: FlagSpec): string {
+  if (flag.kind === 'switch') return `--${flag.name}`;
+  const choices = Object.keys(flag.choices ?? {}).join('|');
+  return `--${flag.name} ${choices || (FLAG_PLACEHOLDERS[flag.kind] ?? flag.kind)}`;
+}

@@ -1,0 +1,282 @@
+/** Parses a command line into its command name, arguments, flags and target node. */
+
+import { findClosestName } from '../../syntax/closest-name.js';
+import {
+  type ArgumentKind,
+  type ArgumentSpec,
+  type CommandEffect,
+  type CommandSpec,
+  countValueTokens,
+  isVariadic,
+} from '../../syntax/command-spec.js';
+import { isBlankLine, type LexedLine, lex, type Token } from '../../syntax/lexer.js';
+import { LINE_BYTES_MAX } from '../../syntax/limits.js';
+import { readLockNames } from '../../syntax/locks.js';
+import { readPartitionSides } from '../../syntax/partition-sides.js';
+import { usageError } from '../../syntax/usage-error.js';
+import { getValueWarnings, readMessage, readValue, TYPOGRAPHIC_QUOTE } from '../../syntax/value.js';
+import {
+  type CommandName,
+  getCommandDefinition,
+  getSupportedFlags,
+  type ParsedCommand,
+  resolveCommandName,
+} from './command-lookup.js';
+import { formatUsage } from './help.js';
+import { blankPrefixCommand, blankTokens, isPrefixCommand } from './prefix-commands.js';
+import { explainUnknownCommand } from './unknown-command.js';
+
+/** @throws ConcordError UNKNOWN_WORD or USAGE, with `position` and optional `suggestion` and `usage` details */
+export function parseCommand(line: string): ParsedCommand {
+  if (line.length > LINE_BYTES_MAX || Buffer.byteLength(line) > LINE_BYTES_MAX)
+    throw usageError(`the command line is too long (maximum: ${LINE_BYTES_MAX} bytes)`, 0);
+  const lexed = lex(line);
+  if (isBlankLine(line) || lexed.nameToken === null) throw lexed.error ?? usageError('the line contains no command', 0);
+  const name = resolveCommandName(lexed.nameToken.text);
+  if (name === undefined) throw explainUnknownCommand(lexed.nameToken.text, lexed.nameToken.start);
+  if (lexed.error !== null) throw lexed.error;
+  const spec = getCommandDefinition(name);
+  if (isPrefixCommand(spec)) return parsePrefixed(name, spec, lexed, line);
+  const parts = classifyTokens(lexed, spec, formatUsage(name));
+  const args = readArguments(parts, spec, formatUsage(name), line.length);
+  const command = {
+    word: name,
+    line,
+    arguments: args,
+    flags: parts.flags,
+    node: parts.node,
+    notes: parts.dataTokens.flatMap(getValueWarnings),
+    effect: getWorstEffect(spec, args),
+  };
+  // The cast is safe because `readValue` returns the type that the command table declares for each kind.
+  return command as unknown as ParsedCommand;
+}
+
+/** Parses the command that follows the prefix command `name`. The prefix command's flags can appear anywhere. */
+function parsePrefixed(name: CommandName, spec: CommandSpec, lexed: LexedLine, line: string): ParsedCommand {
+  const usageLine = formatUsage(name);
+  const flags: Record<string, unknown> = {};
+  let rest = blankPrefixCommand(line, lexed);
+  const tokens = lexed.argumentTokens;
+  for (let i = 0; i < tokens.length && !isEndOfFlags(tokens[i]); i++) {
+    const token = tokens[i] as Token;
+    if (!isFlag(token) || !spec.flags.some((flag) => token.text.split('=')[0] === `--${flag.name}`)) continue;
+    i += readFlag(token, tokens.slice(i + 1), spec, flags, []);
+    rest = blankTokens(rest, token, tokens[i]);
+  }
+  if (isBlankLine(rest))
+    throw usageError(`missing the command to run; usage: ${usageLine}`, line.length, { usage: usageLine });
+  const command = parseCommand(rest);
+  if (command.ahead !== undefined)
+    throw usageError(`${name} cannot be nested; usage: ${usageLine}`, 0, { usage: usageLine });
+  return { ...command, line, ahead: { word: name, flags } };
+}
+
+function isEndOfFlags(token: Token | undefined): boolean {
+  return token?.form === 'bare' && token.text === '--';
+}
+
+/** Joins shell arguments into one command line, quoting them as needed so that each remains one token. */
+export function joinShellArguments(args: readonly string[]): string {
+  return args.map((arg, i) => (i === 0 || isSingleToken(arg) ? arg : JSON.stringify(arg))).join(' ');
+}
+
+function isSingleToken(arg: string): boolean {
+  const { argumentTokens, error } = lex(`- ${arg}`);
+  return error === null && argumentTokens.length === 1 && argumentTokens[0]?.text === arg;
+}
+
+interface ClassifiedTokens {
+  readonly positionals: readonly Token[];
+  readonly flags: Readonly<Record<string, unknown>>;
+  readonly node: string | null;
+  /** Tokens of the kind `value`, which are stored or sent as data. */
+  readonly dataTokens: Token[];
+}
+
+function classifyTokens(lexed: LexedLine, spec: CommandSpec, usageLine: string): ClassifiedTokens {
+  const misplaced = lexed.isCall ? lexed.argumentTokens.find(isFlag) : undefined;
+  if (misplaced !== undefined)
+    throw usageError('flags must come after the closing parenthesis', misplaced.start, { usage: usageLine });
+  const tokens = lexed.isCall ? lexed.trailingTokens : lexed.argumentTokens;
+  const dashesIndex = lexed.isCall ? -1 : tokens.findIndex((token) => token.form === 'bare' && token.text === '--');
+  const beforeDashes = dashesIndex === -1 ? tokens : tokens.slice(0, dashesIndex);
+  const positionals: Token[] = [];
+  const flags: Record<string, unknown> = {};
+  const dataTokens: Token[] = [];
+  for (let i = 0; i < beforeDashes.length; i++) {
+    const token = beforeDashes[i] as Token;
+    if (isFlag(token)) i += readFlag(token, beforeDashes.slice(i + 1), spec, flags, dataTokens);
+    else positionals.push(token);
+  }
+  const last = dashesIndex === -1 ? positionals.at(-1) : undefined;
+  const isNode =
+    last?.form === 'bare' &&
+    NODE_TOKEN.test(last.text) &&
+    // Flags can follow `@node`, unless the token is needed as a required argument.
+    (lexed.isCall || last === tokens.at(-1) || positionals.length > countRequiredArguments(spec, flags));
+  const node = isNode ? last.text.slice(1) : null;
+  if (isNode) positionals.pop();
+  const [extra] = lexed.isCall ? positionals : [];
+  if (extra !== undefined)
+    throw usageError('only flags and @node can follow the closing parenthesis', extra.start, { usage: usageLine });
+  if (lexed.isCall) return { positionals: lexed.argumentTokens, flags, node, dataTokens };
+  return {
+    positionals: dashesIndex === -1 ? positionals : positionals.concat(tokens.slice(dashesIndex + 1)),
+    flags,
+    node,
+    dataTokens,
+  };
+}
+
+const NODE_TOKEN = /^@[A-Za-z0-9][A-Za-z0-9._-]{0,31}$/;
+
+function countRequiredArguments(spec: CommandSpec, flags: Readonly<Record<string, unknown>>): number {
+  return spec.arguments.filter((item) => !canOmit(item, flags)).length;
+}
+
+function canOmit(argument: ArgumentSpec, flags: Readonly<Record<string, unknown>>): boolean {
+  const { optional, replacedByFlag } = argument;
+  return optional === true || argument.default !== undefined || isReplacedByFlag(replacedByFlag, flags);
+}
+
+function isReplacedByFlag(insteadFlag: string | undefined, flags: Readonly<Record<string, unknown>>): boolean {
+  return insteadFlag !== undefined && Object.hasOwn(flags, insteadFlag);
+}
+
+function isFlag(token: Token): boolean {
+  return token.form === 'bare' && token.text.startsWith('--');
+}
+
+/** Parses the flag at `token` into `flags`, and returns the number of tokens that its value consumed. */
+function readFlag(
+  token: Token,
+  following: readonly Token[],
+  spec: CommandSpec,
+  flags: Record<string, unknown>,
+  dataTokens: Token[],
+): number {
+  const knownFlags = getSupportedFlags(spec);
+  const [name = '', ...rest] = token.text.slice(2).split('=');
+  const flag = knownFlags.find((item) => item.name === name);
+  if (flag === undefined) {
+    if (name === 'fence') throw usageError('this command does not support --fence', token.start);
+    if (name === 'raw')
+      throw usageError(
+        'this command does not support --raw, because its result is not a plain value: use --json',
+        token.start,
+      );
+    const suggestion = findClosestName(
+      name,
+      knownFlags.map((item) => item.name),
+    );
+    throw usageError(`unknown flag --${name}`, token.start, {
+      suggestion: suggestion === undefined ? undefined : `--${suggestion}`,
+    });
+  }
+  if (Object.hasOwn(flags, name)) throw usageError(`--${name} is specified twice`, token.start);
+  if (flag.kind === 'switch') {
+    if (rest.length > 0) throw usageError(`--${name} takes no value`, token.start);
+    flags[name] = true;
+    return 0;
+  }
+  const isInline = rest.length > 0;
+  const [next, second] = following;
+  if (flag.kind === 'message') {
+    if (isInline || next === undefined || second === undefined || isFlag(next))
+      throw usageError(`--${name} needs a queue and a value, as in --${name} done 5`, token.end);
+    flags[name] = readMessage(next, second);
+    dataTokens.push(second);
+    return countValueTokens(flag.kind);
+  }
+  const value = isInline ? sliceToken(token, name.length + 3) : next;
+  if (value === undefined || (!isInline && isFlag(value))) throw usageError(`--${name} needs a value`, token.end);
+  flags[name] = readValue(value, flag);
+  return isInline ? 0 : 1;
+}
+
+function sliceToken(token: Token, from: number): Token {
+  return { text: token.text.slice(from), start: token.start + from, end: token.end, form: 'bare' };
+}
+
+function readArguments(
+  parts: ClassifiedTokens,
+  spec: CommandSpec,
+  usageLine: string,
+  end: number,
+): Record<string, unknown> {
+  const { positionals, flags } = parts;
+  const parsed: Record<string, unknown> = {};
+  let used = 0;
+  for (const argument of spec.arguments) {
+    if (isReplacedByFlag(argument.replacedByFlag, flags)) continue;
+    const token = positionals[used++];
+    if (token !== undefined && isVariadic(argument.kind)) {
+      const rest = positionals.slice(used - 1);
+      parsed[argument.name] = readVariadic(argument.kind, rest, end);
+      used = positionals.length;
+    } else if (token !== undefined) {
+      parsed[argument.name] = readArgument(token, argument, spec);
+      if (argument.kind === 'value') parts.dataTokens.push(token);
+      // Check for the required follow-up argument here, before the user is asked to confirm the command.
+      const needs = argument.choices?.[token.text]?.needs;
+      if (needs !== undefined && positionals[used] === undefined)
+        throw usageError(`${token.text} needs ${needs}`, end, { usage: usageLine });
+    } else if (argument.default !== undefined) parsed[argument.name] = argument.default;
+    else if (argument.optional !== true)
+      throw usageError(
+        `missing argument <${argument.placeholder?.replace('...', '') ?? argument.name}>; usage: ${usageLine}`,
+        end,
+        {
+          usage: usageLine,
+        },
+      );
+  }
+  const extra = positionals[used];
+  if (extra === undefined) return parsed;
+  const typographic = positionals.find(({ form, text }) => form === 'bare' && TYPOGRAPHIC_QUOTE.test(text));
+  if (typographic !== undefined)
+    throw usageError('typographic quotes do not delimit a string: use straight quotes (")', typographic.start, {
+      usage: usageLine,
+    });
+  throw usageError(spec.tooManyMessage ?? `too many arguments; usage: ${usageLine}`, extra.start, { usage: usageLine });
+}
+
+function readArgument(token: Token, argument: ArgumentSpec, { badPathAdvice }: CommandSpec): unknown {
+  try {
+    return readValue(token, argument);
+  } catch (error) {
+    if (argument.kind !== 'file' || badPathAdvice === undefined) throw error;
+    throw usageError(`${(error as Error).message}. ${badPathAdvice}`, token.start);
+  }
+}
+
+function readVariadic(kind: ArgumentKind, rest: readonly Token[], end: number): unknown {
+  if (kind === 'sides') return readPartitionSides(rest, end);
+  if (kind === 'locks') return readLockNames(rest);
+  return rest.map((token) =>
+    kind === 'receipts' ? readValue(token, { ...RECEIPT_ARGUMENT, kind: 'receipt' }) : token.text,
+  );
+}
+
+const RECEIPT_ARGUMENT = { name: 'receipt', help: '' };
+
+const EFFECTS_BY_SEVERITY: readonly CommandEffect[] = ['none', 'reads', 'changes', 'destroys'];
+
+function getWorstEffect(spec: CommandSpec, args: Readonly<Record<string, unknown>>): CommandEffect {
+  const effects = spec.arguments.map(({ name, choices, effect = 'none' }) =>
+    args[name] === undefined ? 'none' : (choices?.[String(args[name])]?.effect ?? effect),
+  );
+  return effects.reduce(
+    (a, b) => (EFFECTS_BY_SEVERITY.indexOf(b) > EFFECTS_BY_SEVERITY.indexOf(a) ? b : a),
+    spec.effect,
+  );
+}
+
+export function tryParseCommand(line: string): ParsedCommand | null {
+  try {
+    return parseCommand(line);
+  } catch {
+    return null;
+  }
+}

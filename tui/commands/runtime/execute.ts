@@ -1,0 +1,173 @@
+/** Executes command lines for the TUI, line mode and batch files. Every line yields a reply, even on error. */
+import { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../../../protocol/errors.js';
+import { redactSecrets, redactSecretsDeep } from '../../../protocol/secrets/secret-text.js';
+import { CommandCall, type CommandContext, type CommandOutcome } from '../../connection/command-call.js';
+import type { CommandSpec } from '../../syntax/command-spec.js';
+import { lex } from '../../syntax/lexer.js';
+import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '../parser/command-lookup.js';
+import { needsConfirmation } from '../parser/confirm.js';
+import { formatUsage, help } from '../parser/help.js';
+import { parseCommand } from '../parser/parse.js';
+import type { Reply } from './reply.js';
+import { rawValuesOf } from './reply-presentation.js';
+import { withStoredNames } from './stored-names.js';
+
+/** Parses and runs one line. Never rejects: errors are in the reply. Aborting `signal` cancels the command. */
+export async function executeLine(line: string, context: CommandContext, signal: AbortSignal): Promise<Reply> {
+  let command: ParsedCommand;
+  try {
+    command = parseCommand(line);
+  } catch (error) {
+    return errorReply(line, error, null);
+  }
+  return executeCommand(command, context, signal);
+}
+
+/** Runs a parsed command. Never rejects. */
+export async function executeCommand(
+  command: ParsedCommand,
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<Reply> {
+  const started = performance.now();
+  const elapsed = () => (command.effect === 'none' ? null : roundToMicroseconds(performance.now() - started));
+  const call = new CommandCall(command, context, signal, helpResult);
+  const traceField = () => (call.traceReport === undefined ? {} : { trace: call.traceReport });
+  try {
+    const rejection = checkAllowed(command, context);
+    if (rejection !== null) throw rejection;
+    const definition = getCommandDefinition(command.word);
+    if (!SECTIONS_WITHOUT_DATA.has(definition.section)) await call.awaitBootstrap();
+    const invoke = async () => definition.run(await withStoredNames(command, call), call);
+    const { ahead } = command;
+    const outcome =
+      ahead === undefined
+        ? await invoke()
+        : await getCommandDefinition(ahead.word).run({ arguments: { command: invoke }, flags: ahead.flags }, call);
+    // With `--raw`, only the exit code can show a script that there is no value.
+    const hasNoValue = rawValuesOf(command, outcome)?.length === 0;
+    const reply = successReply(command.line, hasNoValue ? { ...outcome, unwell: true } : outcome, elapsed());
+    return attachCommand(command, { ...reply, ...traceField() });
+  } catch (error) {
+    return attachCommand(command, { ...errorReply(command.line, error, elapsed()), ...traceField() });
+  }
+}
+
+/** Attaches the parsed command to the reply. The command's notes precede those of the result. */
+function attachCommand(command: ParsedCommand, reply: Reply): Reply {
+  const notes = [...command.notes, ...(reply.notes ?? [])];
+  return { ...reply, parsed: command, ...(notes.length === 0 ? {} : { notes }) };
+}
+
+export function errorReply(line: string, error: unknown, ms: number | null): Reply {
+  const failure = error instanceof ConcordError ? error : new ConcordError('INTERNAL', String(error));
+  const { code, message, definite, details } = failure;
+  const hint = code === 'NOT_ALLOWED' ? READONLY_HINT : code === 'USAGE' ? usageHint(line) : cliHint(failure);
+  return {
+    command: redactSecrets(line),
+    ok: false,
+    result: null,
+    error: { code, message: redactSecrets(message), definite, hint, details: redactSecretsDeep(details) },
+    node: stringDetail(details, 'node'),
+    group: stringDetail(details, 'group'),
+    term: numberDetail(details, 'term'),
+    index: numberDetail(details, 'index'),
+    ms,
+  };
+}
+
+function usageHint(line: string): string {
+  const name = resolveCommandName(lex(line).nameToken?.text ?? '');
+  return name === undefined ? 'Run `help` to list the commands.' : `Run \`help ${name}\` for usage.`;
+}
+
+const READONLY_HINT = 'To make changes, run concord without --readonly.';
+
+/** Commands in these help sections use no stored data, so they need not wait for a new cluster to bootstrap. */
+const SECTIONS_WITHOUT_DATA: ReadonlySet<string> = new Set<CommandSpec['section']>(['nodes', 'cluster', 'terminal']);
+
+function helpResult(word: string | undefined): object {
+  const name = word === undefined ? undefined : resolveCommandName(word);
+  return { word: name ?? null, usage: formatUsage(name ?? 'help'), text: help(word) };
+}
+
+function checkAllowed(command: ParsedCommand, context: CommandContext): ConcordError | null {
+  const { effect, word } = command;
+  if (context.options.readonly && (effect === 'changes' || effect === 'destroys'))
+    return new ConcordError('NOT_ALLOWED', `${word} is not allowed in read-only mode`);
+  if (needsConfirmation(command)) return new ConcordError('CONFIRM');
+  return null;
+}
+
+export function successReply(line: string, outcome: CommandOutcome, elapsed_ms: number | null): Reply {
+  const { result, node, group, term, index, ms, found, unwell, unavailable, notes } = outcome;
+  const reply: Reply = {
+    command: line,
+    ok: true,
+    result,
+    error: null,
+    node: node ?? null,
+    group: group ?? null,
+    term: term ?? null,
+    index: index ?? null,
+    ms: ms === undefined ? elapsed_ms : roundToMicroseconds(ms),
+  };
+  return {
+    ...reply,
+    ...(found === undefined ? {} : { found }),
+    ...(unwell === undefined ? {} : { unwell }),
+    ...(unavailable === undefined ? {} : { unavailable }),
+    ...(notes === undefined ? {} : { notes }),
+  };
+}
+
+function roundToMicroseconds(ms: number): number {
+  return Math.round(ms * 1000) / 1000;
+}
+
+function stringDetail(details: ErrorDetails, name: string): string | null {
+  const value = details[name];
+  return typeof value === 'string' ? value : null;
+}
+
+function numberDetail(details: ErrorDetails, name: string): number | null {
+  const value = details[name];
+  return typeof value === 'number' ? value : null;
+}
+
+/** The next step after an error, for a user of the CLI. The library's own hints name options and methods instead. */
+const CLI_HINTS: Partial<Record<ErrorCode, string>> = {
+  TLS_NEEDED:
+    'CONCORD_SECRET is unset or empty: set it, or pass --secret-file. An operator creates a secret with `user`. A node needs the cert, key and ca of its cluster.',
+  LOGIN_FAILED:
+    'Pass the complete secret with --secret-file or CONCORD_SECRET. An operator can create a new secret with `user NAME secret`.',
+  FORBIDDEN:
+    'Ask an operator to grant the permission with `user`. Permissions apply to queues, locks, semaphores, keys and files by name.',
+  NO_SUCH_USER: 'Run `users` to list the users. To create a user, grant a permission, as in `user NAME read all`.',
+  USER_LIMIT: 'Remove unused users with `user NAME remove`.',
+  NO_LEADER: 'Retry shortly. If the error persists, run `concord health`.',
+  NO_SUCH_GROUP: 'Run `groups` to list the Raft groups.',
+  DEADLINE: 'Increase --timeout, or run `health` to check the cluster.',
+  INVALID: 'Run `help COMMAND` for the valid arguments.',
+  QUEUE_FULL:
+    'Consume or purge messages first. If the queue has reached its limit of deduplication IDs, lower its dedup-window setting.',
+  NOT_FOUND: 'Run `peek QUEUE` to list the remaining messages.',
+  WOULD_BLOCK: 'Use --wait to wait for it. To see its holders, run `lock NAME`, or `sem NAME` for a semaphore.',
+  LOCK_TIMEOUT:
+    'Increase --wait. `lock NAME` shows the holders of a lock, and `revoke NAME` revokes it. `sem NAME` shows a semaphore.',
+  NOT_HOLDER:
+    'Your lock or permits may have expired. To see the current holders, run `lock NAME`, or `sem NAME` for a semaphore.',
+  NO_SUCH_SEMAPHORE: 'Create the semaphore with `sem NAME set PERMITS`.',
+  NO_SUCH_FILE: 'Run `ls` to list files, or `versions PATH` for earlier versions. To read a cache key, use `read`.',
+  TOO_FEW_COPIES: 'Run `nodes`: a majority of the nodes must be up and have free disk space.',
+  TRANSFER_FAILED: 'Run `nodes`: the target node must be up and caught up.',
+  FAULTS_OFF: 'Start the nodes with --faults: `concord --temp`, or `concord down` and then `concord up --faults`.',
+  UNKNOWN_NODE: 'Run `nodes` to list the nodes.',
+  REMOVAL_BLOCKED: 'For details, run `concord doctor`.',
+  NOT_RUNNING: 'Start the node with `start NODE`.',
+};
+
+export function cliHint({ code, hint }: Pick<ConcordError, 'code' | 'hint'>): string {
+  // A hint that differs from the default of its error code is more specific, so it takes precedence.
+  return hint === CODES[code].hint ? (CLI_HINTS[code] ?? hint) : hint;
+}

@@ -1,0 +1,39 @@
+/** The reply to a CLI command, which the TUI, line mode and batch files render. */
+import type { TraceReport } from '../../../protocol/client/types.js';
+import type { ErrorCode } from '../../../protocol/errors.js';
+import type { UnavailableParts } from '../../connection/command-call.js';
+import type { ParsedCommand } from '../parser/command-lookup.js';
+
+export interface ReplyError {
+  readonly code: ErrorCode;
+  readonly message: string;
+  /** If false, the command may have taken effect. */
+  readonly definite: boolean;
+  readonly hint: string;
+  readonly details: Readonly<Record<string, unknown>>;
+}
+
+/** A command's reply. Required keys are always present, and null if they have no value. */
+export interface Reply {
+  /** The command as typed. */
+  readonly command: string;
+  /** Used for human-readable output, and omitted from JSON. Absent if the line could not be parsed. */
+  readonly parsed?: ParsedCommand;
+  readonly ok: boolean;
+  readonly result: unknown;
+  readonly error: ReplyError | null;
+  readonly node: string | null;
+  readonly group: string | null;
+  readonly term: number | null;
+  readonly index: number | null;
+  readonly ms: number | null;
+  /** Present if the requested item does not exist, as after `dequeue` on an empty queue. */
+  readonly found?: false;
+  /** Set if the command succeeded but found a problem. It affects the exit code, and is omitted from JSON. */
+  readonly unwell?: true;
+  /** Present if the result is partial. */
+  readonly unavailable?: UnavailableParts;
+  readonly trace?: TraceReport;
+  /** Human-readable remarks. The CLI prints them to standard error. */
+  readonly notes?: readonly string[];
+}

@@ -1,0 +1,156 @@
+/** The global options of `concord`, which can precede or follow a command. */
+import { type Command, InvalidArgumentError } from 'commander';
+import { ConcordError } from '../../protocol/errors.js';
+import { isAddress } from '../../protocol/platform/address.js';
+import type { FaultMode } from '../supervisor/types.js';
+import { parseWaitTime } from '../syntax/value.js';
+import type { LoginSource } from './login.js';
+
+export interface GlobalOptions {
+  readonly connect: readonly string[];
+  readonly login: LoginSource;
+  /** Present if `connect` and `login` come from the settings of this machine's node. */
+  readonly isOwnNode?: true;
+  /** The path from `--secret-file`; null if the secret comes from another source. */
+  readonly secretFile: string | null;
+  readonly cluster: string;
+  readonly clientId: string;
+  readonly temp: boolean;
+  /** The local cluster's configuration file; null for the bundled one. */
+  readonly config: string | null;
+  /** The local cluster's data directory; null for the one in its configuration. */
+  readonly data: string | null;
+  readonly faults: boolean;
+  readonly faultsHoldWrites: boolean;
+  readonly plain: boolean;
+  readonly json: boolean;
+  /** Print only the values of results. This is `--raw` before the command, which can also have its own `--raw`. */
+  readonly raw: boolean;
+  readonly readonly: boolean;
+  readonly ascii: boolean;
+  readonly follow: boolean;
+  readonly stopOnError: boolean;
+  /** Timeout of each command, in ms. */
+  readonly timeout: number;
+  /** `--timeout` in ms, if it was given for a single command. It then also limits how long that command waits. */
+  readonly explicitTimeout?: number;
+}
+
+const DEFAULT_TIMEOUT_MS = 5000;
+
+export const DEFAULT_OPTIONS: GlobalOptions = {
+  connect: [],
+  login: { by: 'variable' },
+  secretFile: null,
+  cluster: '',
+  clientId: '',
+  temp: false,
+  config: null,
+  data: null,
+  faults: false,
+  faultsHoldWrites: false,
+  plain: false,
+  json: false,
+  raw: false,
+  readonly: false,
+  ascii: false,
+  follow: true,
+  stopOnError: false,
+  timeout: DEFAULT_TIMEOUT_MS,
+};
+
+/** Registers the global options without defaults, so that an option that is not given stays unset. */
+export function addGlobalOptions(command: Command): Command {
+  return command
+    .option(
+      '--connect <host:port,...>',
+      'connect to these addresses or to a named cluster (default: CONCORD_CONNECT, the node installed on this machine, or the local cluster)',
+      parseAddresses,
+    )
+    .option('--secret-file <file>', 'read the login secret from this file (default: CONCORD_SECRET)')
+    .option('--cluster <name>', 'connect only if the cluster has this name')
+    .option('--client-id <name>', 'set the client name that `sessions` and `locks` show')
+    .option('--temp', 'start a temporary cluster on free ports, and delete it on exit')
+    .option('--config <file>', 'use the local cluster that this configuration file describes')
+    .option('--data <directory>', "store the local cluster's data in this directory")
+    .option('--faults', 'enable fault injection on local nodes (always enabled with --temp)')
+    .option(
+      '--faults-hold-writes',
+      'enable fault injection and buffer writes until fsync, so that `kill` simulates a power failure',
+    )
+    .option('--plain', 'use line mode instead of the full-screen interface')
+    .option('--json', 'print one JSON object per command')
+    .option('--readonly', 'reject commands that change anything')
+    .option('--ascii', 'draw the screen with ASCII characters only')
+    .option('--no-follow', 'fail with NOT_LEADER or NO_LEADER instead of following redirects and waiting for elections')
+    .option('--stop-on-error', 'exit after the first command that fails')
+    .option(
+      '--timeout <duration>',
+      'set the timeout for each command, such as 200ms or 2m (default: 5s)',
+      parseTimeout,
+    );
+}
+
+export function faultModeOf(options: Pick<GlobalOptions, 'faults' | 'faultsHoldWrites'>): FaultMode | undefined {
+  if (options.faultsHoldWrites) return 'hold-writes';
+  return options.faults ? 'on' : undefined;
+}
+
+/**
+ * Resolves the cluster's addresses and login. With `useDefaultCluster`, an unspecified cluster comes from
+ * CONCORD_CONNECT or this machine's node. Commands that benchmark or break a cluster must not set it.
+ * @throws ConcordError USAGE, BAD_CONFIG
+ */
+export async function resolveAddresses(options: GlobalOptions, useDefaultCluster: boolean): Promise<GlobalOptions> {
+  const { connect, temp, config, data } = options;
+  const fromEnv = process.env['CONCORD_CONNECT'] ?? '';
+  const isUnspecified = useDefaultCluster && connect.length === 0 && !temp && config === null && data === null;
+  if (!isUnspecified || fromEnv === '') {
+    const own = isUnspecified ? await findOwnConnection() : null;
+    if (own !== null) return { ...options, ...own, isOwnNode: true };
+    return { ...options, ...(await resolveConnection(connect, options)) };
+  }
+  try {
+    return { ...options, ...(await resolveConnection(parseAddresses(fromEnv), options)) };
+  } catch (error) {
+    const code = error instanceof ConcordError ? error.code : 'USAGE';
+    throw new ConcordError(code, `CONCORD_CONNECT: ${(error as Error).message}`);
+  }
+}
+
+/** Resolves a cluster name to its addresses; addresses pass through. @throws ConcordError USAGE, BAD_CONFIG */
+async function resolveConnection(
+  connect: readonly string[],
+  { secretFile }: Pick<GlobalOptions, 'secretFile'>,
+): Promise<Pick<GlobalOptions, 'connect' | 'login'>> {
+  const [name = ''] = connect;
+  const loginFor = (file: string | null): LoginSource => (file === null ? { by: 'variable' } : { by: 'secret', file });
+  if (!CLUSTER_NAME_PATTERN.test(name)) return { connect, login: loginFor(secretFile) };
+  const { clustersFilePath, findNamedCluster, withKnownMembers } = await import('./named-clusters.js');
+  const named = findNamedCluster(name, clustersFilePath());
+  return { connect: withKnownMembers(named), login: loginFor(secretFile ?? named.secretFile) };
+}
+
+/** Returns the connection settings of this machine's node; null if there is none or this user cannot read them. */
+async function findOwnConnection(): Promise<Pick<GlobalOptions, 'connect' | 'login'> | null> {
+  const { findOwnNode, connectionForNode } = await import('./own-node.js');
+  const node = findOwnNode();
+  return node === null ? null : connectionForNode(node);
+}
+
+/** Distinguishes a cluster name from addresses: a name has neither a port nor a comma. */
+const CLUSTER_NAME_PATTERN = /^[^\s:,]+$/;
+
+function parseAddresses(text: string): string[] {
+  if (CLUSTER_NAME_PATTERN.test(text)) return [text];
+  const list = text.split(',');
+  const invalid = list.find((address) => !isAddress(address));
+  if (invalid !== undefined) throw new InvalidArgumentError(`Expected host:port, got ${JSON.stringify(invalid)}.`);
+  return list;
+}
+
+function parseTimeout(text: string): number {
+  const ms = parseWaitTime(text);
+  if (ms === undefined || ms === 0) throw new InvalidArgumentError('Expected a duration such as 200ms, 5s, 2m or 1h.');
+  return ms;
+}

@@ -1,0 +1,135 @@
+/**
+ * The node of this machine, from the file that `concord-node setup` wrote or from `CONCORD_NODE_*` variables. A user
+ * who can read its key has all of its permissions: that is how root creates the first operator.
+ */
+import { accessSync, constants, readFileSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { parse } from 'yaml';
+import {
+  filterValidAddresses,
+  MEMBER_ADDRESSES_FILE,
+  readMemberAddresses,
+} from '../../protocol/config/member-addresses.js';
+import { parseQuantity } from '../../protocol/config/quantity.js';
+import { unquote } from '../../protocol/config/setting-text.js';
+import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../../protocol/config/settings.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { formatAddress, isAddress, parseAddress } from '../../protocol/platform/address.js';
+import type { CertificatePaths } from '../../protocol/tls/certificate-files.js';
+import { decodeTextFile } from '../../protocol/util/text-decoding.js';
+import { tryOr } from '../platform/control-flow.js';
+import type { LoginSource } from './login.js';
+
+type EnvVariables = Readonly<Record<string, string | undefined>>;
+
+/** The settings of a node that the CLI needs. They are not validated: `concord-node --check` does that. */
+export interface OwnNode {
+  /** The settings file; '' if the node is configured by variables alone. */
+  readonly file: string;
+  readonly isFromVariables: boolean;
+  readonly id: string;
+  readonly listen: string;
+  readonly address: string;
+  /** The addresses in `peers` and `join`. */
+  readonly seeds: readonly string[];
+  readonly http: string;
+  readonly data: string;
+  /** The setting `log_file`, if it names a file; otherwise ''. */
+  readonly logFile: string;
+  readonly files: CertificatePaths;
+  readonly numbers: { readonly memory_budget: number; readonly log_budget: number; readonly connections: number };
+}
+
+export function isReadable(path: string): boolean {
+  try {
+    accessSync(path, constants.R_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Returns null if this machine has no node whose settings this user can read. @throws ConcordError BAD_CONFIG */
+export function findOwnNode(variables: EnvVariables = process.env): OwnNode | null {
+  const configPath = variables[toEnvVarName('config')] ?? '';
+  const hasVariables = configPath !== '' || Boolean(variables[toEnvVarName('listen')]);
+  const file = configPath !== '' ? resolve(configPath) : isReadable(NODE_CONFIG_FILE) ? NODE_CONFIG_FILE : '';
+  // A settings file that was named but is unreadable must be an error, or the command would start a local cluster.
+  return file === '' && !hasVariables ? null : { ...readOwnNode(file, variables), isFromVariables: hasVariables };
+}
+
+/** Variables override the file, as they do for the node. @throws ConcordError BAD_CONFIG */
+export function readOwnNode(file: string, variables: EnvVariables = process.env): OwnNode {
+  const stored = file === '' ? {} : readSettings(file);
+  const variable = (name: string) => unquote(variables[toEnvVarName(name)] ?? '');
+  const value = (name: string): unknown => variable(name) || (stored[name] ?? '');
+  const text = (name: string) => String(value(name));
+  const path = (name: string) => (text(name) === '' ? '' : resolve(variable(name) ? '.' : dirname(file), text(name)));
+  const number = (name: keyof OwnNode['numbers']) => parseQuantity(text(name), 'bytes') ?? SETTINGS[name].default;
+  const peers = parsePeers(value('peers'));
+  const [id, listen] = [text('id'), text('listen')];
+  return {
+    file,
+    isFromVariables: false,
+    id,
+    listen,
+    address: text('advertise') || toLocalAddress(listen),
+    seeds: [...peers, ...text('join').split(',')].map((address) => address.trim()),
+    http: text('http'),
+    data: path('data'),
+    logFile: text('log_file') === 'stdout' ? '' : path('log_file'),
+    files: { cert: path('cert'), key: path('key'), ca: path('ca'), tls_name: text('tls_name') },
+    numbers: {
+      memory_budget: number('memory_budget'),
+      log_budget: number('log_budget'),
+      connections: number('connections'),
+    },
+  };
+}
+
+/** The addresses and the login for the node's cluster. Returns null if this user cannot log in as the node. */
+export function connectionForNode(
+  node: OwnNode,
+): { readonly connect: readonly string[]; readonly login: LoginSource } | null {
+  const connect = clusterAddresses(node);
+  if (connect.length === 0) return null;
+  // Without a certificate, the settings file alone does not replace the local cluster.
+  if (node.files.cert === '') return node.isFromVariables ? { connect, login: { by: 'variable' } } : null;
+  return isReadable(node.files.key) ? { connect, login: { by: 'node', ...node.files } } : null;
+}
+
+/** Returns the node's address, then those of all other known members, because the node itself can be down. */
+export function clusterAddresses({ address, seeds, data, files }: OwnNode): string[] {
+  const isFromSetup = dirname(files.cert) === dirname(MEMBER_ADDRESSES_FILE);
+  const recorded = [...readStoredAddresses(data), ...(isFromSetup ? readMemberAddresses() : [])];
+  return filterValidAddresses([address, ...recorded, ...seeds]);
+}
+
+/** Returns the addresses in the node's `identity.json`; none if that file is missing or corrupt. */
+function readStoredAddresses(data: string): unknown[] {
+  if (data === '') return [];
+  return tryOr(() => Object.values(JSON.parse(readFileSync(join(data, 'identity.json'), 'utf8')).addresses), []);
+}
+
+/** The addresses in a YAML map, or in the text `n1=host:port,n2=host:port`. */
+function parsePeers(peers: unknown): string[] {
+  if (typeof peers === 'object' && peers !== null) return Object.values(peers).map(String);
+  return String(peers)
+    .split(',')
+    .map((peer) => peer.slice(peer.indexOf('=') + 1));
+}
+
+function toLocalAddress(listen: string): string {
+  if (!isAddress(listen)) return listen;
+  const { host, port } = parseAddress(listen);
+  return formatAddress(host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '::1' : host, port);
+}
+
+/** @throws ConcordError BAD_CONFIG */
+function readSettings(file: string): Readonly<Record<string, unknown>> {
+  try {
+    return parse(decodeTextFile(readFileSync(file))) ?? {};
+  } catch (error) {
+    throw new ConcordError('BAD_CONFIG', `${file}: ${(error as Error).message}`);
+  }
+}

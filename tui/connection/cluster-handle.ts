@@ -1,0 +1,172 @@
+/** Connects the CLI or TUI to its cluster on first use: locally through the supervisor, or else by address. */
+
+import { connect } from '../../protocol/client/index.js';
+import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
+import { createLoginEnv, type LoginSource } from '../config/login.js';
+import { attachOrStartSupervisor, findSupervisor } from '../supervisor/attach.js';
+import { ReconnectingSupervisor } from '../supervisor/reconnecting-supervisor.js';
+import type { FaultMode, LocalNode, Supervisor } from '../supervisor/types.js';
+import type { CommandContext } from './command-call.js';
+import { OwnLocks } from './own-locks.js';
+import { TargetSelection } from './selection.js';
+
+/** A value that is opened once for all callers. After a failure, the next caller retries. */
+export class Lazy<T> {
+  readonly #open: () => Promise<T>;
+  #opening: Promise<T> | null = null;
+  #value: T | undefined;
+
+  constructor(open: () => Promise<T>) {
+    this.#open = open;
+  }
+
+  get value(): T | undefined {
+    return this.#value;
+  }
+
+  get(): Promise<T> {
+    this.#opening ??= this.#start();
+    return this.#opening;
+  }
+
+  async #start(): Promise<T> {
+    try {
+      this.#value = await this.#open();
+      return this.#value;
+    } catch (error) {
+      this.#opening = null;
+      throw error;
+    }
+  }
+}
+
+export interface ClusterHandleOptions {
+  /** Addresses "host:port"; empty for the local cluster. */
+  readonly connect: readonly string[];
+  readonly login?: LoginSource;
+  /** The name that the cluster must have; '' accepts any. */
+  readonly cluster: string;
+  /** '' for a random client ID. */
+  readonly clientId: string;
+  /** Start a temporary local cluster, which is deleted on exit. */
+  readonly temp: boolean;
+  /** The local cluster's configuration file. null or absent selects the default, as it does for `data`. */
+  readonly config?: string | null;
+  readonly data?: string | null;
+  /** The fault injection mode of nodes that this client starts. Default: on if temporary, otherwise off. */
+  readonly faults?: FaultMode;
+  /** Number of nodes of a new local cluster. Default: 3. */
+  readonly nodes?: number;
+  readonly follow: boolean;
+  readonly readonly: boolean;
+  readonly timeout_ms: number;
+  /** A timeout that also limits commands which have a longer timeout of their own. */
+  readonly explicit_timeout_ms?: number;
+}
+
+const LOCAL_CONNECT_TIMEOUT_MS = 30_000;
+
+/** The connections of a CLI or TUI process: to the cluster, and to the supervisor of local nodes. */
+export class ClusterHandle {
+  readonly context: CommandContext;
+  readonly loginEnv: ReturnType<typeof createLoginEnv>;
+  readonly #options: ClusterHandleOptions;
+  readonly #supervisor = new Lazy(() => this.#attach());
+  readonly #cluster = new Lazy(() => this.#connect());
+
+  constructor(options: ClusterHandleOptions) {
+    this.#options = options;
+    const { timeout_ms, explicit_timeout_ms, readonly, connect, login = { by: 'variable' } } = options;
+    // Local nodes need no authentication.
+    this.loginEnv = connect.length > 0 ? createLoginEnv(login) : { env: realEnv(), secretTemplate: null };
+    this.context = {
+      secretTemplate: this.loginEnv.secretTemplate,
+      cluster: () => this.#cluster.get(),
+      supervisor: () => this.#supervisor.get(),
+      view: new TargetSelection(),
+      locks: new OwnLocks(),
+      options: { timeout_ms, readonly, ...(explicit_timeout_ms === undefined ? {} : { explicit_timeout_ms }) },
+    };
+  }
+
+  /** The cluster, if it is already connected. */
+  get cluster(): Cluster | undefined {
+    return this.#cluster.value;
+  }
+
+  /** The supervisor, if there is one and it is already attached. */
+  get supervisor(): Supervisor | undefined {
+    return this.#supervisor.value ?? undefined;
+  }
+
+  get nodesStoppedOnExit(): readonly string[] {
+    const { supervisor } = this;
+    return supervisor?.isLastAttached === true
+      ? supervisor.nodes.filter(({ pid }) => pid !== null).map(({ id }) => id)
+      : [];
+  }
+
+  /** Starts connecting before the first command. If that fails, the first command gets the error. */
+  preconnect(): void {
+    this.#cluster.get().catch(() => {});
+  }
+
+  /** Closes the open connections. A connection that is still being opened ends with the process. */
+  async close(): Promise<void> {
+    await this.cluster?.close();
+    await this.supervisor?.detach();
+  }
+
+  async #attach(): Promise<Supervisor | null> {
+    const { connect, temp, config = null, data = null, nodes, faults = temp ? 'on' : 'off' } = this.#options;
+    if (connect.length > 0) return null;
+    const options = { config, data, temp, faults, ...(nodes === undefined ? {} : { nodes }) };
+    const supervisor = await attachOrStartSupervisor(options);
+    // No other client uses a temporary cluster, so none can take over from its supervisor.
+    if (temp) return supervisor;
+    return new ReconnectingSupervisor(supervisor, {
+      findRunning: () => findSupervisor(options),
+      findOrStart: () => attachOrStartSupervisor(options),
+    });
+  }
+
+  async #connect(): Promise<Cluster> {
+    const supervisor = await this.#supervisor.get();
+    const { timeout_ms } = this.#options;
+    if (supervisor === null) return connect(this.#connectOptions(this.#options.connect, timeout_ms));
+    await waitForRunningNode(supervisor);
+    const addresses = supervisor.nodes.map((node) => node.address);
+    return connect(this.#connectOptions(addresses, Math.max(LOCAL_CONNECT_TIMEOUT_MS, timeout_ms)));
+  }
+
+  #connectOptions(nodes: readonly string[], timeout_ms: number): ConnectOptions {
+    const { cluster, clientId, follow } = this.#options;
+    return {
+      nodes,
+      follow,
+      timeout_ms,
+      // Passing `env` disables the keepalive thread. That is safe: the CLI never blocks its event loop for long.
+      env: this.loginEnv.env,
+      ...(cluster === '' ? {} : { cluster }),
+      ...(clientId === '' ? {} : { clientId }),
+    };
+  }
+}
+
+/** Waits for a running node, because an earlier connect would fail and back off. @throws ConcordError START_FAILED */
+function waitForRunningNode(supervisor: Supervisor): Promise<void> {
+  let unsubscribe = () => {};
+  const running = new Promise<void>((resolve, reject) => {
+    const check = (nodes: readonly LocalNode[]) => {
+      if (nodes.some((node) => node.state === 'running')) resolve();
+      if (nodes.some((node) => node.state === 'starting')) return;
+      const reasons = nodes.map((node) => `${node.id} is ${node.state}${node.reason === '' ? '' : `: ${node.reason}`}`);
+      reject(new ConcordError('START_FAILED', `no node is running: ${reasons.join('; ')}`));
+    };
+    unsubscribe = supervisor.watch(check);
+    check(supervisor.nodes);
+  });
+  return running.finally(unsubscribe);
+}

@@ -1,0 +1,300 @@
+/** What a running CLI command can use: the cluster, the supervisor of local nodes, a timeout and cancellation. */
+import type { Readable } from 'node:stream';
+import type { CallOptions, Cluster, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { type Fence, formatFence } from '../../protocol/schema/fence.js';
+import type { SecretTemplate } from '../config/login.js';
+import type { Supervisor } from '../supervisor/types.js';
+import { findClosestName } from '../syntax/closest-name.js';
+import { WAIT_MS_MAX } from '../syntax/limits.js';
+import { compareNames } from '../syntax/names.js';
+import { waitForBootstrap } from './bootstrap-wait.js';
+import type { OwnLocks } from './own-locks.js';
+import { AUTO, type TargetSelection } from './selection.js';
+
+/** After this delay, a blocked command reports what it is waiting for. */
+const WAIT_NOTICE_DELAY_MS = 250;
+
+/** The dependencies that all commands of one CLI or TUI process share. */
+export interface CommandContext {
+  /** Resolves when the cluster is connected. @throws ConcordError if it cannot be reached or started */
+  cluster(): Promise<Cluster>;
+  /** Resolves with the supervisor of the local nodes; null for a remote cluster. @throws ConcordError */
+  supervisor(): Promise<Supervisor | null>;
+  readonly view: TargetSelection;
+  /** The TLS name and root that new users' secrets inherit. null or absent if authentication is disabled. */
+  readonly secretTemplate?: SecretTemplate | null;
+  readonly locks: OwnLocks;
+  /** Receives progress messages of a long command, one line at a time. */
+  readonly onProgress?: (text: string) => void;
+  /** Receives live counters. Each text replaces the previous one, and '' clears the display. */
+  readonly onMeter?: (text: string) => void;
+  /** Returns the Raft groups of a recorded cluster. Absent if the cluster is live. */
+  readonly groups?: () => GroupDirectory;
+  /** Returns the TUI's history as a recording file. Absent outside the TUI. */
+  readonly exportRecording?: () => Buffer;
+  /** Absent if commands have no standard input or output, as in the TUI. */
+  readonly streams?: RawStreams;
+  readonly options: {
+    readonly timeout_ms: number;
+    /** A timeout that also limits commands which have a longer one of their own. If absent, their own applies. */
+    readonly explicit_timeout_ms?: number;
+    readonly readonly: boolean;
+  };
+}
+
+export type GroupDirectory = Pick<Cluster, 'groups' | 'groupOf'>;
+
+export interface RawStreams {
+  /** Returns stdin to the first caller. null if another command has taken it, or if commands are read from it. */
+  input(): Readable | null;
+  /** Standard output for raw bytes; null if only replies may be written to it. */
+  readonly output: {
+    write(bytes: Uint8Array): Promise<void>;
+    readonly closed: boolean;
+  } | null;
+}
+
+/** The Raft groups and nodes whose part of a result is missing. */
+export interface UnavailableParts {
+  readonly groups: readonly string[];
+  readonly nodes: readonly string[];
+}
+
+/** A CLI command's result, plus the response metadata that goes into its `Reply`. */
+export interface CommandOutcome<R = unknown> {
+  readonly result: R;
+  readonly node?: string;
+  readonly group?: string;
+  readonly term?: number;
+  readonly index?: number;
+  readonly ms?: number;
+  readonly found?: false;
+  readonly unwell?: true;
+  readonly unavailable?: UnavailableParts;
+  readonly notes?: readonly string[];
+}
+
+export function outcomeOf<R>(receipt: Receipt, result: R): CommandOutcome<R> {
+  const { node, group, term, index, ms } = receipt;
+  // A node's response about itself has no Raft group and no log index.
+  return group === '' ? { result, node, ms } : { result, node, group, term, index, ms };
+}
+
+/** Runs a library call, and returns its value and last response metadata (undefined if it sent no request). */
+export async function captureReceipt<T>(
+  options: CallOptions,
+  run: (options: CallOptions) => Promise<T>,
+): Promise<{ readonly value: T; readonly receipt: Receipt | undefined }> {
+  let last: Receipt | undefined;
+  const onReceipt = (receipt: Receipt) => {
+    last = receipt;
+  };
+  const value = await run({ ...options, onReceipt });
+  return { value, receipt: last };
+}
+
+/** Runs a library call, and wraps its value as an outcome. `group` is used if the call sent no request. */
+export async function runForOutcome<R>(
+  group: string,
+  options: CallOptions,
+  run: (options: CallOptions) => Promise<R>,
+): Promise<CommandOutcome<R>> {
+  const { value, receipt } = await captureReceipt(options, run);
+  return receipt === undefined ? { result: value, group } : outcomeOf(receipt, value);
+}
+
+/** Runs a library call. Returns its value, and `toOutcome`, which adds the call's response metadata to a result. */
+export async function runWithReceipt<T>(
+  call: CommandCall,
+  run: (options: CallOptions, cluster: Cluster) => Promise<T>,
+): Promise<{ readonly entry: T; readonly toOutcome: <R>(result: R) => CommandOutcome<R> }> {
+  const cluster = await call.cluster();
+  const { value, receipt } = await captureReceipt(call.callOptions(call.node), (options) => run(options, cluster));
+  return { entry: value, toOutcome: (result) => (receipt === undefined ? { result } : outcomeOf(receipt, result)) };
+}
+
+/** The parts that every parsed command has, in addition to its own arguments. */
+export interface CommandBasics {
+  readonly node: string | null;
+  readonly line: string;
+  readonly flags: { readonly timeout?: number; readonly json?: true; readonly fence?: Fence };
+}
+
+/** One execution of a CLI command. */
+export class CommandCall {
+  readonly view: TargetSelection;
+  readonly locks: OwnLocks;
+  /** The TLS name and root that new users' secrets inherit; null if authentication is disabled. */
+  readonly secretTemplate: SecretTemplate | null;
+  readonly #command: CommandBasics;
+  readonly #context: CommandContext;
+  readonly #signal: AbortSignal;
+  readonly getHelp: (commandName: string | undefined) => object;
+  readonly line: string;
+  /** Records the command's spans, which `traceReport` then summarizes. Undefined unless the command is traced. */
+  trace: Trace | undefined;
+  traceReport: TraceReport | undefined;
+  #lastProgress = '';
+
+  constructor(
+    command: CommandBasics,
+    context: CommandContext,
+    signal: AbortSignal,
+    getHelp: (commandName: string | undefined) => object,
+  ) {
+    this.getHelp = getHelp;
+    this.line = command.line;
+    this.view = context.view;
+    this.locks = context.locks;
+    this.secretTemplate = context.secretTemplate ?? null;
+    this.#command = command;
+    this.#context = context;
+    this.#signal = signal;
+  }
+
+  /** The value of `--timeout`, or undefined if it was not given. */
+  get explicit_timeout_ms(): number | undefined {
+    return this.#command.flags.timeout ?? this.#context.options.explicit_timeout_ms;
+  }
+
+  get timeout_ms(): number {
+    return this.explicit_timeout_ms ?? this.#context.options.timeout_ms;
+  }
+
+  /** The node that was selected with `@` or by `use`, if any. */
+  get node(): string | undefined {
+    return this.namedNode ?? (this.view.use === AUTO ? undefined : this.view.use);
+  }
+
+  reportProgress(text: string): void {
+    if (text === this.#lastProgress) return;
+    this.#lastProgress = text;
+    this.#context.onProgress?.(text);
+  }
+
+  /** Awaits `promise`. If the command may wait and is still pending after a short delay, reports `text`. */
+  async withWaitNotice<T>(text: string, wait_ms: number, promise: Promise<T>): Promise<T> {
+    const timer = wait_ms > 0 ? setTimeout(() => this.reportProgress(text), WAIT_NOTICE_DELAY_MS) : undefined;
+    try {
+      return await promise;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  updateMeter(text: string): void {
+    this.#context.onMeter?.(text);
+  }
+
+  /** Returns standard input to the first caller; null if it is not available to commands. */
+  takeInput(): Readable | null {
+    return this.#context.streams?.input() ?? null;
+  }
+
+  /** Standard output for raw bytes; null if only replies may be written to it. */
+  get output(): RawStreams['output'] {
+    return this.#command.flags.json === true ? null : (this.#context.streams?.output ?? null);
+  }
+
+  /** @throws ConcordError if connecting fails, or UNKNOWN_NODE if the command names an unknown node */
+  async cluster(): Promise<Cluster> {
+    const cluster = await this.abortable(this.#context.cluster(), true);
+    if (this.#command.node !== null) requireNode(this.#command.node, cluster.members);
+    return cluster;
+  }
+
+  /** Returns the Raft groups of the live or recorded cluster. @throws ConcordError */
+  async groups(): Promise<GroupDirectory> {
+    return this.#context.groups?.() ?? this.cluster();
+  }
+
+  exportRecording(): Buffer {
+    const bytes = this.#context.exportRecording?.();
+    if (bytes !== undefined) return bytes;
+    throw new ConcordError(
+      'USAGE',
+      'recordings can only be saved from the TUI: start `concord` in a terminal, and run this command there',
+    );
+  }
+
+  async awaitBootstrap(): Promise<void> {
+    const supervisor = await this.supervisor();
+    // Do not wait if no local node is running or starting.
+    if (supervisor?.nodes.every(({ state }) => state !== 'running' && state !== 'starting')) return;
+    const onSlow = () => this.reportProgress('waiting for the new cluster to elect its first leader');
+    // A connection error is ignored here, because the command that needs the cluster reports it.
+    const cluster = await this.cluster().catch(() => undefined);
+    if (cluster !== undefined) await this.abortable(waitForBootstrap(cluster, onSlow, this.#signal), true);
+  }
+
+  supervisor(): Promise<Supervisor | null> {
+    return this.abortable(this.#context.supervisor(), true);
+  }
+
+  /** The node that the command names with `@`, if any. */
+  get namedNode(): string | undefined {
+    return this.#command.node ?? undefined;
+  }
+
+  /** Returns options for a library call to `node`, or to any node. `extra_ms` is added to the timeout. */
+  callOptions(node: string | undefined, extra_ms = 0): CallOptions {
+    const { fence } = this.#command.flags;
+    return {
+      timeout_ms: Math.min(this.timeout_ms + extra_ms, WAIT_MS_MAX),
+      signal: this.#signal,
+      ...(node === undefined ? {} : { node }),
+      ...(fence === undefined ? {} : { fence: formatFence(fence) }),
+      ...(this.trace === undefined ? {} : { trace: this.trace }),
+    };
+  }
+
+  /** Awaits `promise`, or throws CANCELLED on abort. `definite` means that a cancelled command had no effect. */
+  async abortable<T>(promise: Promise<T>, definite: boolean): Promise<T> {
+    const signal = this.#signal;
+    const cancelledError = () => new ConcordError('CANCELLED', 'the command was cancelled', { definite });
+    let removeListener = () => {};
+    const aborted = new Promise<never>((_, reject) => {
+      const abort = () => reject(cancelledError());
+      if (signal.aborted) abort();
+      signal.addEventListener('abort', abort, { once: true });
+      removeListener = () => signal.removeEventListener('abort', abort);
+    });
+    try {
+      return await Promise.race([promise, aborted]);
+    } finally {
+      removeListener();
+    }
+  }
+}
+
+/** @throws ConcordError UNKNOWN_NODE unless `id` is among `nodes`. While no node is known, every name is accepted. */
+export function requireNode(id: string, nodes: readonly { readonly id: string }[]): void {
+  const ids = nodes
+    .map((node) => node.id)
+    .filter((nodeId) => nodeId !== '')
+    .sort(compareNames);
+  if (ids.length === 0 || ids.includes(id)) return;
+  const suggestion = findClosestName(id, ids);
+  throw new ConcordError('UNKNOWN_NODE', `unknown node ${id}; the nodes are ${ids.join(', ')}`, {
+    details: suggestion === undefined ? { node: id } : { node: id, suggestion },
+  });
+}
+
+/** Returns `name` if it is a Raft group, or else the group that stores it. @throws ConcordError NO_SUCH_GROUP */
+export async function resolveGroup(name: string, call: CommandCall): Promise<string> {
+  const directory = await call.groups();
+  const { groups } = directory;
+  if (!/^(?:c|s\d+)$/.test(name)) return directory.groupOf(name);
+  if (groups.includes(name)) return name;
+  throw new ConcordError('NO_SUCH_GROUP', `unknown Raft group ${name}; the last group is ${groups.at(-1)}`, {
+    details: { group: name },
+  });
+}
+
+/** Returns the Raft group for `name`, or else the focused group, by default that of the queue `default`. */
+export async function resolveGroupOrFocus(name: string | undefined, call: CommandCall): Promise<string> {
+  const { focus } = call.view;
+  if (name !== undefined) return resolveGroup(name, call);
+  return focus === AUTO ? (await call.groups()).groupOf() : focus;
+}

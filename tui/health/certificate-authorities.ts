@@ -1,0 +1,112 @@
+/** Queries the nodes for their certificate authorities, because the client's secret can predate their certificates. */
+
+import { listSecrets, type SecretListing } from '../../protocol/client/admin/user-secrets.js';
+import type { CallOptions, Cluster } from '../../protocol/client/index.js';
+import { ConcordError } from '../../protocol/errors.js';
+import {
+  type AuthorityInfo,
+  describeAuthorities,
+  findNextAuthority,
+  findUsersWithoutSecret,
+  joinNames,
+  type NodeAuthorities,
+} from '../../protocol/tls/authorities.js';
+import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
+import { compareNames } from '../syntax/names.js';
+
+const NODE_TIMEOUT_MS = 2000;
+
+export interface NodeCertificate extends NodeAuthorities {
+  readonly id: string;
+  /** Why the node rejects the certificate files on its disk, or null. */
+  readonly refusal: string | null;
+}
+
+export interface AuthorityStatus extends SecretListing {
+  /** The nodes that responded. */
+  readonly nodes: readonly NodeCertificate[];
+  /** The ID of the CA in use. During a rotation, the CA of the nodes that have not switched yet. */
+  readonly current: string;
+  /** The ID of the CA to which the cluster is rotating, or null. */
+  readonly next: string | null;
+}
+
+export interface TrustRoots {
+  /** The root of the certificates that nodes present now. */
+  readonly current: Buffer;
+  /** The root after the pending certificate rotation; equal to `current` if none is pending. */
+  readonly next: Buffer;
+}
+
+export async function fetchTrustRoots(cluster: Cluster): Promise<TrustRoots> {
+  const { current, next } = await fetchAuthorityStatus(cluster);
+  return { current: Buffer.from(current, 'hex'), next: Buffer.from(next ?? current, 'hex') };
+}
+
+/** @throws ConcordError if no node responds, or the user is not an operator */
+export async function fetchAuthorityStatus(cluster: Cluster, options?: CallOptions): Promise<AuthorityStatus> {
+  const listing = await listSecrets(cluster, options);
+  const ids = cluster.members.map(({ id }) => id).sort(compareNames);
+  const timeout_ms = Math.min(options?.timeout_ms ?? NODE_TIMEOUT_MS, NODE_TIMEOUT_MS);
+  const results = await Promise.allSettled(
+    ids.map((node) => fetchNodeCertificate(cluster, { ...options, node, timeout_ms })),
+  );
+  const responses = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
+  const first = responses[0] ?? (await fetchNodeCertificate(cluster, options));
+  const nodes = responses.length > 0 ? responses : [first];
+  for (const node of nodes) {
+    const next = findNextAuthority(node, listing.users);
+    if (next !== null) return { ...listing, nodes, current: node.root, next };
+  }
+  return { ...listing, nodes, current: first.root, next: null };
+}
+
+async function fetchNodeCertificate(cluster: Cluster, options?: CallOptions): Promise<NodeCertificate> {
+  try {
+    const { value, node } = await cluster.admin('certificate', { status: true }, options);
+    return { ...(value as Omit<NodeCertificate, 'id'>), id: node };
+  } catch (error) {
+    // Release 0.2.0 rejects the argument, and can only return its files.
+    if (!(error instanceof ConcordError) || error.code !== 'INVALID') throw error;
+    const { value, node } = await cluster.admin('certificate', {}, options);
+    return { ...describeAuthorities(parseCredentials(value as PemFiles), Date.now()), id: node, refusal: null };
+  }
+}
+
+/** Returns the users who still need a secret for `authority`. If CAs are not recorded, any second secret counts. */
+export function usersNeedingSecret(authority: string, { users, recordsCas }: SecretListing): string[] {
+  return recordsCas
+    ? findUsersWithoutSecret(authority, users)
+    : users.filter(([, ids]) => ids.length === 1).map(([user]) => user);
+}
+
+export function trustedAuthorities({ nodes }: AuthorityStatus): AuthorityInfo[] {
+  return [
+    ...new Map(nodes.flatMap(({ trusted }) => trusted.map((authority) => [authority.id, authority] as const))).values(),
+  ];
+}
+
+const SHORT_ID_LENGTH = 8;
+
+export function shortId(id: string): string {
+  return id.slice(0, SHORT_ID_LENGTH);
+}
+
+/** Formats a certificate authority, as in `3fa4c1d2 (CN=Example Root)`. */
+export function describeAuthority(status: AuthorityStatus, id: string): string {
+  const subject = trustedAuthorities(status).find((authority) => authority.id === id)?.subject;
+  return subject === undefined ? shortId(id) : `${shortId(id)} (${subject})`;
+}
+
+/** Finds a trusted authority by the start of its ID, or by a part of its subject. @throws ConcordError INVALID */
+export function findAuthority(status: AuthorityStatus, query: string): string {
+  const all = trustedAuthorities(status);
+  const exact = all.filter(({ id, subject }) => shortId(id) === query || id === query || subject === query);
+  const matches = exact.length > 0 ? exact : all.filter(({ subject }) => subject.includes(query));
+  if (matches[0] !== undefined && matches.length === 1) return matches[0].id;
+  const choices = joinNames((matches.length > 0 ? matches : all).map(({ id }) => describeAuthority(status, id)));
+  throw new ConcordError(
+    'INVALID',
+    `--authority ${query} matches ${matches.length} CAs in the \`ca\` file; choose one of ${choices}`,
+  );
+}

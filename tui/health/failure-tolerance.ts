@@ -1,0 +1,109 @@
+/** How many node and zone failures the cluster survives, computed from the voters that its Raft groups have. Pure. */
+
+import {
+  domainFailureTolerance,
+  domainSizes,
+  fileQuorumOf,
+  majorityOf,
+  REPLICAS_DEFAULT,
+  spreadEvenly,
+  type ZoneLookup,
+} from '../../protocol/schema/primitives/replication.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from './cluster-status.js';
+import { groupRows, isLeaving } from './status-rows.js';
+
+/** Each count is the worst case: every durable command still works after that many failures, whichever they are. */
+export interface FailureTolerance {
+  /** The replication factor; null if no node reports it, as in release 0.2.0. */
+  readonly replicas: number | null;
+  /** Node failures that the placement survives if all members are up. */
+  readonly node_failures: number;
+  /** Zone failures that the placement survives if all members are up; null if no member has a zone. */
+  readonly zone_failures: number | null;
+  /** Further node failures, given the members that are down or under repair; null if a quorum is lost already. */
+  readonly node_failures_left: number | null;
+  /** Further zone failures; null if a quorum is lost already, or if no member has a zone. */
+  readonly zone_failures_left: number | null;
+  /** Node failures that an acknowledged cache write with `memory` durability survives: at most 1. */
+  readonly memory_write_failures: number;
+}
+
+interface FailureMargin {
+  readonly nodes: number;
+  readonly zones: number;
+}
+
+/** `needed` of the `candidates` must be up, and must span `domains` failure domains. */
+interface QuorumRule {
+  /** A Raft group, or '' for the copies of files. */
+  readonly group: string;
+  readonly candidates: readonly string[];
+  readonly needed: number;
+  readonly domains: number;
+}
+
+export function computeTolerance(status: ClusterStatus): FailureTolerance {
+  const { replicas, zoneOf } = clusterMapOf(status);
+  const staying = stayingMembers(status);
+  const files = fileQuorumOf(staying, zoneOf, replicas ?? REPLICAS_DEFAULT);
+  const quorums: QuorumRule[] = [
+    ...groupRows(status, status.groups).map(({ group, replicas: voters }) => {
+      return { group, candidates: voters, needed: majorityOf(voters.length), domains: 1 };
+    }),
+    { group: '', candidates: staying, needed: files.nodes, domains: files.domains },
+  ];
+  const up = new Set(status.members.filter(isUp).map(({ id }) => id));
+  const isUsable = (id: string, group: string) =>
+    up.has(id) && !replicasOf(status, group).some((replica) => replica.id === id && replica.state.repairing);
+  // The voters of a group are unknown if none of its replicas responded.
+  const known = quorums.filter(({ candidates }) => candidates.length > 0);
+  const placementMargin = worstMargin(known.map((quorum) => marginOf(quorum, quorum.candidates, zoneOf)));
+  const usableIn = ({ candidates, group }: QuorumRule) => candidates.filter((id) => isUsable(id, group));
+  const currentMargin = worstMargin(quorums.map((quorum) => marginOf(quorum, usableIn(quorum), zoneOf)));
+  const hasZones = status.members.some(({ id }) => zoneOf(id) !== '');
+  return {
+    replicas,
+    node_failures: placementMargin?.nodes ?? 0,
+    zone_failures: hasZones ? (placementMargin?.zones ?? 0) : null,
+    node_failures_left: currentMargin?.nodes ?? null,
+    zone_failures_left: hasZones ? (currentMargin?.zones ?? null) : null,
+    memory_write_failures: Math.min(1, placementMargin?.nodes ?? 0),
+  };
+}
+
+export function stayingMembers(status: ClusterStatus): string[] {
+  return status.members.map(({ id }) => id).filter((id) => !isLeaving(status, id));
+}
+
+/** Counts the shards that are not moving, and whose voters match the replication factor and the zones. */
+export function countPlacedShards(status: ClusterStatus, replicas: number): number {
+  const { zoneOf } = clusterMapOf(status);
+  const expected = spreadEvenly(domainSizes(stayingMembers(status), zoneOf), replicas).join();
+  return groupRows(status, status.groups).filter(
+    ({ group, replicas: voters, doing }) =>
+      group !== COORDINATION_GROUP && doing === null && domainSizes(voters, zoneOf).join() === expected,
+  ).length;
+}
+
+/** Returns how many more node and zone failures a quorum survives; null if the `usable` nodes are not a quorum. */
+function marginOf(
+  { needed, domains }: QuorumRule,
+  usable: readonly string[],
+  zoneOf: ZoneLookup,
+): FailureMargin | null {
+  const sizes = domainSizes(usable, zoneOf);
+  if (usable.length < needed || sizes.length < domains) return null;
+  // The fewest failures that leave too few domains are those of all nodes outside the `domains - 1` largest.
+  const outside = sizes.slice(domains - 1).reduce((sum, size) => sum + size, 0);
+  return {
+    nodes: Math.min(usable.length - needed, outside - 1),
+    zones: Math.min(domainFailureTolerance(sizes, needed), sizes.length - domains),
+  };
+}
+
+function worstMargin(margins: readonly (FailureMargin | null)[]): FailureMargin | null {
+  const all = margins.filter((margin) => margin !== null);
+  if (all.length === 0 || all.length < margins.length) return null;
+  return { nodes: Math.min(...all.map(({ nodes }) => nodes)), zones: Math.min(...all.map(({ zones }) => zones)) };
+}

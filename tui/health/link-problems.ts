@@ -1,0 +1,147 @@
+/**
+ * Diagnoses unresponsive members and broken links between members. An unresponsive node may still be running, so the
+ * advice to start or remove a node requires evidence that its process is gone. Pure.
+ */
+import type { LinkFailure } from '../../protocol/schema/node-state.js';
+import { formatList, formatNames } from '../syntax/names.js';
+import { type ClusterStatus, disconnectedPeers, isUp, type MemberStatus } from './cluster-status.js';
+import type { HealthProblem } from './integrity-problems.js';
+import { groupRows, isLeaving } from './status-rows.js';
+
+type LinkFailureCause = LinkFailure['cause'];
+
+type LinkFailureReport = LinkFailure & { readonly reporter: string };
+
+/** Most informative cause first: a node that rejects a connection is at least running. */
+const CAUSES_BY_PRIORITY: readonly LinkFailureCause[] = [
+  'certificate',
+  'rejected',
+  'wrong_cluster',
+  'wrong_node',
+  'dns',
+  'refused',
+  'network',
+  'timeout',
+];
+
+/** Describes a member that is not up. `hasQuorum` is true if every Raft group is known to have a quorum. */
+export function absentMemberProblem(status: ClusterStatus, member: MemberStatus, hasQuorum: boolean): HealthProblem {
+  const { id, condition, reason } = member;
+  const reports = failureReportsFor(status, id);
+  const [first] = reports;
+  const mayBePartitioned = condition === 'down' && member.hasProcess !== false && first && first.cause !== 'refused';
+  const removalNote = isLeaving(status, id) ? ', and is being removed' : '';
+  return {
+    description: `${id} is ${condition}${mayBePartitioned ? ' or partitioned' : ''}${reason === '' ? '' : `: ${reason}`}${removalNote}`,
+    remedy: member.advice ?? absentMemberAdvice(member, first, hasQuorum),
+    ...(first && { cause: describeReports(reports) }),
+  };
+}
+
+function absentMemberAdvice(
+  { id, condition, hasProcess }: MemberStatus,
+  report: LinkFailureReport | undefined,
+  hasQuorum: boolean,
+): string {
+  if (condition === 'paused') return `run \`resume ${id}\``;
+  if (condition === 'starting') return `wait until ${id} has loaded its data`;
+  if (condition === 'unknown') return `${id} is running but failed to report its state: check its log`;
+  if (hasProcess === false) return `run \`start ${id}\`; the node's log shows why it stopped`;
+  if (report?.cause === 'refused' && hasProcess === undefined) {
+    const removal = hasQuorum ? `. Only if its data is permanently lost, run \`remove ${id} --force\`` : '';
+    return `nothing accepts connections at ${report.address}: if ${id} has stopped, start it (to find out, run \`sudo concord doctor\` on its machine)${removal}`;
+  }
+  if (report !== undefined && !['refused', 'timeout', 'network'].includes(report.cause)) return linkAdvice(id, report);
+  if (hasProcess === true) return `the process of ${id} exists but does not respond: check its log`;
+  return `${id} may still be running: check its machine and the network to it, and run \`sudo concord doctor\` there`;
+}
+
+export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus): HealthProblem[] {
+  const absent = state === null ? [] : disconnectedPeers(id, state);
+  return status.members
+    .filter((other) => isUp(other) && absent.includes(other.id))
+    .map((other) => {
+      const report = failureReportsFor(status, other.id).find(({ reporter }) => reporter === id);
+      return {
+        description: `${id} has no connection to ${other.id}`,
+        remedy: linkAdvice(other.id, report),
+        ...(report && { cause: describeReports([report]) }),
+      };
+    });
+}
+
+function linkAdvice(id: string, report: LinkFailure | undefined): string {
+  switch (report?.cause) {
+    case 'dns':
+      return `make the host name in ${report.address} resolve, or correct the address of ${id} in the settings`;
+    case 'certificate':
+      return 'check cert, key and ca on both nodes, and their clocks; replace files that have expired or come from another CA: nodes reload them every minute';
+    case 'wrong_cluster':
+    case 'wrong_node':
+      return `a node other than ${id} listens at ${report.address}: check the addresses and data directories in the settings`;
+    case 'rejected':
+      return 'one node rejects the other: the logs of both give the reason';
+    default:
+      return 'allow TCP between the two nodes in both directions, at the addresses that `nodes` shows';
+  }
+}
+
+export function quorumAdvice(status: ClusterStatus): string {
+  const absent = status.members.filter((member) => !isUp(member));
+  const safetyNote = 'no acknowledged data is lost';
+  if (absent.length === 0) return `restore the connections between the nodes, and check their disks: ${safetyNote}`;
+  const restore = `restore contact with ${formatList(absent.map(({ id }) => id))}: ${safetyNote}`;
+  const causes = absent.map(({ id }) => failureReportsFor(status, id)[0]?.cause);
+  if (causes.every((cause) => cause === 'certificate')) return restore;
+  const areStopped = absent.every(({ hasProcess }, i) => hasProcess === false || causes[i] === 'refused');
+  const partition = areStopped
+    ? ''
+    : ' This may be the minority side of a partition, while the other side is still available.';
+  return `${restore}.${partition} Only if their data is permanently lost, rebuild the cluster from the survivors with \`concord-node recover\``;
+}
+
+function failureReportsFor({ members }: ClusterStatus, id: string): LinkFailureReport[] {
+  return members
+    .flatMap(({ id: reporter, state }) => {
+      const failure = state?.members.find((member) => member.id === id)?.unreachable;
+      return failure === undefined ? [] : [{ ...failure, reporter }];
+    })
+    .sort((a, b) => CAUSES_BY_PRIORITY.indexOf(a.cause) - CAUSES_BY_PRIORITY.indexOf(b.cause));
+}
+
+function describeReports(reports: readonly LinkFailureReport[]): string {
+  return reports
+    .filter((report, i) => report.cause !== reports[i - 1]?.cause)
+    .map(({ cause, address, message }) => {
+      const nodes = formatList(reports.filter((other) => other.cause === cause).map(({ reporter }) => reporter));
+      return `${nodes} cannot connect to ${address} (${cause === 'dns' ? 'DNS' : cause.replace('_', ' ')}: ${message})`;
+    })
+    .join('; ');
+}
+
+/** Returns the Raft groups that no node reported, but that can be on running members which this client cannot reach. */
+export function uncheckedGroups(status: ClusterStatus): string[] {
+  if (!status.members.some(({ isUpViaPeers }) => isUpViaPeers)) return [];
+  return groupRows(status, status.groups).flatMap(({ group, replicas }) => (replicas.length === 0 ? [group] : []));
+}
+
+/** Unchecked Raft groups are a problem only while a member is down. Otherwise they get a note. */
+export function uncheckedProblems(status: ClusterStatus): HealthProblem[] {
+  const groups = uncheckedGroups(status);
+  if (groups.length === 0 || status.members.every(isUp)) return [];
+  const unreachable = formatList(status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id));
+  return [{ description: describeUnchecked(groups), remedy: `check again when this client can reach ${unreachable}` }];
+}
+
+function describeUnchecked(groups: readonly string[]): string {
+  return `${formatNames(groups)}: availability is unknown, because no reachable node has a replica`;
+}
+
+/** Returns notes on members that are up although this client cannot reach them. */
+export function reachabilityNotes(status: ClusterStatus): string[] {
+  const groups = status.members.every(isUp) ? uncheckedGroups(status) : [];
+  const notes = status.members
+    .filter(({ isUpViaPeers }) => isUpViaPeers)
+    .map(({ id, address }) => `${id} is up, but this client cannot reach it at ${address}: its state was not checked`);
+  return groups.length === 0 ? notes : [...notes, describeUnchecked(groups)];
+}

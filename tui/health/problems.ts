@@ -1,0 +1,165 @@
+/** Derives the problems that `health` and `status` report from the cluster status. */
+
+import { formatDuration } from '../format/format.js';
+import { formatNames } from '../syntax/names.js';
+import { type ClusterStatus, isUp, type MemberStatus, replicasOf } from './cluster-status.js';
+import { describeFaults, describeRepair } from './fault-text.js';
+import type { HealthProblem } from './integrity-problems.js';
+import { integrityProblems } from './integrity-problems.js';
+import {
+  absentMemberProblem,
+  linkProblems,
+  quorumAdvice,
+  uncheckedGroups,
+  uncheckedProblems,
+} from './link-problems.js';
+import { computeQuorumHealth } from './quorum-health.js';
+import { describeRisk, type FragileGroup } from './risk.js';
+import { type GroupRow, groupRows } from './status-rows.js';
+
+export function describeProblems(status: ClusterStatus): string[] {
+  return findProblems(status).map(({ description }) => description);
+}
+
+/** Returns all problems with their remedies: those of nodes first, and those of Raft groups, the worst, last. */
+export function findProblems(status: ClusterStatus): HealthProblem[] {
+  const up = new Set(status.members.filter(isUp).map(({ id }) => id));
+  const rows = groupRows(status, status.groups);
+  const lostLeader = new Map(status.members.map((member) => [member.id, groupsWithLostLeader(member, rows)]));
+  const groupIssues = groupProblems(status, up, lostLeader);
+  const unchecked = uncheckedProblems(status);
+  const hasQuorum = unchecked.length === 0 && !groupIssues.some(({ isOutage }) => isOutage);
+  return [
+    ...status.members.flatMap((member) =>
+      isUp(member)
+        ? nodeProblems(status, member, rows, lostLeader.get(member.id) ?? [])
+        : absentMemberProblem(status, member, hasQuorum),
+    ),
+    ...clockProblems(status),
+    ...certificateProblems(status),
+    ...status.groups.flatMap((group) => integrityProblems(group, replicasOf(status, group))),
+    ...unchecked,
+    ...groupIssues,
+  ];
+}
+
+/** Reports clock skew as seen by a node on whose time a majority agrees, or else by the first node. */
+function clockProblems({ members }: ClusterStatus): HealthProblem[] {
+  const reports = members.flatMap(({ id, state }) => (state?.clocks ? [{ id, ...state.clocks }] : []));
+  const reference = reports.find(({ agreed }) => agreed) ?? reports[0];
+  return Object.entries(reference?.ahead_ms ?? {}).map(([id, ahead_ms]) => {
+    const skew = `${formatDuration(Math.abs(ahead_ms))} ${ahead_ms > 0 ? 'ahead' : 'behind'}`;
+    const description = reference?.agreed
+      ? `the clock of ${id} is ${skew}: synchronize it`
+      : `the clocks of ${id} and ${reference?.id} are ${formatDuration(Math.abs(ahead_ms))} apart, and no majority agrees on the time: delays, expiry and schedules may not count the time during which the whole cluster is down`;
+    return { description, remedy: 'synchronize the clocks with NTP: run `timedatectl set-ntp true` on each machine' };
+  });
+}
+
+/** Reports certificates that have expired or expire within a week. After expiry, connections to the node fail. */
+function certificateProblems({ members }: ClusterStatus): HealthProblem[] {
+  return members.flatMap(({ id, state }) => {
+    const expiresAt = state?.certificate_ends;
+    if (typeof expiresAt !== 'number') return [];
+    const description = `the certificate of ${id} expires on ${new Date(expiresAt).toISOString().slice(0, 10)}: renew it`;
+    return [{ description, remedy: RENEW_ADVICE }];
+  });
+}
+
+export const RENEW_ADVICE =
+  'replace the files in the `cert` and `key` settings with renewed ones: nodes reload them every minute';
+
+/**
+ * Returns the groups in which a voter follows no leader although there is one, so it may be partitioned. A replica that
+ * is being added or dropped has no vote, and normally spends some time without a leader.
+ */
+function groupsWithLostLeader({ id, state }: MemberStatus, rows: readonly GroupRow[]): string[] {
+  return rows
+    .filter(
+      ({ group, leader, replicas }) => leader !== null && replicas.includes(id) && state?.groups[group]?.leader === '',
+    )
+    .map(({ group }) => group);
+}
+
+function nodeProblems(
+  status: ClusterStatus,
+  member: MemberStatus,
+  rows: readonly GroupRow[],
+  lostLeader: readonly string[],
+): HealthProblem[] {
+  const { id, state } = member;
+  if (state === null) return [];
+  const { repair, groups, space } = state;
+  // A snapshot is the normal way to fill a new replica, which has no vote yet.
+  const installing = rows
+    .filter(({ group, replicas }) => groups[group]?.installing === true && replicas.includes(id))
+    .map(({ group }) => group);
+  const problems = linkProblems(status, member);
+  const add = (description: string, remedy: string) => problems.push({ description, remedy });
+  // A repair explains why the node has no leader.
+  if (repair !== null)
+    add(
+      describeRepair(id, repair),
+      `${id} resyncs automatically while the other nodes are up: restore contact with any that are missing, and check the disk of ${id}`,
+    );
+  else if (lostLeader.length > 0)
+    add(
+      `${id} has no contact with the leader of ${formatNames(lostLeader)}`,
+      `check that the other nodes can reach ${id}`,
+    );
+  if (installing.length > 0)
+    add(
+      `${id} is far behind and is receiving a snapshot of ${formatNames(installing)}`,
+      `no action needed: ${id} catches up automatically`,
+    );
+  if (space !== 'ok')
+    add(
+      `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full'}`,
+      'free or add disk space, but do not delete anything inside the data directory',
+    );
+  for (const fault of describeFaults(state.faults ?? []))
+    add(`injected fault: ${id} ${fault}`, 'run `heal` to end all injected faults');
+  return problems;
+}
+
+function groupProblems(
+  status: ClusterStatus,
+  up: ReadonlySet<string>,
+  lostLeader: ReadonlyMap<string, readonly string[]>,
+): HealthProblem[] {
+  const stateByNode = new Map(status.members.map(({ id, state }) => [id, state]));
+  const groupsByProblem = new Map<string, string[]>();
+  const addProblem = (description: string, group: string) =>
+    groupsByProblem.set(description, [...(groupsByProblem.get(description) ?? []), group]);
+  const fragile: FragileGroup[] = [];
+  const unchecked = uncheckedGroups(status);
+  for (const { group, replicas, leader } of groupRows(status, status.groups)) {
+    const voters = replicas.map((id) => ({
+      id,
+      alive: up.has(id) && lostLeader.get(id)?.includes(group) !== true,
+      repairing: stateByNode.get(id)?.groups[group]?.repairing === true,
+    }));
+    const { level, alive, majority, critical, repairing } = computeQuorumHealth(voters, leader ?? '');
+    const voteNote = repairing.length > 0 ? ' and can vote' : '';
+    if (unchecked.includes(group)) continue;
+    if (voters.length === 0) addProblem('no reachable node has a replica', group);
+    else if (level === 'lost')
+      addProblem(
+        `no majority: ${alive} of ${voters.length} voters are reachable${voteNote}, a quorum needs ${majority}`,
+        group,
+      );
+    else if (leader === null) addProblem('no leader', group);
+    if (level === 'edge' && alive < voters.length) fragile.push({ id: group, critical });
+  }
+  const risk = describeRisk(fragile, [...up], status.groups.length);
+  return [
+    ...[...groupsByProblem].map(([description, groups]) => ({
+      description: `${formatNames(groups)}: ${description}`,
+      remedy: quorumAdvice(status),
+      isOutage: true as const,
+    })),
+    ...(risk === ''
+      ? []
+      : [{ description: risk, remedy: 'restore the missing nodes before you stop or restart any other node' }]),
+  ];
+}

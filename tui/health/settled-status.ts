@@ -1,0 +1,86 @@
+/**
+ * Fetches the cluster status for `health`, `status` and `doctor`. Nodes respond at different instants, so one poll can
+ * catch a leadership transfer halfway and show no leader, or followers without one. Such a state counts only if it
+ * persists.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { NodeState } from '../../protocol/schema/node-state.js';
+import { majorityOf } from '../../protocol/schema/primitives/replication.js';
+import type { CommandCall } from '../connection/command-call.js';
+import {
+  type ClusterStatus,
+  disconnectedPeers,
+  fetchClusterStatus,
+  fetchStatusOnce,
+  isUp,
+  replicasOf,
+  unresponsiveMembers,
+} from './cluster-status.js';
+import { groupRows } from './status-rows.js';
+
+/** A Raft group can be in transition for this long after one of its replicas changed role. */
+const TRANSITION_MS = 1500;
+/** A node can take this long after its start to connect to all members and learn all leaders. */
+const STARTUP_MS = 5000;
+/** The maximum time to wait for the cluster to settle, however often roles change. */
+const SETTLE_TIMEOUT_MS = 3000;
+const POLL_INTERVAL_MS = 50;
+
+/** @throws ConcordError UNREACHABLE if no member is known */
+export async function fetchSettledStatus(call: CommandCall): Promise<ClusterStatus> {
+  let status = await fetchClusterStatus(call);
+  const deadline = performance.now() + SETTLE_TIMEOUT_MS;
+  while (isInTransition(status) && performance.now() < deadline) {
+    await call.abortable(sleep(POLL_INTERVAL_MS), true);
+    status = mergeStatuses(status, await fetchStatusOnce(call, unresponsiveMembers(status)));
+  }
+  return status;
+}
+
+function isInTransition(status: ClusterStatus): boolean {
+  const states = status.members.flatMap(({ state }) => state ?? []);
+  const starting = states.filter(({ started_ms }) => started_ms < STARTUP_MS).map(({ node }) => node);
+  const isConnecting = (state: NodeState) =>
+    disconnectedPeers(state.node, state).some(
+      (id) => states.some(({ node }) => node === id) && (starting.includes(id) || starting.includes(state.node)),
+    );
+  const isChanging = (group: string) =>
+    replicasOf(status, group).some(({ id, state }) => state.since_ms < TRANSITION_MS || starting.includes(id));
+  // Waiting cannot help a group whose majority is down.
+  const canSettle = (group: string) => !isSettled(status, group) && hasMajorityUp(status, group) && isChanging(group);
+  return states.some(isConnecting) || status.groups.some(canSettle);
+}
+
+/** True if the group has a leader, and every voter that responded knows a leader. */
+function isSettled(status: ClusterStatus, group: string): boolean {
+  const [row] = groupRows(status, [group]);
+  if (row === undefined || row.leader === null) return false;
+  return replicasOf(status, group).every(({ id, state }) => state.leader !== '' || !row.replicas.includes(id));
+}
+
+function hasMajorityUp(status: ClusterStatus, group: string): boolean {
+  const voters = groupRows(status, [group])[0]?.replicas ?? [];
+  return (
+    status.members.filter((member) => isUp(member) && voters.includes(member.id)).length >= majorityOf(voters.length)
+  );
+}
+
+/**
+ * Returns the later status, with the earlier replica states of groups that were settled then. During a rebalancing,
+ * every poll can find a different group in transition.
+ */
+function mergeStatuses(earlier: ClusterStatus, later: ClusterStatus): ClusterStatus {
+  const hasSameNodes = unresponsiveMembers(earlier).join() === unresponsiveMembers(later).join();
+  const kept = hasSameNodes ? later.groups.filter((group) => isSettled(earlier, group)) : [];
+  const members = later.members.map((member) => {
+    const before = earlier.members.find(({ id }) => id === member.id);
+    if (before?.condition === 'unknown') return before;
+    if (member.state === null || before?.state == null) return member;
+    const groups = Object.fromEntries([
+      ...Object.entries(member.state.groups).filter(([group]) => !kept.includes(group)),
+      ...Object.entries(before.state.groups).filter(([group]) => kept.includes(group)),
+    ]);
+    return { ...member, state: { ...member.state, groups } };
+  });
+  return { ...later, members };
+}

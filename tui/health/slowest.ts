@@ -1,0 +1,16 @@
+/** Merges and formats the slowest commands of the last hour that the nodes report. */
+
+import { describeWait } from '../../protocol/schema/latency-breakdown.js';
+import type { SlowState } from '../../protocol/schema/node-state.js';
+import { formatLatency } from '../format/format.js';
+
+/** Equals the number of slow commands that each node keeps. */
+const SLOWEST_MAX = 20;
+
+export function takeSlowest<T extends SlowState>(rows: readonly T[]): T[] {
+  return [...rows].sort((a, b) => b.ms - a.ms).slice(0, SLOWEST_MAX);
+}
+
+export function describeWaits({ waits }: Pick<SlowState, 'waits'>): string {
+  return waits.map((wait) => `${describeWait(wait)} ${formatLatency(wait.ms)}`).join(', ');
+}

@@ -1,0 +1,86 @@
+/** Renders command replies as human-readable text, raw values or one JSON object per line. */
+
+import type { ResultFormat } from '../commands/definitions/define-command.js';
+import { type CommandName, getCommandDefinition } from '../commands/parser/command-lookup.js';
+import type { Reply } from '../commands/runtime/reply.js';
+import { formatRecord, formatTableOrNone, type TableRow } from '../format/table.js';
+import { escapeHidden, formatValue, toJson } from '../syntax/format-value.js';
+
+/** Renders a reply as one line of JSON, with keys in a fixed order and bytes as {"$bytes": base64}. */
+export function renderJson(reply: Reply): string {
+  const { unavailable, trace } = reply;
+  const result = trace === undefined ? reply.result : { reply: reply.result, spans: trace.spans };
+  return JSON.stringify({ ...jsonFields({ ...reply, result }), unavailable });
+}
+
+/** The keys that every JSON reply has, in their order. `JSON.stringify` omits `found` if it is undefined. */
+export function jsonFields({ command, ok, result, error, node, group, term, index, ms, found }: Reply): object {
+  return { command, ok, result: toJson(result), error: toJson(error), node, group, term, index, ms, found };
+}
+
+/** Renders a line, a table or ''. `command` is null if parsing failed. Truncates cells longer than `cell_max`. */
+export function renderText(reply: Reply, command: CommandName | null, cell_max?: number): string {
+  const { error, result } = reply;
+  if (error !== null)
+    return escapeHidden(`error ${error.code}: ${error.message.replace(/[^.?!]$/, '$&.')} ${error.hint}`);
+  if (reply.found === false) return '(empty)';
+  return command === null ? formatValue(result) : getRenderer(command)(result, cell_max);
+}
+
+/** For scripts: bytes are unchanged, strings are unquoted, and other values are JSON, one per line. */
+export function renderRaw(values: readonly unknown[]): Buffer {
+  return Buffer.concat(
+    values.map((value) =>
+      Buffer.isBuffer(value) ? value : Buffer.from(`${typeof value === 'string' ? value : formatValue(value)}\n`),
+    ),
+  );
+}
+
+export function renderRawText(values: readonly unknown[]): string {
+  return values.map((value) => (typeof value === 'string' ? escapeMultiline(value) : formatValue(value))).join('\n');
+}
+
+/** Renders the node, Raft group, term, log index and latency of a reply. Returns '' if none is known. */
+export function renderMetadata({ node, group, term, index, ms }: Reply): string {
+  const parts = [
+    node,
+    group,
+    term === null ? null : `term ${term}`,
+    index === null ? null : `index ${index}`,
+    ms === null ? null : `${ms.toFixed(1)} ms`,
+  ];
+  return parts.filter((part) => part !== null).join('  ');
+}
+
+type Renderer = (result: unknown, cell_max?: number) => string;
+
+const value: Renderer = (result) => formatValue(result);
+const renderRecord: Renderer = (result, cell_max) =>
+  Array.isArray(result) ? renderRows(result, cell_max) : formatRecord(result as TableRow, cell_max);
+const renderRows: Renderer = (result, cell_max) => formatTableOrNone(result as readonly TableRow[], cell_max);
+/** Escapes all control characters except line breaks and tabs. */
+const escapeMultiline = (text: string) =>
+  text
+    .replace(/\n$/, '')
+    .split(/(\r?\n|\t)/)
+    .map((part, i) => (i % 2 === 0 ? escapeHidden(part) : part))
+    .join('');
+/** Renders the `text` field of a result. A null result means that the command has already printed its content. */
+const text: Renderer = (result, cell_max) =>
+  result === null
+    ? ''
+    : typeof (result as { readonly text?: unknown }).text === 'string'
+      ? escapeMultiline((result as { readonly text: string }).text)
+      : renderRecord(result, cell_max);
+
+const RENDERERS: Readonly<Record<Extract<ResultFormat, string>, Renderer>> = {
+  value,
+  record: renderRecord,
+  rows: renderRows,
+  text,
+};
+
+function getRenderer(command: CommandName): Renderer {
+  const { format } = getCommandDefinition(command);
+  return typeof format === 'string' ? RENDERERS[format] : format.text;
+}

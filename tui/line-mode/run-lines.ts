@@ -1,0 +1,173 @@
+/** The line mode loop: runs commands in sequence, prints each reply, and computes one exit code. */
+import { ConcordError } from '../../protocol/errors.js';
+import type { TextDecodingError } from '../../protocol/util/text-decoding.js';
+import { getCommandDefinition, type ParsedCommand } from '../commands/parser/command-lookup.js';
+import { parseCommand } from '../commands/parser/parse.js';
+import { errorReply, executeCommand } from '../commands/runtime/execute.js';
+import type { Reply } from '../commands/runtime/reply.js';
+import { isOnlyCopy, rawValuesOf } from '../commands/runtime/reply-presentation.js';
+import type { CommandContext } from '../connection/command-call.js';
+import { describeLockEvent } from '../connection/own-locks.js';
+import { CELL_LENGTH_MAX } from '../format/table.js';
+import { formatTrace } from '../format/trace-lines.js';
+import { escapeHidden } from '../syntax/format-value.js';
+import { isBlankLine } from '../syntax/lexer.js';
+import { EXIT, exitCodeOf } from './exit-code.js';
+import type { OutputWriter } from './output-writer.js';
+import { renderJson, renderMetadata, renderRaw, renderRawText, renderText } from './render.js';
+
+export interface LineModeOptions {
+  readonly lines: Iterable<string> | AsyncIterable<string | TextDecodingError>;
+  /** Receives only command replies. */
+  readonly out: OutputWriter;
+  /** Receives prompts, errors and other messages for the user. */
+  readonly notes: OutputWriter;
+  readonly json: boolean;
+  /** Applies `--raw` to every command that supports it. */
+  readonly raw: boolean;
+  readonly stopOnError: boolean;
+  /** If true, show a prompt, and let an interrupt cancel only the running command. */
+  readonly interactive: boolean;
+  readonly showsMetadata: boolean;
+  /** True if replies go to a terminal, in which case control characters are escaped and long cells truncated. */
+  readonly isTty: boolean;
+  readonly context: CommandContext;
+  /** Registers a listener for interrupts such as Ctrl-C. Returns a function that removes it. */
+  onInterrupt(listener: () => void): () => void;
+}
+
+const PROMPT = 'concord> ';
+
+/** Runs all lines. Resolves with the exit code; never rejects. */
+export async function runLines(options: LineModeOptions): Promise<number> {
+  let code: number = EXIT.ok;
+  let running: AbortController | null = null;
+  let stopReading = () => {};
+  const stopListening = options.onInterrupt(() => {
+    running?.abort();
+    if (options.interactive && running !== null) return;
+    code = EXIT.interrupted;
+    stopReading();
+  });
+  const stopLockEvents = options.context.locks.onEvent((event) => {
+    // If the prompt is displayed, print the lock event on its own line and then repeat the prompt.
+    const isAtPrompt = options.interactive && running === null;
+    void options.notes.write(
+      `${isAtPrompt ? '\n' : ''}! ${escapeHidden(describeLockEvent(event))}\n${isAtPrompt ? PROMPT : ''}`,
+    );
+  });
+  const context: CommandContext = {
+    ...options.context,
+    onProgress: (text) => void options.notes.writeLine(escapeHidden(text)),
+    ...(options.showsMetadata ? { onMeter: createProgressLine(options.notes) } : {}),
+  };
+  const lines = toAsyncIterator(options.lines);
+  let replyOutput = options.out;
+  try {
+    for (;;) {
+      if (options.interactive) await options.notes.write(PROMPT);
+      // Use a new promise for each line, because racing against a long-lived promise leaks memory.
+      const stopped = new Promise<typeof STOPPED>((resolve) => {
+        stopReading = () => resolve(STOPPED);
+      });
+      if (code === EXIT.interrupted) break;
+      const next = await Promise.race([lines.next(), stopped]);
+      if (next === STOPPED || next.done === true) break;
+      if (typeof next.value === 'string' && isBlankLine(next.value)) continue;
+      running = new AbortController();
+      const command = parseLine(next.value, options);
+      const ownsOutput = 'word' in command && getCommandDefinition(command.word).ownsOutput?.(command) === true;
+      // Send all later replies to standard error too, because any text would corrupt the binary stream.
+      if (ownsOutput && !options.isTty) replyOutput = options.notes;
+      const [toRun, runContext] = ownsOutput ? withOwnOutput(command, options, context) : [command, context];
+      const reply = 'word' in toRun ? await executeCommand(toRun, runContext, running.signal) : toRun;
+      running = null;
+      code = Math.max(code, exitCodeOf(reply));
+      await printReply(reply, 'word' in command ? command : null, { ...options, out: replyOutput });
+      if ('word' in command && command.word === 'exit') break;
+      if (options.out.closed || code === EXIT.interrupted || (options.stopOnError && exitCodeOf(reply) !== EXIT.ok))
+        break;
+    }
+  } catch (error) {
+    await options.notes.writeLine(`cannot read the input: ${(error as Error).message}`);
+    code = Math.max(code, EXIT.failed);
+  } finally {
+    stopListening();
+    stopLockEvents();
+    // Not awaited, because an iterator that is waiting for input finishes only when its next line arrives.
+    void lines.return?.()?.catch(() => {});
+  }
+  return code;
+}
+
+/** Lets a command write to standard output, even with `--json`, unless that is a terminal or already has text. */
+function withOwnOutput(
+  command: ParsedCommand,
+  { out, isTty }: LineModeOptions,
+  context: CommandContext,
+): [ParsedCommand, CommandContext] {
+  const { json: _, ...flags } = command.flags;
+  const streams = { input: () => null, output: isTty || out.hasWritten ? null : out };
+  return [{ ...command, flags } as ParsedCommand, { ...context, streams }];
+}
+
+function createProgressLine(notes: OutputWriter): (text: string) => void {
+  let width = 0;
+  return (text) => {
+    // Erase the previous text with spaces, which works on terminals without escape sequences.
+    if (text !== '') void notes.write(`\r${text.padEnd(width)}`);
+    else if (width > 0) void notes.write(`\r${' '.repeat(width)}\r`);
+    width = text.length;
+  };
+}
+
+const STOPPED = Symbol('left');
+
+function toAsyncIterator(lines: LineModeOptions['lines']): AsyncIterator<string | TextDecodingError> {
+  if (Symbol.asyncIterator in lines) return lines[Symbol.asyncIterator]();
+  const iterator = lines[Symbol.iterator]();
+  return { next: async () => iterator.next() };
+}
+
+function parseLine(line: string | TextDecodingError, options: LineModeOptions): ParsedCommand | Reply {
+  if (typeof line !== 'string') {
+    const { message, line: lineNumber, column } = line;
+    return errorReply('', new ConcordError('USAGE', message, { details: { line: lineNumber, column } }), null);
+  }
+  try {
+    const command = parseCommand(line);
+    const raw = command.flags.raw || (options.raw && getCommandDefinition(command.word).rawValues !== undefined);
+    if (!raw) return command;
+    if (options.json || command.flags.json)
+      throw new ConcordError(
+        'USAGE',
+        '--raw and --json cannot be combined: use --raw for the value alone, or --json for the full response',
+      );
+    return { ...command, flags: { ...command.flags, raw } } as ParsedCommand;
+  } catch (error) {
+    return errorReply(line, error, null);
+  }
+}
+
+/** Prints the result to standard output. Notes, and errors except with `--json`, go to standard error. */
+async function printReply(reply: Reply, command: ParsedCommand | null, options: LineModeOptions): Promise<void> {
+  const isJson = options.json || command?.flags.json === true;
+  if (isJson) await options.out.writeLine(renderJson(reply));
+  else if (reply.error !== null) await options.notes.writeLine(renderText(reply, null));
+  else if (command !== null) await printResult(reply, command, options);
+  if (reply.trace !== undefined && !isJson) {
+    // With `--raw`, keep the trace off standard output, so that a script gets only the value.
+    const traceOutput = command?.flags.raw === true ? options.notes : options.out;
+    for (const line of formatTrace(reply.trace)) await traceOutput.writeLine(escapeHidden(line));
+  }
+  for (const note of reply.notes ?? []) await options.notes.writeLine(escapeHidden(note));
+  if (options.showsMetadata && !isJson) await options.notes.writeLine(renderMetadata(reply));
+}
+
+function printResult(reply: Reply, command: ParsedCommand, { out, isTty }: LineModeOptions): Promise<void> {
+  const values = rawValuesOf(command, reply);
+  if (values !== null)
+    return isTty ? out.writeLine(renderRawText(values)) : out.write(renderRaw(values), () => renderRawText(values));
+  const cell_max = isTty && !isOnlyCopy(command) ? CELL_LENGTH_MAX : undefined;
+  return out.writeLine(renderText(reply, command.word, cell_max));
+}

@@ -1,0 +1,39 @@
+/**
+ * Detects `nohup`, whose purpose is to ignore SIGHUP. Node.js resets that disposition at startup (ResetSignalHandlers
+ * in node.cc) and in every child process, so this module infers `nohup` from its side effects and restores it.
+ */
+import { basename } from 'node:path';
+import { readProcFile } from './procfs.js';
+
+/** The evidence from which `nohup` is inferred. Each field is '' if it is unavailable. */
+export interface NohupEvidence {
+  /** The variable `_`, in which most shells pass the path of the program that they started. */
+  readonly startedAs: string;
+  /** /proc/self/fdinfo/0. GNU `nohup` replaces a terminal on stdin with a write-only descriptor. */
+  readonly stdinInfo: string;
+  /** The parent's /proc/<pid>/status. If a script runs under `nohup`, its shell ignores SIGHUP. */
+  readonly parentStatus: string;
+}
+
+export function isUnderNohup({ startedAs, stdinInfo, parentStatus }: NohupEvidence): boolean {
+  // `flags` is octal, with the access mode in its lowest two bits. SIGHUP is the lowest bit of `SigIgn`.
+  const isWriteOnly = /^flags:\s*\d*[15]$/m.test(stdinInfo);
+  return basename(startedAs) === 'nohup' || isWriteOnly || /^SigIgn:\s*[\da-f]*[13579bdf]$/m.test(parentStatus);
+}
+
+export function shouldOutliveTerminal(): boolean {
+  cachedIsNohup ??= isUnderNohup({
+    startedAs: process.env['_'] ?? '',
+    stdinInfo: readProcFile('self/fdinfo/0'),
+    parentStatus: readProcFile(`${process.ppid}/status`),
+  });
+  return cachedIsNohup;
+}
+
+/** Cached, because the parent can exit before this process does. */
+let cachedIsNohup: boolean | undefined;
+
+/** Wraps a command so that it ignores SIGHUP, as it would if Node.js had not started it. */
+export function ignoringSighup(argv: readonly string[]): string[] {
+  return ['sh', '-c', 'trap "" HUP; exec "$0" "$@"', ...argv];
+}

@@ -1,0 +1,150 @@
+/** Runs the TUI's command lines one at a time, with a bounded queue, confirmation and cancellation. */
+import { ConcordError } from '../../protocol/errors.js';
+import { isBlankLine } from '../commands/parser/index.js';
+import type { Reply } from '../commands/runtime/reply.js';
+import { quitConfirmationText } from './quit-confirmation.js';
+import type { ScreenContext } from './screen-context.js';
+import type { ScreenAction } from './state/reducer.js';
+import { SCREEN_LIMITS, type ScreenState } from './state/screen-state.js';
+import type { ReducerStore } from './state/store.js';
+
+interface QueuedLine {
+  readonly id: number;
+  readonly line: string;
+  readonly confirmed: boolean;
+}
+
+export type ScreenStore = ReducerStore<ScreenState, ScreenAction>;
+
+export class CommandRunner {
+  readonly #context: ScreenContext;
+  readonly #store: ScreenStore;
+  readonly #quit: () => void;
+  readonly #onReply: (id: number) => void;
+  #queue: QueuedLine[] = [];
+  #running: { readonly id: number; readonly controller: AbortController } | null = null;
+  #unconfirmed: QueuedLine | null = null;
+
+  /** `onReply` receives the output entry ID of a reply if no further line is queued. */
+  constructor(context: ScreenContext, store: ScreenStore, quit: () => void, onReply: (id: number) => void) {
+    this.#context = context;
+    this.#store = store;
+    this.#quit = quit;
+    this.#onReply = onReply;
+  }
+
+  get isBusy(): boolean {
+    return this.#running !== null;
+  }
+
+  /** Queues the lines, skipping blank lines and comments. If they do not all fit, none is queued. */
+  submit(lines: readonly string[]): void {
+    const nonBlank = lines.filter((line) => !isBlankLine(line));
+    if (nonBlank.length + this.#queue.length > SCREEN_LIMITS.queued_lines_max) {
+      this.#showWarning(`Too many commands: at most ${SCREEN_LIMITS.queued_lines_max} can be queued.`);
+      return;
+    }
+    for (const line of nonBlank) {
+      const id = this.#store.get().nextId;
+      this.#store.dispatch({ kind: 'output', change: { do: 'queued', id, line } });
+      this.#queue.push({ id, line, confirmed: false });
+    }
+    this.#runNext();
+  }
+
+  unqueueLast(): string | null {
+    const last = this.#queue.pop();
+    if (last === undefined) return null;
+    this.#store.dispatch({ kind: 'output', change: { do: 'taken-back', id: last.id } });
+    return last.line;
+  }
+
+  /** Cancels the running command and drops the queued lines. The command's reply still reports its outcome. */
+  cancel(): void {
+    this.#clearQueue();
+    if (!this.#running) return;
+    this.#store.dispatch({ kind: 'output', change: { do: 'given-up', id: this.#running.id } });
+    this.#running.controller.abort();
+  }
+
+  /** Closes the confirmation prompt. If it concerned a queued line, runs `line`, or with null drops the queue. */
+  resolveConfirmation(line: string | null): void {
+    const unconfirmed = this.#unconfirmed;
+    this.#unconfirmed = null;
+    this.#store.dispatch({ kind: 'question', question: null });
+    if (unconfirmed && line === null) {
+      this.#clearQueue();
+      this.#markDropped([unconfirmed.id]);
+    } else if (unconfirmed && line !== null) {
+      this.#queue.unshift({ id: unconfirmed.id, line, confirmed: true });
+    }
+    this.#runNext();
+  }
+
+  /** Quits, after confirmation if that stops nodes that other clients use. `line` is the `exit` line, if any. */
+  requestQuit(line: QueuedLine | null = null): void {
+    const text = quitConfirmationText(this.#store.get(), this.#context.nodesStoppedOnExit());
+    if (text === null) {
+      this.#quit();
+      return;
+    }
+    this.#unconfirmed = line;
+    const question = { purpose: 'leave', text, line: '', lines: [] } as const;
+    this.#store.dispatch({ kind: 'question', question });
+  }
+
+  #runNext(): void {
+    // No command starts while a confirmation is open. `resolveConfirmation` resumes the queue.
+    if (this.#running || this.#store.get().question) return;
+    const queued = this.#queue.shift();
+    if (!queued) return;
+    if (this.#context.isQuitCommand(queued.line)) {
+      this.requestQuit(queued);
+      return;
+    }
+    const question = queued.confirmed ? null : this.#context.confirmationFor(queued.line);
+    if (question) {
+      this.#unconfirmed = queued;
+      this.#store.dispatch({ kind: 'output', change: { do: 'asked', id: queued.id } });
+      this.#store.dispatch({ kind: 'question', question: { ...question, purpose: 'run', lines: [] } });
+      return;
+    }
+    void this.#run(queued);
+  }
+
+  async #run({ id, line }: QueuedLine): Promise<void> {
+    const controller = new AbortController();
+    this.#running = { id, controller };
+    this.#store.dispatch({ kind: 'output', change: { do: 'started', id } });
+    const onProgress = (text: string) =>
+      this.#store.dispatch({ kind: 'output', change: { do: 'progress', id, text } }, 'soon');
+    const reply = await this.#context
+      .execute(line, controller.signal, onProgress)
+      .catch((error) => internalErrorReply(line, error));
+    this.#running = null;
+    this.#store.dispatch({ kind: 'output', change: { do: 'replied', id, reply } });
+    this.#store.dispatch({ kind: 'session', session: this.#context.session(), heldLocks: this.#context.heldLocks() });
+    if (this.#queue.length === 0) this.#onReply(id);
+    this.#runNext();
+  }
+
+  #clearQueue(): void {
+    this.#markDropped(this.#queue.map(({ id }) => id));
+    this.#queue = [];
+  }
+
+  #markDropped(ids: readonly number[]): void {
+    if (ids.length > 0) this.#store.dispatch({ kind: 'output', change: { do: 'dropped', ids } });
+  }
+
+  #showWarning(text: string): void {
+    this.#store.dispatch({ kind: 'output', change: { do: 'note', text, tone: 'warn' } });
+  }
+}
+
+/** Builds an INTERNAL error reply in case `execute` rejects, which it never should. */
+function internalErrorReply(command: string, cause: unknown): Reply {
+  const { code, message, definite, hint, details } = new ConcordError('INTERNAL', String(cause));
+  const error = { code, message, definite, hint, details };
+  return { command, ok: false, result: null, error, node: null, group: null, term: null, index: null, ms: null };
+}

@@ -1,0 +1,95 @@
+/** Provides the TUI with a live cluster, by adapting a `ClusterHandle` to `ScreenContext`. */
+
+import type { Observation } from '../../protocol/client/types.js';
+import { addYesFlag, needsConfirmation } from '../commands/parser/confirm.js';
+import { complete, type ParsedCommand, tryParseCommand, usageForLine } from '../commands/parser/index.js';
+import { executeLine } from '../commands/runtime/execute.js';
+import type { ClusterHandle } from '../connection/cluster-handle.js';
+import { describeLockEvent } from '../connection/own-locks.js';
+import { compareNames } from '../syntax/names.js';
+import { Recording } from './recording/recording.js';
+import { encodeRecording } from './recording/recording-file.js';
+import type { HistoryFile, ScreenContext } from './screen-context.js';
+import type { Confirmation } from './state/screen-state.js';
+
+export interface ScreenOptions {
+  readonly title: string;
+  readonly history: HistoryFile;
+  readonly ascii: boolean;
+  readonly readonly: boolean;
+}
+
+export function createLiveContext(handle: ClusterHandle, options: ScreenOptions): ScreenContext {
+  const { context } = handle;
+  const { supervisor } = handle;
+  const recording = new Recording();
+  const exportRecording = () => {
+    recording.focus = context.view.focus;
+    return encodeRecording(recording);
+  };
+  return {
+    title: options.title,
+    grammar: { complete, hint: usageForLine },
+    history: options.history,
+    view: context.view,
+    options: { ascii: options.ascii, readonly: options.readonly },
+    recording,
+    observe(listener) {
+      return observeWhenConnected(handle, listener);
+    },
+    ...(supervisor === undefined
+      ? {}
+      : {
+          watchProcesses(listener) {
+            listener(supervisor.nodes);
+            return supervisor.watch(listener);
+          },
+        }),
+    names() {
+      const members = handle.cluster?.members ?? supervisor?.nodes ?? [];
+      const nodes = members
+        .map((member) => member.id)
+        .filter((id) => id !== '')
+        .sort(compareNames);
+      return { nodes, groups: handle.cluster?.groups ?? [], heldLocks: context.locks.names };
+    },
+    session: () => handle.cluster?.session ?? { id: 0, state: 'none' },
+    heldLocks: () => context.locks.names,
+    onNotice: (listener) => context.locks.onEvent((event) => listener(describeLockEvent(event))),
+    confirmationFor: (line) => confirmationFor(tryParseCommand(line)),
+    isQuitCommand: (line) => tryParseCommand(line)?.word === 'exit',
+    execute: (line, signal, onProgress) =>
+      executeLine(line, { ...context, onProgress, onMeter: onProgress, exportRecording }, signal),
+    nodesStoppedOnExit: () => handle.nodesStoppedOnExit,
+    close: () => handle.close(),
+  };
+}
+
+/** Observes the cluster once it is connected. If connecting fails, retries whenever a local node changes state. */
+function observeWhenConnected(handle: ClusterHandle, listener: (event: Observation) => void): () => void {
+  let isStopped = false;
+  let unsubscribe = () => {};
+  const tryObserve = () => {
+    unsubscribe();
+    unsubscribe = () => {};
+    handle.context.cluster().then(
+      (cluster) => {
+        if (!isStopped) unsubscribe = cluster.observe(listener);
+      },
+      () => {
+        // The connection error is ignored here, because commands report it.
+        if (!isStopped) unsubscribe = handle.supervisor?.watch(tryObserve) ?? unsubscribe;
+      },
+    );
+  };
+  tryObserve();
+  return () => {
+    isStopped = true;
+    unsubscribe();
+  };
+}
+
+function confirmationFor(command: ParsedCommand | null): Confirmation | null {
+  if (command === null || !needsConfirmation(command)) return null;
+  return { text: `${command.line.trim()}: this cannot be undone`, line: addYesFlag(command) };
+}

@@ -1,0 +1,65 @@
+/** Encodes a recorded action and its time as one line of JSON. Bytes and dates are encoded as in `toJson`. */
+import { tryParseCommand } from '../../commands/parser/index.js';
+import type { Reply } from '../../commands/runtime/reply.js';
+import { toJson } from '../../syntax/format-value.js';
+import type { RecordedAction } from '../state/reducer.js';
+import type { OutputEntry } from '../state/screen-state.js';
+import type { ActionTime } from '../state/store.js';
+
+export interface TimedAction extends ActionTime {
+  readonly action: RecordedAction;
+}
+
+/** Only replies need conversion: node updates are plain JSON already, but replies can contain any stored value. */
+export function encodeAction(action: RecordedAction, { at, wall }: ActionTime): string {
+  return JSON.stringify([
+    at,
+    wall,
+    isReply(action) ? { ...action, change: mapReply(action.change, encodeReply) } : action,
+  ]);
+}
+
+/** @throws SyntaxError */
+export function decodeAction(line: string): TimedAction {
+  const [at, wall, action] = JSON.parse(line) as [number, number, RecordedAction];
+  return { at, wall, action: isReply(action) ? { ...action, change: mapReply(action.change, decodeReply) } : action };
+}
+
+export const encodeEntry = (entry: OutputEntry): OutputEntry =>
+  entry.form === 'done' ? mapReply(entry, encodeReply) : entry;
+export const decodeEntry = (entry: OutputEntry): OutputEntry =>
+  entry.form === 'done' ? mapReply(entry, decodeReply) : entry;
+
+type ReplyAction = RecordedAction & { readonly kind: 'output'; readonly change: { readonly do: 'replied' } };
+
+function isReply(action: RecordedAction): action is ReplyAction {
+  return action.kind === 'output' && action.change.do === 'replied';
+}
+
+function mapReply<T extends { readonly reply: Reply }>(holder: T, transform: (reply: Reply) => Reply): T {
+  return { ...holder, reply: transform(holder.reply) };
+}
+
+function encodeReply({ parsed: _, ...reply }: Reply): Reply {
+  return { ...reply, result: toJson(reply.result), error: toJson(reply.error) as Reply['error'] };
+}
+
+/** Parses the command again, so that the release that replays the recording words its summary. */
+function decodeReply(reply: Reply): Reply {
+  const parsed = tryParseCommand(reply.command);
+  return { ...reply, ...(parsed === null ? {} : { parsed }), result: fromJson(reply.result) };
+}
+
+function fromJson(value: unknown): unknown {
+  if (value === null || typeof value !== 'object') return value;
+  if (Array.isArray(value)) return value.map(fromJson);
+  const entries = Object.entries(value);
+  const [[tag, content] = []] = entries;
+  if (entries.length === 1 && tag === '$bytes' && typeof content === 'string') return Buffer.from(content, 'base64');
+  if (entries.length === 1 && tag === '$date' && isIsoDate(content)) return new Date(content);
+  return Object.fromEntries(entries.map(([key, child]) => [key, fromJson(child)]));
+}
+
+function isIsoDate(text: unknown): text is string {
+  return typeof text === 'string' && new Date(text).toJSON() === text;
+}

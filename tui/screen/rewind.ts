@@ -1,0 +1,65 @@
+/** Computes the displayed state, which is either live or rewound, and steps through the history. */
+import type { Recording } from './recording/recording.js';
+import { type OutputEntry, pickUiState, type ScreenState } from './state/screen-state.js';
+import { focusedGroup, sortedNodes } from './state/selectors.js';
+
+/** Returns the state to display. While rewound, UI state stays live and new commands appear below the past output. */
+export function displayedState(state: ScreenState, recording: Recording, isReplay = false): ScreenState {
+  const { past } = state;
+  if (past === null) return state;
+  const pastState = recording.stateAt(past.at);
+  const offset_ms = state.now - pastState.now;
+  const newEntries = state.output
+    .filter(({ id }) => id >= past.since)
+    .map((entry): OutputEntry => (entry.form === 'running' ? { ...entry, since: entry.since - offset_ms } : entry));
+  const displayed = { ...pastState, ...pickUiState(state), output: [...pastState.output, ...newEntries] };
+  if (past.log !== null) displayed.log = logAtTime(displayed, past.log);
+  return isReplay ? displayed : { ...displayed, past: { ...past, meanwhile: state } };
+}
+
+/** Keeps the log entries that existed at the rewound time, each with the nodes that had it then. */
+function logAtTime(pastState: ScreenState, rows: ScreenState['log']): ScreenState['log'] {
+  const group = focusedGroup(pastState);
+  const on = (index: number) =>
+    sortedNodes(pastState)
+      .filter(({ groups }) => (groups[group]?.last ?? 0) >= index)
+      .map(({ id }) => id);
+  return rows.map((row) => ({ ...row, on: on(Number(row['index'])) })).filter((row) => row.on.length > 0);
+}
+
+export function memoizeDisplayedState(
+  getState: () => ScreenState,
+  recording: Recording,
+  isReplay = false,
+): () => ScreenState {
+  let cached: { readonly state: ScreenState; readonly displayed: ScreenState } | null = null;
+  return () => {
+    const state = getState();
+    if (cached?.state !== state) cached = { state, displayed: displayedState(state, recording, isReplay) };
+    return cached.displayed;
+  };
+}
+
+/** A step through the history: a number of ms, to the adjacent event or update, or to either end. */
+export type RewindStep = number | 'event' | 'news' | 'end';
+
+/** Returns the time after one step back (-1) or forward (1), clamped to the recording. */
+export function timeAfterStep(
+  { feed, now }: ScreenState,
+  recording: Recording,
+  at: number,
+  step: RewindStep,
+  direction: -1 | 1,
+): number {
+  const bounds = { from: recording.startTime, to: Math.max(now, recording.endTime) };
+  const to = () => {
+    if (typeof step === 'number') return at + direction * step;
+    if (step === 'news') return recording.adjacentUpdateTime(at, direction);
+    if (step === 'end') return direction === 1 ? bounds.to : bounds.from;
+    const events = feed.filter((event) => event.at >= bounds.from);
+    return (
+      (direction === 1 ? events.find((event) => event.at > at) : events.findLast((event) => event.at < at))?.at ?? at
+    );
+  };
+  return Math.min(bounds.to, Math.max(bounds.from, to()));
+}

@@ -1,0 +1,58 @@
+/** The interface between the TUI and its cluster connection, command grammar and history. */
+import type { Observation, SessionInfo } from '../../protocol/client/types.js';
+import type { Completion, CompletionNames } from '../commands/parser/index.js';
+import type { Reply } from '../commands/runtime/reply.js';
+import type { LocalNode } from '../supervisor/types.js';
+import type { Recording } from './recording/recording.js';
+import type { Confirmation } from './state/screen-state.js';
+
+export interface PromptGrammar {
+  /** Returns the completions at `cursor`, a UTF-16 index into `line`. An empty line yields all commands. */
+  complete(line: string, cursor: number, names: CompletionNames): Completion;
+  /** Returns the usage of the command being typed, such as `dequeue [--wait 0]`; '' if there is none. */
+  hint(line: string): string;
+}
+
+export interface ReadonlySelection {
+  /** The node that receives this client's commands, or 'auto'. */
+  readonly use: string;
+  /** The Raft group that node cards show: 'c', 's0', ... or 'auto' for the group of the default queue. */
+  readonly focus: string;
+  /** Calls `listener` after `use` or `focus` changes. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void;
+}
+
+export interface HistoryFile {
+  /** Resolves with earlier command lines, oldest first. Never rejects: a missing file is an empty history. */
+  load(): Promise<readonly string[]>;
+  add(line: string): void;
+}
+
+export interface ScreenContext {
+  readonly title: string;
+  readonly grammar: PromptGrammar;
+  readonly history: HistoryFile;
+  readonly view: ReadonlySelection;
+  readonly options: { readonly ascii: boolean; readonly readonly: boolean };
+  readonly recording: Recording;
+  /** Set if the TUI replays a finished recording, so no live updates arrive. */
+  readonly isReplay?: true;
+  /** Subscribes to status updates of all nodes. Returns a function that unsubscribes. */
+  observe(listener: (observation: Observation) => void): () => void;
+  /** Reports the local nodes' processes immediately and on every change. Absent for a remote cluster. */
+  watchProcesses?(listener: (nodes: readonly LocalNode[]) => void): () => void;
+  /** Returns the current names of nodes, Raft groups and locks, for tab completion. */
+  names(): CompletionNames;
+  session(): SessionInfo;
+  heldLocks(): readonly string[];
+  /** Subscribes to one-line notices, such as the loss of a lock. Returns a function that unsubscribes. */
+  onNotice(listener: (text: string) => void): () => void;
+  /** Returns the confirmation that `line` needs before `execute`, or null if it needs none. */
+  confirmationFor(line: string): Confirmation | null;
+  isQuitCommand(line: string): boolean;
+  /** Runs one command line. Never rejects: aborting `signal` cancels the command, which still replies. */
+  execute(line: string, signal: AbortSignal, onProgress: (text: string) => void): Promise<Reply>;
+  nodesStoppedOnExit(): readonly string[];
+  /** Disconnects from the cluster and the supervisor. Called once, after the terminal is restored. */
+  close(): Promise<void>;
+}

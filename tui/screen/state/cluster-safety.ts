@@ -1,0 +1,47 @@
+/** Computes and describes how close the whole cluster is to losing a quorum. Pure. */
+import { majorityOf } from '../../../protocol/schema/primitives/replication.js';
+import { describeGroups, describeRisk } from '../../health/risk.js';
+import { type GroupSummary, selectGroups } from './group-summaries.js';
+import type { NodeAbsence, ScreenState } from './screen-state.js';
+import { absenceOf, countsTowardQuorum, sortedNodes } from './selectors.js';
+
+/** The quorum health of the cluster, which is that of its worst Raft group. */
+export interface ClusterSafety {
+  readonly level: 'unknown' | 'safe' | 'edge' | 'lost';
+  readonly alive: number;
+  readonly voters: number;
+  /** The Raft groups that have no quorum, or else those that one more failure would stop. */
+  readonly groups: readonly GroupSummary[];
+}
+
+export function selectSafety(state: ScreenState): ClusterSafety {
+  // Ignore a group that no node has reported until all connecting and starting nodes have sent their status.
+  const haveAllReported = !sortedNodes(state).some((node) => STARTUP_ABSENCES.has(absenceOf(state, node)));
+  const groups = selectGroups(state).filter(({ voters }) => voters > 0 || haveAllReported);
+  const worst = groups.toSorted((a, b) => a.alive - a.majority - (b.alive - b.majority))[0];
+  if (!worst) return { level: 'unknown', alive: 0, voters: 0, groups: [] };
+  const lost = groups.filter((group) => group.level === 'lost');
+  const atRisk = groups.filter((group) => group.level === 'edge');
+  const level = lost.length > 0 ? 'lost' : atRisk.length > 0 ? 'edge' : 'safe';
+  return { level, alive: worst.alive, voters: worst.voters, groups: lost.length > 0 ? lost : atRisk };
+}
+
+const STARTUP_ABSENCES: ReadonlySet<NodeAbsence | null> = new Set<NodeAbsence>(['connecting', 'starting']);
+
+/** Describes how many more nodes can fail: `any one node`, `any 2 nodes`. */
+export function describeTolerance(safety: ClusterSafety): string {
+  const count = safety.alive - majorityOf(safety.voters);
+  return count === 1 ? 'any one node' : `any ${count} nodes`;
+}
+
+export function describeAffectedGroups(state: ScreenState, { groups }: ClusterSafety): string {
+  return describeGroups(idsOf(groups), selectGroups(state).length);
+}
+
+/** Describes what one more failure would stop. `brief` shortens the text. */
+export function describeClusterRisk(state: ScreenState, { groups }: ClusterSafety, brief = false): string {
+  const alive = sortedNodes(state).filter(({ id }) => countsTowardQuorum(state, id));
+  return describeRisk(groups, idsOf(alive), selectGroups(state).length, brief);
+}
+
+const idsOf = (items: readonly { readonly id: string }[]) => items.map(({ id }) => id);

@@ -1,0 +1,212 @@
+/** Derives the entries of the TUI's event log by comparing two consecutive screen states. */
+import { ownValue } from '../../../protocol/util/records.js';
+import { formatDuration, formatSize, pluralize } from '../../format/format.js';
+import { describeFaults, describeRepair } from '../../health/fault-text.js';
+import { describeStopReason } from '../../health/integrity-problems.js';
+import { compareNames, formatList } from '../../syntax/names.js';
+import { selectGroups } from './group-summaries.js';
+import { OWN_CLIENT_LABEL, selectLocks } from './lock-rows.js';
+import { outageEvents } from './outage-events.js';
+import { deadLetterEvents } from './queue-rows.js';
+import {
+  createEvent,
+  type LoggedEvent,
+  type NewEvent,
+  type NodeView,
+  SCREEN_LIMITS,
+  type ScreenState,
+} from './screen-state.js';
+import { activeFaults, isLeaving, isPartitioned, sortedNodes } from './selectors.js';
+import type { ActionTime } from './store.js';
+
+export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[] {
+  return [
+    ...sortedNodes(after).flatMap((node) => nodeEvents(ownValue(before.nodes, node.id), node)),
+    ...departureEvents(before, after),
+    ...faultEvents(before, after),
+    ...outageEvents(before, after),
+    ...leaderEvents(before, after),
+    ...deadLetterEvents(before, after),
+    ...lockWaiterEvents(before, after),
+  ];
+}
+
+function nodeEvents(old: NodeView | undefined, node: NodeView): NewEvent[] {
+  if (old === node) return [];
+  return [
+    ...startFailureEvents(old, node),
+    ...diskSpaceEvents(old, node),
+    ...repairEvents(old, node),
+    ...snapshotEvents(old, node),
+    ...replicaStopEvents(old, node),
+  ];
+}
+
+function startFailureEvents(old: NodeView | undefined, { id, heard, process }: NodeView): NewEvent[] {
+  if (heard !== null || process?.state !== 'failed' || old?.process?.state === 'failed') return [];
+  return [createEvent('down', `${id} failed to start: ${process.reason || 'process exited unexpectedly'}`)];
+}
+
+function departureEvents(before: ScreenState, after: ScreenState): NewEvent[] {
+  const leaving = sortedNodes(after).filter(({ id }) => isLeaving(after, id) && !isLeaving(before, id));
+  const left = sortedNodes(before).filter(({ id }) => ownValue(after.nodes, id) === undefined);
+  return [
+    ...leaving.map(({ id }) =>
+      createEvent('process', `${id} is leaving the cluster: its replicas are moving to other nodes`),
+    ),
+    ...left.map(({ id }) => createEvent('process', `${id} has left the cluster`)),
+  ];
+}
+
+/** Reports the initial election, and later leader changes that no outage event covers. */
+function leaderEvents(before: ScreenState, after: ScreenState): NewEvent[] {
+  if (before.leaders === after.leaders) return [];
+  const groups = selectGroups(after);
+  const hasAllLeaders = (leaders: ScreenState['leaders']) => groups.length > 0 && groups.every(({ id }) => leaders[id]);
+  if (!hasAllLeaders(before.leaders)) {
+    return hasAllLeaders(after.leaders) ? [createEvent('up', `all ${groups.length} groups have a leader`)] : [];
+  }
+  // Ignore the rebalancing of leaders just after startup.
+  if (after.now - after.began < REBALANCE_MS) return [];
+  // Leader changes to or from a node with an outage are reported in that outage's event.
+  const hasOutage = (id: string) =>
+    ownValue(before.outages, id) !== undefined || ownValue(after.outages, id) !== undefined;
+  const moved = groups.filter(({ id, leader }) => {
+    const last = before.leaders[id] ?? '';
+    return after.leaders[id] !== last && !hasOutage(last) && !hasOutage(leader);
+  });
+  if (moved.length === 0) return [];
+  const leads = Object.fromEntries(moved.map(({ id, leader }) => [id, leader]));
+  return [{ ...createEvent('leader', describeLeaderChanges(leads)), cause: 'leaders', leads }];
+}
+
+const REBALANCE_MS = 10_000;
+
+function lockWaiterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
+  if (before.nodes === after.nodes || !selectLocks(after).some(({ waiting }) => waiting > 0)) return [];
+  const known = new Map(selectLocks(before).map((lock) => [lock.name, lock]));
+  return selectLocks(after)
+    .filter(
+      ({ name, waiting, holders }) => waiting > (known.get(name)?.waiting ?? 0) && holders.includes(OWN_CLIENT_LABEL),
+    )
+    .map(({ name, queue, waiting }) => {
+      const more = waiting > queue.length ? [`${waiting - queue.length} more`] : [];
+      const verb = waiting === 1 ? 'is waiting' : 'are waiting';
+      return {
+        ...createEvent('warn', `${formatList([...queue, ...more])} ${verb} for the lock ${name}, which you hold`),
+        cause: `wait ${name}`,
+      };
+    });
+}
+
+function diskSpaceEvents(old: NodeView | undefined, { id, told }: NodeView): NewEvent[] {
+  const previous = old?.told.space ?? 'ok';
+  const current = told.space ?? 'ok';
+  if (previous === current) return [];
+  if (current === 'ok') return [createEvent('good', `${id} has free disk space again`)];
+  const description = current === 'low' ? 'nearly full' : 'full: commands that need disk space are rejected';
+  return [createEvent('warn', `the disk of ${id} is ${description}`)];
+}
+
+/** One command can change faults on several nodes, so only the net result is reported, once per tick. */
+function faultEvents({ faults: previous }: ScreenState, { faults: current }: ScreenState): NewEvent[] {
+  if (previous === current) return [];
+  return [
+    current === ''
+      ? createEvent('good', 'all injected faults have ended')
+      : createEvent('warn', `injected fault: ${current}`),
+  ];
+}
+
+/** Describes all active faults, except partitions that isolate a node: its outage event reports those. */
+export function describeAllFaults(state: ScreenState): string {
+  const nodes = sortedNodes(state);
+  const isolated = new Set(nodes.filter((node) => isPartitioned(state, node)).map(({ id }) => id));
+  return nodes
+    .flatMap((node) => {
+      const isIsolated = (peer: string | null) => isolated.has(node.id) || isolated.has(peer ?? '');
+      const faults = activeFaults(state, node).filter(({ fault, peer }) => fault !== 'partition' || !isIsolated(peer));
+      return faults.length === 0 ? [] : [`${node.id} ${describeFaults(faults).join(', ')}`];
+    })
+    .join('; ');
+}
+
+function repairEvents(old: NodeView | undefined, { id, told }: NodeView): NewEvent[] {
+  const previous = old?.told.repair ?? null;
+  const current = told.repair ?? null;
+  if (previous === current) return [];
+  if (current === null) return [createEvent('good', `${id} has resynced and can vote again`)];
+  return [{ ...createEvent('warn', describeRepair(id, current)), cause: `repair ${id}` }];
+}
+
+function replicaStopEvents(old: NodeView | undefined, { id, groups }: NodeView): NewEvent[] {
+  return Object.entries(groups).flatMap(([group, { stopped }]) => {
+    const wasStopped = old?.groups[group]?.stopped !== undefined;
+    if (stopped === undefined)
+      return wasStopped ? [createEvent('good', `${id} has resumed its replica of ${group}`)] : [];
+    return wasStopped
+      ? []
+      : [createEvent('warn', `${id} has stopped its replica of ${group}: ${describeStopReason(stopped)}`)];
+  });
+}
+
+/** Reports snapshots that a node receives. An installation that ended before the TUI connected is ignored. */
+function snapshotEvents(old: NodeView | undefined, { id, groups }: NodeView): NewEvent[] {
+  const known = old?.groups ?? {};
+  const ids = Object.keys(groups);
+  const cause = `copies ${id}`;
+  const newlyInstalled = ids.flatMap((group) => {
+    const installed = groups[group]?.installed ?? null;
+    const before = known[group];
+    return installed !== null && before !== undefined && before.installed?.index !== installed.index ? [installed] : [];
+  });
+  if (newlyInstalled.length > 0) {
+    const bytes = newlyInstalled.reduce((sum, snapshot) => sum + snapshot.bytes, 0);
+    const cost = `${formatSize(bytes)} in ${formatDuration(Math.max(...newlyInstalled.map(({ ms }) => ms)))}`;
+    const text = `${id} was far behind and installed a snapshot of ${pluralize(newlyInstalled.length, 'group')}: ${cost}`;
+    return [{ ...createEvent('good', text), cause }];
+  }
+  const receiving = ids.filter((group) => groups[group]?.installing && !known[group]?.installing);
+  if (receiving.length === 0) return [];
+  const text = `${id} is far behind and is receiving a snapshot of ${pluralize(receiving.length, 'group')}`;
+  return [{ ...createEvent('process', text), cause }];
+}
+
+const MERGE_WINDOW_MS = 3000;
+
+/** Appends `event` to the event log with the number `id`, or updates a recent event that has the same cause. */
+export function appendEvent(
+  events: readonly LoggedEvent[],
+  event: NewEvent,
+  id: number,
+  stamp: ActionTime,
+): readonly LoggedEvent[] {
+  const { cause, leads, lasting = false } = event;
+  const existing =
+    cause === ''
+      ? undefined
+      : events.findLast((other) => other.cause === cause && (lasting || stamp.wall - other.wall < MERGE_WINDOW_MS));
+  if (existing === undefined)
+    return [...events, { ...event, id, at: stamp.at, wall: stamp.wall }].slice(-SCREEN_LIMITS.feed_events_max);
+  const mergedLeads = leads && { ...existing.leads, ...leads };
+  const next = {
+    ...event,
+    ...(mergedLeads && { leads: mergedLeads, text: describeLeaderChanges(mergedLeads) }),
+    id: existing.id,
+    at: existing.at,
+    wall: existing.wall,
+  };
+  return events.map((other) => (other === existing ? next : other));
+}
+
+/** Describes leader changes: `n2 took over s31`, `n1 took over 11 groups, n2 took over 3 groups`. */
+function describeLeaderChanges(leads: Readonly<Record<string, string>>): string {
+  const groups = Object.keys(leads);
+  const leaders = [...new Set(Object.values(leads))].sort(compareNames);
+  return leaders
+    .map((leader) => {
+      const led = groups.filter((group) => leads[group] === leader);
+      return `${leader} took over ${led.length === 1 ? led[0] : pluralize(led.length, 'group')}`;
+    })
+    .join(', ');
+}

@@ -1,0 +1,187 @@
+/** Summarizes the cluster's health in one sentence, with the command that fixes it. Pure. */
+
+import type { GroupState } from '../../../protocol/schema/node-state.js';
+import { ownValue } from '../../../protocol/util/records.js';
+import { isGroupStopped } from '../../health/integrity-problems.js';
+import { confirmsPeerUp } from '../../health/quorum-health.js';
+import { formatList, formatNames } from '../../syntax/names.js';
+import {
+  type ClusterSafety,
+  describeAffectedGroups,
+  describeClusterRisk,
+  describeTolerance,
+  selectSafety,
+} from './cluster-safety.js';
+import { isIsolated, selectGroups } from './group-summaries.js';
+import type { NodeView, ScreenState } from './screen-state.js';
+import { absenceOf, activeFaults, countsTowardQuorum, isLive, sortedNodes } from './selectors.js';
+
+export interface HealthSummary {
+  readonly level: 'unknown' | 'good' | 'warn' | 'bad';
+  /** The status label, such as `AVAILABLE` or `NO RESPONSE`. */
+  readonly label: string;
+  /** Variants of the text after the label, longest first. Each includes its leading punctuation. */
+  readonly texts: readonly [string, ...string[]];
+  /** The command that fixes the problem; '' if there is no such command or no problem. */
+  readonly command: string;
+}
+
+export function summarizeHealth(state: ScreenState): HealthSummary {
+  const nodes = sortedNodes(state);
+  const safety = selectSafety(state);
+  const missing = nodes.filter((node) => !isPresent(state, node));
+  if (nodes.length > 0 && nodes.every(({ link }) => link === 'down')) return noResponseSummary(state, nodes);
+  if (safety.level === 'unknown') return { ...CONNECTING, label: nodes.some(isStarting) ? 'STARTING' : 'CONNECTING' };
+  if (safety.level === 'lost') return noQuorumSummary(state, safety, missing);
+  const integrity = integritySummary(state);
+  if (integrity !== undefined) return integrity;
+  const leaderless = selectGroups(state).filter(
+    ({ id, leader }) => leader === '' && !isTransferringLeader(state, id),
+  ).length;
+  if (leaderless > 0) return electionSummary(state, leaderless);
+  return availableSummary(state, safety, missing);
+}
+
+const CONNECTING = { level: 'unknown', texts: [''], command: '' } as const;
+
+const isStarting = ({ process }: NodeView) => process?.state === 'starting';
+
+/** True if the node is working in the cluster, or is connecting for the first time. */
+function isPresent(state: ScreenState, node: NodeView): boolean {
+  const absence = absenceOf(state, node);
+  // A failure of this client's own connection does not affect the cluster's health.
+  if ((absence === 'down' || absence === 'connecting') && isUpViaPeers(state, node.id)) return true;
+  return (absence === null && !isIsolated(state, node)) || (absence === 'connecting' && node.heard === null);
+}
+
+function isUpViaPeers(state: ScreenState, id: string): boolean {
+  return sortedNodes(state).some((node) => isLive(state, node) && confirmsPeerUp(node.told, node.groups, id));
+}
+
+function noResponseSummary(state: ScreenState, nodes: readonly NodeView[]): HealthSummary {
+  const reason = nodes.find((node) => node.reason !== '')?.reason ?? '';
+  const texts = [` from any node${reason === '' ? '' : `: ${reason}`}`, ' from any node', ''] as const;
+  return { level: 'bad', label: 'NO RESPONSE', texts, command: firstRemedy(state, nodes) };
+}
+
+function noQuorumSummary(state: ScreenState, safety: ClusterSafety, missing: readonly NodeView[]): HealthSummary {
+  const isAll = safety.groups.length === selectGroups(state).length;
+  const missingText = missing.length === 0 ? ' without a quorum' : ` without ${formatNodeIds(missing)}`;
+  return {
+    level: 'bad',
+    label: isAll ? 'UNAVAILABLE' : 'PARTLY UNAVAILABLE',
+    texts: [isAll ? missingText : `${missingText}: ${describeAffectedGroups(state, safety)}`, missingText, ''],
+    command: firstRemedy(state, missing),
+  };
+}
+
+/** Returns a summary if a software fault has stopped a replica or made replicas differ. */
+function integritySummary(state: ScreenState): HealthSummary | undefined {
+  const live = sortedNodes(state).filter((node) => isLive(state, node));
+  const hasFault = ({ stopped: stop, differs }: GroupState) => stop !== undefined || differs !== undefined;
+  const faulty = new Set(
+    live.flatMap(({ groups }) => Object.entries(groups).flatMap(([id, replica]) => (hasFault(replica) ? [id] : []))),
+  );
+  if (faulty.size === 0) return undefined;
+  const replicasOf = (group: string) =>
+    live.flatMap(({ id, groups }) => (groups[group] === undefined ? [] : [{ id, state: groups[group] }]));
+  const stoppedGroups = [...faulty].filter((group) => isGroupStopped(replicasOf(group)));
+  if (stoppedGroups.length > 0) {
+    const texts = [`: a bug has stopped ${formatNames(stoppedGroups)}`, ' due to a bug', ''] as const;
+    return { level: 'bad', label: 'PARTLY UNAVAILABLE', texts, command: 'health' };
+  }
+  const texts = [`, but a replica of ${formatNames([...faulty])} is faulty`, ', with a faulty replica', ''] as const;
+  return { level: 'warn', label: 'AVAILABLE', texts, command: 'health' };
+}
+
+/** A leadership transfer for rebalancing leaves a group without a leader for up to this long. */
+const LEADER_TRANSFER_MS = 1000;
+
+/** True if a group has only just lost its leader and that node is still up, as in a leadership transfer. */
+function isTransferringLeader(state: ScreenState, group: string): boolean {
+  const last = ownValue(state.nodes, state.leaders[group] ?? '');
+  if (last === undefined || !isPresent(state, last)) return false;
+  return Object.values(state.nodes).every(
+    ({ groups }) => state.now - (groups[group]?.alone ?? state.now) < LEADER_TRANSFER_MS,
+  );
+}
+
+function electionSummary(state: ScreenState, leaderless: number): HealthSummary {
+  const total = selectGroups(state).length;
+  const isNew = Object.keys(state.leaders).length === 0;
+  if (isNew) return { level: 'warn', label: 'STARTING', texts: [': electing leaders', ''], command: '' };
+  const texts = [` new leaders for ${leaderless} of ${total} groups`, ' new leaders', ''] as const;
+  return { level: 'warn', label: 'ELECTING', texts, command: '' };
+}
+
+function availableSummary(state: ScreenState, safety: ClusterSafety, missing: readonly NodeView[]): HealthSummary {
+  const nodes = sortedNodes(state);
+  const faulty = nodes.filter((node) => activeFaults(state, node).length > 0);
+  const base = { level: 'warn', label: 'AVAILABLE', command: firstRemedy(state, [...missing, ...faulty]) } as const;
+  if (safety.level === 'edge') return { ...base, texts: atRiskTexts(state, safety, missing, base.command !== '') };
+  const full = nodes.filter((node) => isLive(state, node) && (node.told.space ?? 'ok') !== 'ok');
+  const warnings = [
+    ...(missing.length > 0 ? [`${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
+    ...(full.length > 0 ? [`the disk of ${formatNodeIds(full)} is ${isFull(full) ? 'full' : 'nearly full'}`] : []),
+    ...(faulty.length > 0 ? [`faults are injected on ${formatNodeIds(faulty)}`] : []),
+    ...describeCertificateExpiry(nodes.filter((node) => isLive(state, node))),
+  ].join(', ');
+  if (warnings !== '') return { ...base, texts: [`, but ${warnings}`, faulty.length > 0 ? ', with faults' : '', ''] };
+  return { level: 'good', label: 'AVAILABLE', texts: [`, ${describeTolerance(safety)} can fail`, ''], command: '' };
+}
+
+function describeCertificateExpiry(nodes: readonly NodeView[]): string[] {
+  const expiring = nodes.flatMap(({ id, told }) =>
+    told.certificate_ends == null ? [] : [{ id, expiresAt: told.certificate_ends }],
+  );
+  const [first] = expiring.sort((a, b) => a.expiresAt - b.expiresAt);
+  if (first === undefined) return [];
+  return [`the certificate of ${first.id} expires on ${new Date(first.expiresAt).toISOString().slice(0, 10)}`];
+}
+
+/** Describes what one more failure would stop and, if no command fixes that, for how long. */
+function atRiskTexts(
+  state: ScreenState,
+  safety: ClusterSafety,
+  missing: readonly NodeView[],
+  hasRemedy: boolean,
+): HealthSummary['texts'] {
+  const repairing = sortedNodes(state).filter((node) => isLive(state, node) && node.told.repair != null);
+  const isAll = isAllAtRisk(state, safety);
+  const risk = isAll ? 'one more failure stops it' : describeClusterRisk(state, safety, true);
+  const missingText =
+    hasRemedy || missing.length === 0
+      ? ''
+      : ` while ${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`;
+  const resyncText =
+    missing.length > 0 || repairing.length === 0 ? '' : ` until ${formatNodeIds(repairing)} has resynced`;
+  return [`, but ${risk}${missingText}${resyncText}`, `, but ${risk}`, isAll ? ', at risk' : ', partly at risk', ''];
+}
+
+const isFull = (nodes: readonly NodeView[]) => nodes.some(({ told }) => told.space === 'full');
+const formatNodeIds = (nodes: readonly NodeView[]) => formatList(nodes.map(({ id }) => id));
+
+/** True if the failure of any node would stop all Raft groups, so the summary need not name nodes. */
+function isAllAtRisk(state: ScreenState, { groups }: ClusterSafety): boolean {
+  const present = sortedNodes(state).filter((node) => countsTowardQuorum(state, node.id) && !isIsolated(state, node));
+  const isFragile = ({ critical }: (typeof groups)[number]) => present.every(({ id }) => critical.includes(id));
+  return groups.length === selectGroups(state).length && groups.every(isFragile);
+}
+
+function firstRemedy(state: ScreenState, nodes: readonly NodeView[]): string {
+  return nodes.map((node) => remedyFor(state, node)).find((command) => command !== '') ?? '';
+}
+
+/** Returns the command that recovers a node (`start n1`, `resume n1`, `heal`), or '' if there is none. */
+export function remedyFor(state: ScreenState, node: NodeView): string {
+  switch (node.process?.state) {
+    case 'stopped':
+    case 'killed':
+    case 'failed':
+      return `start ${node.id}`;
+    case 'paused':
+      return `resume ${node.id}`;
+    default:
+      return activeFaults(state, node).length > 0 ? 'heal' : '';
+  }
+}

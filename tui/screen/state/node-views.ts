@@ -1,0 +1,145 @@
+/** Pure reducers that update the TUI's view of the nodes from observations and the supervisor's process list. */
+
+import type { Observation } from '../../../protocol/client/types.js';
+import type { GroupState, NodeStateDelta } from '../../../protocol/schema/node-state.js';
+import { ownValue } from '../../../protocol/util/records.js';
+import type { LocalNode } from '../../supervisor/types.js';
+import { type NodeView, type ReplicaView, SCREEN_LIMITS } from './screen-state.js';
+
+type NodeViews = Readonly<Record<string, NodeView>>;
+
+/** For this long after a node's process starts, `down` can stem from an attempt made before the node listened. */
+const STARTUP_GRACE_MS = 1000;
+
+export function applyObservation(nodes: NodeViews, observation: Observation, at: number): NodeViews {
+  const node = ownValue(nodes, observation.node);
+  if (!node && Object.keys(nodes).length >= SCREEN_LIMITS.nodes_max) return nodes;
+  const known = node ?? emptyNodeView(observation.node, at);
+  const next = { ...nodes, [observation.node]: updateNode(known, observation, at) };
+  const changesMembers =
+    observation.kind === 'gone' || (observation.kind === 'status' && observation.state.members !== undefined);
+  const synced = changesMembers ? syncMembers(next, at) : next;
+  return observation.kind === 'status' ? markOvertaken(synced, observation.node, at) : synced;
+}
+
+/** Applies the supervisor's process list. Local nodes first appear here, before they are reachable. */
+export function applyProcessList(nodes: NodeViews, localNodes: readonly LocalNode[], at: number): NodeViews {
+  const next: Record<string, NodeView> = {};
+  for (const [id, node] of Object.entries(nodes)) next[id] = { ...node, process: null };
+  for (const local of localNodes.slice(0, SCREEN_LIMITS.nodes_max)) {
+    const known = ownValue(next, local.id) ?? emptyNodeView(local.id, at);
+    const before = ownValue(nodes, local.id)?.process;
+    const since = before?.state === local.state && before.pid === local.pid ? before.since : at;
+    const process = { state: local.state, pid: local.pid, reason: local.reason, since };
+    // That the previous process was unreachable does not imply that the newly started one is.
+    const hasRestarted = known.link === 'down' && process.state === 'running' && since === at;
+    next[local.id] = { ...known, address: local.address, process, link: hasRestarted ? 'unknown' : known.link };
+  }
+  return syncMembers(next, at);
+}
+
+function emptyNodeView(id: string, at: number): NodeView {
+  return {
+    id,
+    address: '',
+    link: 'unknown',
+    linkSince: at,
+    reason: '',
+    heard: null,
+    overtaken: null,
+    cacheTold: null,
+    locksTold: null,
+    started: null,
+    told: {},
+    groups: {},
+    process: null,
+  };
+}
+
+function updateNode(node: NodeView, observation: Observation, at: number): NodeView {
+  switch (observation.kind) {
+    case 'up':
+      return withLink(node, observation.address, 'up', '', at);
+    case 'down':
+      return node.link !== 'up' && isJustStarted(node, at)
+        ? node
+        : withLink(node, observation.address, 'down', observation.reason, at);
+    case 'status':
+      return applyStatus(node, observation.state, observation.whole, at);
+    case 'gone':
+      return { ...emptyNodeView(node.id, at), address: node.address, process: node.process };
+  }
+}
+
+function isJustStarted({ process }: NodeView, at: number): boolean {
+  return process?.state === 'running' && at - process.since < STARTUP_GRACE_MS;
+}
+
+/** Keeps `linkSince` if the link state is unchanged, so that repeated failed attempts count as one outage. */
+function withLink(node: NodeView, address: string, link: 'up' | 'down', reason: string, at: number): NodeView {
+  const linkSince = node.link === link ? node.linkSince : at;
+  return { ...node, address: address || node.address, link, linkSince, reason };
+}
+
+function applyStatus(node: NodeView, state: NodeStateDelta, isFullState: boolean, at: number): NodeView {
+  const groups: Record<string, ReplicaView> = isFullState ? {} : { ...node.groups };
+  for (const [id, group] of Object.entries(state.groups ?? {})) {
+    if (group === null) delete groups[id];
+    else groups[id] = toReplicaView(group, node.groups[id], at);
+  }
+  return {
+    ...withLink(node, state.address ?? '', 'up', '', at),
+    heard: at,
+    cacheTold: state.cache === undefined ? node.cacheTold : at,
+    locksTold: state.locks === undefined ? node.locksTold : at,
+    started: state.started_ms === undefined ? node.started : at - state.started_ms,
+    told: isFullState ? state : { ...node.told, ...state },
+    groups,
+  };
+}
+
+function toReplicaView(group: GroupState, before: ReplicaView | undefined, at: number): ReplicaView {
+  const since = at - group.since_ms;
+  // For a replica seen for the first time, assume that it has had no leader since it took its role.
+  const alone = before === undefined ? since : (before.alone ?? at);
+  return { ...group, since, alone: group.leader === '' ? alone : null };
+}
+
+/** Adds members that any node lists, even before they report, and removes nodes that are no longer known. */
+function syncMembers(nodes: NodeViews, at: number): NodeViews {
+  const listed = new Map(
+    Object.values(nodes).flatMap(({ told }) => (told.members ?? []).map(({ id, address }) => [id, address] as const)),
+  );
+  const retained = Object.values(nodes).filter(
+    ({ id, link, process }) => link !== 'unknown' || process !== null || listed.has(id),
+  );
+  const next = Object.fromEntries(retained.map((node) => [node.id, node]));
+  for (const [id, address] of [...listed].slice(0, SCREEN_LIMITS.nodes_max))
+    next[id] = ownValue(next, id) ?? { ...emptyNodeView(id, at), address };
+  return next;
+}
+
+/** Marks the nodes that are behind `reporter`. The reporter's own mark is reset, because its state is fresh. */
+function markOvertaken(nodes: NodeViews, reporter: string, at: number): NodeViews {
+  const reporterView = ownValue(nodes, reporter);
+  if (reporterView === undefined) return nodes;
+  const next: Record<string, NodeView> = { ...nodes };
+  let isBehind = false;
+  for (const [id, node] of Object.entries(nodes)) {
+    if (id === reporter) continue;
+    isBehind ||= isAhead(node, reporterView);
+    if (node.overtaken === null && isAhead(reporterView, node)) next[id] = { ...node, overtaken: at };
+  }
+  return { ...next, [reporter]: { ...reporterView, overtaken: isBehind ? at : null } };
+}
+
+/** True if `node` has a higher commit index or term than `other` in any Raft group. */
+function isAhead(node: NodeView, other: NodeView): boolean {
+  for (const id in node.groups) {
+    const replica = node.groups[id];
+    const otherReplica = other.groups[id];
+    if (replica && otherReplica && (replica.commit > otherReplica.commit || replica.term > otherReplica.term))
+      return true;
+  }
+  return false;
+}

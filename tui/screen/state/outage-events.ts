@@ -1,0 +1,76 @@
+/** Builds the events for a node's outage and recovery. Each event's text is updated as the outage develops. Pure. */
+import { ownValue } from '../../../protocol/util/records.js';
+import { formatDuration, pluralize } from '../../format/format.js';
+import { formatList } from '../../syntax/names.js';
+import { selectSafety } from './cluster-safety.js';
+import { selectGroups } from './group-summaries.js';
+import type { Outage } from './screen-state.js';
+import { createEvent, type NewEvent, type NodeView, type ScreenState } from './screen-state.js';
+import { isLive, isPartitioned, sortedNodes } from './selectors.js';
+
+export function outageEvents(before: ScreenState, after: ScreenState): NewEvent[] {
+  return Object.entries(after.outages).flatMap(([id, outage]) => {
+    const [old, node] = [ownValue(before.outages, id), ownValue(after.nodes, id)];
+    if (old === outage || node === undefined) return [];
+    const { at, why, taken, back } = outage;
+    const outageText = old?.taken === taken && old.why === why ? '' : describeOutage(after, node, outage);
+    const downEvent = {
+      ...createEvent(why === 'stopped' ? 'process' : 'down', outageText),
+      cause: `away ${id} ${at}`,
+      lasting: true,
+    };
+    const upEvent = { ...recoveryEvent(id, outage), cause: `back ${id} ${at}`, lasting: true };
+    return [...(outageText === '' ? [] : [downEvent]), ...(back === null ? [] : [upEvent])];
+  });
+}
+
+function recoveryEvent(id: string, { back, whole }: Outage): NewEvent {
+  if (whole === null) return createEvent('up', `${id} is back and catching up`);
+  return createEvent('good', `${id} is back and caught up within ${formatRoundedUp(whole - (back ?? whole))}`);
+}
+
+/** Returns, for example, `n1 was killed. n2 and n3 took over its 15 groups within 0.1s`. */
+function describeOutage(state: ScreenState, node: NodeView, outage: Outage): string {
+  const cause = describeCause(state, node, outage);
+  // Without a live node, nothing is known about the failover.
+  if (cause === '' || !sortedNodes(state).some((other) => isLive(state, other))) return cause;
+  const { led, taken } = outage;
+  const groupsText = led.length === 1 ? 'group' : pluralize(led.length, 'group');
+  if (taken !== null) {
+    const failoverText = `${formatList(taken.by)} took over its ${groupsText} within ${formatRoundedUp(taken.ms)}`;
+    return taken.by.length === 0 ? cause : `${cause}. ${failoverText}`;
+  }
+  const { level, groups } = selectSafety(state);
+  if (level === 'lost') return `${cause}: ${groups.length} of ${selectGroups(state).length} groups have no quorum`;
+  return `${cause}. Electing ${led.length === 1 ? 'a new leader' : 'new leaders'} for its ${groupsText}`;
+}
+
+/** Rounds up to 0.1 s, because neither the start nor the end time is more precise. */
+function formatRoundedUp(ms: number): string {
+  return formatDuration(Math.ceil((ms + 1) / 100) * 100);
+}
+
+function describeCause(state: ScreenState, node: NodeView, { why }: Outage): string {
+  const { id, reason, process } = node;
+  switch (why) {
+    case 'killed':
+      return `${id} was killed`;
+    case 'stopped':
+      return `${id} was stopped`;
+    case 'paused':
+      return `${id} was paused`;
+    case 'failed':
+      return `${id} failed: ${process?.reason || 'process exited unexpectedly'}`;
+    case 'silent':
+      return `${id} is unresponsive`;
+    case 'cut-off':
+      return isPartitioned(state, node)
+        ? `${id} is isolated by an injected fault`
+        : `${id} is isolated from the other nodes`;
+    case 'down':
+      return `${id} is unreachable${reason === '' ? '' : ` (${reason})`}`;
+    // A transitional state, such as stopping, gets no event: its outcome is more informative.
+    default:
+      return '';
+  }
+}

@@ -1,0 +1,117 @@
+/** Reducer for the TUI's output: queued, running and finished command lines, and notes. */
+import type { Reply } from '../../commands/runtime/reply.js';
+import { type OutputEntry, SCREEN_LIMITS, type ScreenState } from './screen-state.js';
+
+export type OutputAction =
+  | { readonly do: 'queued'; readonly id: number; readonly line: string }
+  | { readonly do: 'asked'; readonly id: number }
+  | { readonly do: 'started'; readonly id: number }
+  /** The user cancelled the command. Its reply is still pending. */
+  | { readonly do: 'given-up'; readonly id: number }
+  | { readonly do: 'progress'; readonly id: number; readonly text: string }
+  | { readonly do: 'replied'; readonly id: number; readonly reply: Reply }
+  | { readonly do: 'taken-back'; readonly id: number }
+  | { readonly do: 'dropped'; readonly ids: readonly number[] }
+  | { readonly do: 'note'; readonly text: string; readonly tone: 'plain' | 'good' | 'warn' };
+
+/** Applies a change to the output. A new entry scrolls the output to its end. */
+export function reduceOutput(state: ScreenState, change: OutputAction, at: number): ScreenState {
+  switch (change.do) {
+    case 'queued':
+      return addEntry(state, { form: 'queued', id: change.id, line: change.line, asked: false });
+    case 'note':
+      return addEntry(state, { form: 'note', id: state.nextId, text: change.text, tone: change.tone });
+    case 'asked':
+      return updateEntry(state, change.id, (entry) => (entry.form === 'queued' ? { ...entry, asked: true } : entry));
+    case 'started':
+      return updateEntry(state, change.id, (entry) =>
+        entry.form === 'queued'
+          ? { form: 'running', id: entry.id, line: entry.line, since: at, givenUp: false, progress: '' }
+          : entry,
+      );
+    case 'given-up':
+      return updateEntry(state, change.id, (entry) => (entry.form === 'running' ? { ...entry, givenUp: true } : entry));
+    case 'progress':
+      return updateEntry(state, change.id, (entry) =>
+        entry.form === 'running' ? { ...entry, progress: change.text } : entry,
+      );
+    case 'replied':
+      return applyReply(state, change.id, change.reply);
+    case 'taken-back':
+      return { ...state, output: state.output.filter(({ id }) => id !== change.id) };
+    case 'dropped':
+      return dropLines(state, change.ids);
+  }
+}
+
+/** Further dropped lines are summarized in one note, so that the last reply stays visible. */
+const DROPPED_LISTED_MAX = 3;
+
+function dropLines(state: ScreenState, ids: readonly number[]): ScreenState {
+  const shown = ids.length > DROPPED_LISTED_MAX + 1 ? ids.slice(0, DROPPED_LISTED_MAX) : ids;
+  const [first, ...others] = ids.slice(shown.length);
+  const hidden = new Set(others);
+  const output = state.output
+    .filter(({ id }) => !hidden.has(id))
+    .map((entry): OutputEntry => {
+      const { id } = entry;
+      if (id === first)
+        return { form: 'note', id, text: `and ${others.length + 1} more lines were not run`, tone: 'warn' };
+      return entry.form === 'queued' && shown.includes(id) ? { form: 'dropped', id, line: entry.line } : entry;
+    });
+  return { ...state, output };
+}
+
+function addEntry(state: ScreenState, entry: OutputEntry): ScreenState {
+  const output = trimToEntryLimit([...state.output, entry]);
+  return { ...state, output, scroll: 0, nextId: Math.max(state.nextId, entry.id) + 1 };
+}
+
+/** Applies the limit on output entries. Queued and running lines are exempt, because their replies need them. */
+function trimToEntryLimit(output: readonly OutputEntry[]): readonly OutputEntry[] {
+  const isPending = ({ form }: OutputEntry) => form === 'queued' || form === 'running';
+  const first = output.findIndex(isPending);
+  const settled = output.length - output.filter(isPending).length;
+  const excess = Math.max(0, settled - SCREEN_LIMITS.output_entries_max);
+  return output.slice(first === -1 ? excess : Math.min(excess, first));
+}
+
+function applyReply(state: ScreenState, id: number, reply: Reply): ScreenState {
+  const weight = estimateBytes(reply.result);
+  const next = updateEntry(state, id, (entry) =>
+    'line' in entry ? { form: 'done', id: entry.id, line: entry.line, reply, weight } : entry,
+  );
+  return { ...next, output: trimToByteLimit(trimToEntryLimit(next.output)) };
+}
+
+/** Drops the oldest entries until the results fit the memory limit. The latest result is always kept. */
+function trimToByteLimit(output: readonly OutputEntry[]): readonly OutputEntry[] {
+  let bytes = 0;
+  const overflowIndex = output.findLastIndex((entry) => {
+    bytes += entry.form === 'done' ? entry.weight : 0;
+    return bytes > SCREEN_LIMITS.output_bytes_max;
+  });
+  const last = output.findLastIndex((entry) => entry.form === 'done');
+  return overflowIndex === -1 ? output : output.slice(Math.min(overflowIndex + 1, last));
+}
+
+function updateEntry(state: ScreenState, id: number, change: (entry: OutputEntry) => OutputEntry): ScreenState {
+  return { ...state, output: state.output.map((entry) => (entry.id === id ? change(entry) : entry)) };
+}
+
+/** The estimated size of a number, a boolean or the header of a larger value. */
+const ITEM_BYTES = 16;
+
+/** Estimates the bytes of an acyclic value: 2 per character, 1 per binary byte and 16 per item. */
+export function estimateBytes(value: unknown): number {
+  let bytes = 0;
+  const stack: unknown[] = [value];
+  while (stack.length > 0) {
+    const next = stack.pop();
+    bytes += ITEM_BYTES;
+    if (typeof next === 'string') bytes += 2 * next.length;
+    else if (next instanceof Uint8Array) bytes += next.length;
+    else if (typeof next === 'object' && next !== null) for (const child of Object.values(next)) stack.push(child);
+  }
+  return bytes;
+}

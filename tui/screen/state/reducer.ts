@@ -1,0 +1,193 @@
+/** The TUI's actions, and the pure reducer that applies them to the screen state. */
+
+import type { Observation, SessionInfo } from '../../../protocol/client/types.js';
+import { ownValue } from '../../../protocol/util/records.js';
+import type { LocalNode } from '../../supervisor/types.js';
+import { type EditorCommand, reduceEditor } from '../editor/editor.js';
+import { appendEvent, deriveEvents, describeAllFaults } from './event-log.js';
+import { selectGroups } from './group-summaries.js';
+import { applyObservation, applyProcessList } from './node-views.js';
+import { updateOutages } from './outages.js';
+import { type OutputAction, reduceOutput } from './output-reducer.js';
+import { sampleQueues } from './queue-rows.js';
+import { sampleCommitProgress, sampleRequestRates } from './rate-samples.js';
+import {
+  type NewEvent,
+  type PanelName,
+  type PendingConfirmation,
+  SCREEN_LIMITS,
+  type ScreenState,
+} from './screen-state.js';
+import type { ActionTime } from './store.js';
+
+/** An action that is stored in recordings: input from nodes, the supervisor, commands or the clock. */
+export type RecordedAction =
+  | { readonly kind: 'observation'; readonly news: Observation }
+  | { readonly kind: 'processes'; readonly nodes: readonly LocalNode[] }
+  | { readonly kind: 'session'; readonly session: SessionInfo; readonly heldLocks: readonly string[] }
+  | { readonly kind: 'tick' }
+  | { readonly kind: 'output'; readonly change: OutputAction }
+  | { readonly kind: 'log'; readonly rows: ScreenState['log'] }
+  /** A message from one node to another. `ms` is its transit time; null if the message is lost. */
+  | {
+      readonly kind: 'message';
+      readonly from: string;
+      readonly to: string;
+      readonly text: string;
+      readonly ms: number | null;
+    }
+  /** An event that an outside observer of the cluster adds to the event log. */
+  | { readonly kind: 'event'; readonly event: NewEvent };
+
+/** A user's interaction with the TUI. It is not recorded, and also applies while the display is rewound. */
+export type UiAction =
+  | { readonly kind: 'view'; readonly use: string; readonly focus: string }
+  | { readonly kind: 'resize'; readonly columns: number; readonly rows: number }
+  | { readonly kind: 'scroll'; readonly to: number }
+  | { readonly kind: 'edit'; readonly command: EditorCommand }
+  | { readonly kind: 'question'; readonly question: PendingConfirmation | null }
+  | { readonly kind: 'help'; readonly open: boolean }
+  /** Opens a panel at full size; null closes it. */
+  | { readonly kind: 'open'; readonly panel: PanelName | null }
+  /** Rewinds the display to the time `at`; null returns to the live view. */
+  | { readonly kind: 'stand'; readonly at: number | null }
+  /** Past Raft log entries of the focused group, read while the display is rewound. */
+  | { readonly kind: 'earlier'; readonly rows: ScreenState['log'] };
+
+export type ScreenAction = RecordedAction | UiAction;
+
+const UI_ACTION_KINDS: ReadonlySet<string> = new Set<UiAction['kind']>([
+  'view',
+  'resize',
+  'scroll',
+  'edit',
+  'question',
+  'help',
+  'open',
+  'stand',
+  'earlier',
+]);
+
+export function isRecordedAction(action: ScreenAction): action is RecordedAction {
+  return !UI_ACTION_KINDS.has(action.kind);
+}
+
+/** Applies an action. A recorded action also advances `now`, the time from which ages are computed. */
+export function reduceScreen(state: ScreenState, action: ScreenAction, stamp: ActionTime): ScreenState {
+  // UI actions derive nothing, so that recorded actions alone can reproduce the state in a replay.
+  if (!isRecordedAction(action)) return applyAction(state, action, stamp);
+  const applied = { ...applyAction(state, action, stamp), now: stamp.at, wall: stamp.wall };
+  if (applied.nodes === state.nodes && action.kind !== 'tick') return applied;
+  if (action.kind === 'observation' && isRoutine(state, action.news)) return applied;
+  const next = { ...applied, outages: updateOutages(state, applied), leaders: updateLeaders(applied) };
+  const events = deriveEvents(state, next);
+  if (events.length === 0) return next;
+  const feed = events.reduce((log, event, index) => appendEvent(log, event, next.nextId + index, stamp), next.feed);
+  return { ...next, feed, nextId: next.nextId + events.length };
+}
+
+/** Fields of a node's status that change constantly and produce no events. */
+const ROUTINE_FIELDS: ReadonlySet<string> = new Set([
+  'groups',
+  'served',
+  'slowest',
+  'queues',
+  'cache',
+  'bytes',
+  'clients',
+  'sessions',
+  'files',
+]);
+const ROLE_FIELDS = [
+  'role',
+  'term',
+  'leader',
+  'repairing',
+  'installing',
+  'installed',
+  'aim',
+  'stopped',
+  'differs',
+] as const;
+
+/** True for a status update that cannot produce an event, such as new commit indexes or queue counts. */
+function isRoutine({ nodes, outages }: ScreenState, observation: Observation): boolean {
+  const node = ownValue(nodes, observation.node);
+  if (observation.kind !== 'status' || observation.whole || node?.link !== 'up' || Object.keys(outages).length > 0)
+    return false;
+  if (!Object.keys(observation.state).every((key) => ROUTINE_FIELDS.has(key))) return false;
+  return Object.entries(observation.state.groups ?? {}).every(([id, group]) => {
+    const old = node.groups[id];
+    return group !== null && old !== undefined && ROLE_FIELDS.every((key) => isDeepEqual(group[key], old[key]));
+  });
+}
+
+function isDeepEqual(a: unknown, b: unknown): boolean {
+  return a === b || (typeof a === 'object' && JSON.stringify(a) === JSON.stringify(b));
+}
+
+/** Returns the current leader of each Raft group, or its last leader if it has none. */
+function updateLeaders(state: ScreenState): ScreenState['leaders'] {
+  const changedGroups = selectGroups(state).filter(({ id, leader }) => leader !== '' && state.leaders[id] !== leader);
+  return changedGroups.length === 0
+    ? state.leaders
+    : { ...state.leaders, ...Object.fromEntries(changedGroups.map(({ id, leader }) => [id, leader])) };
+}
+
+function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime): ScreenState {
+  switch (action.kind) {
+    case 'observation':
+      return { ...state, nodes: applyObservation(state.nodes, action.news, stamp.at) };
+    case 'processes':
+      return { ...state, nodes: applyProcessList(state.nodes, action.nodes, stamp.at) };
+    case 'view':
+      return {
+        ...state,
+        view: { use: action.use, focus: action.focus },
+        past: state.past && { ...state.past, log: null },
+      };
+    case 'session':
+      return { ...state, session: action.session, heldLocks: action.heldLocks };
+    case 'tick':
+      return {
+        ...state,
+        queues: sampleQueues(state, stamp.at),
+        work: sampleRequestRates(state, stamp.at),
+        progress: sampleCommitProgress(state, stamp.at),
+        faults: describeAllFaults(state),
+      };
+    case 'resize':
+      return { ...state, size: { columns: action.columns, rows: action.rows }, scroll: 0 };
+    case 'output':
+      return reduceOutput(state, action.change, stamp.at);
+    case 'scroll':
+      return { ...state, scroll: Math.max(0, action.to) };
+    case 'edit':
+      return { ...state, editor: reduceEditor(state.editor, action.command) };
+    case 'question':
+      return { ...state, question: action.question };
+    case 'help':
+      return { ...state, help: action.open, scroll: 0 };
+    case 'open':
+      return { ...state, open: action.panel, scroll: 0 };
+    case 'log':
+      return { ...state, log: action.rows };
+    case 'message': {
+      const { from, to, text, ms } = action;
+      const message = { from, to, text, sent: stamp.at, due: ms === null ? null : stamp.at + ms };
+      return { ...state, messages: [message, ...state.messages].slice(0, SCREEN_LIMITS.messages_max) };
+    }
+    case 'event':
+      return { ...state, feed: appendEvent(state.feed, action.event, state.nextId, stamp), nextId: state.nextId + 1 };
+    case 'stand':
+      return {
+        ...state,
+        past: action.at === null ? null : { since: state.nextId, log: null, ...state.past, at: action.at },
+      };
+    case 'earlier':
+      return { ...state, past: state.past && { ...state.past, log: action.rows } };
+    default:
+      // Ignore unknown actions, which a later release may have recorded.
+      return state;
+  }
+}

@@ -1,0 +1,269 @@
+/** The TUI's state: its types, limits and initial value. Times are monotonic readings of `ScreenClock`, in ms. */
+import type { SessionInfo } from '../../../protocol/client/types.js';
+import type { GroupState, NodeStateDelta, QueueState } from '../../../protocol/schema/node-state.js';
+import type { Reply } from '../../commands/runtime/reply.js';
+import type { ProcessState } from '../../supervisor/types.js';
+import { type EditorState, emptyEditor } from '../editor/editor.js';
+
+/** Limits on the parts of the state that grow. The oldest items are dropped first. */
+export const SCREEN_LIMITS = {
+  nodes_max: 64,
+  feed_events_max: 500,
+  output_entries_max: 500,
+  /** Total size of the results in the output, per `estimateBytes`. The latest is kept whatever its size. */
+  output_bytes_max: 16 << 20,
+  /** Lines beyond this limit are rejected rather than queued. */
+  queued_lines_max: 1000,
+  messages_max: 40,
+} as const;
+
+/** A replica of a Raft group, as its node last reported it. */
+export interface ReplicaView extends GroupState {
+  /** When the replica took its current role. */
+  readonly since: number;
+  /** When the replica lost its leader; null while it has one. */
+  readonly alone: number | null;
+}
+
+export interface NodeView {
+  readonly id: string;
+  readonly address: string;
+  /** The state of this client's connection to the node. */
+  readonly link: 'unknown' | 'up' | 'down';
+  readonly linkSince: number;
+  readonly reason: string;
+  /** When the node last reported its status; null if it never has. */
+  readonly heard: number | null;
+  /** When other nodes got ahead of this node's last report in some Raft group; null if none is ahead. */
+  readonly overtaken: number | null;
+  /** When the node last reported its cache. Ages in that report are relative to this time. */
+  readonly cacheTold: number | null;
+  /** When the node last reported its locks. Ages in that report are relative to this time. */
+  readonly locksTold: number | null;
+  /** When the node's process started, according to its report. */
+  readonly started: number | null;
+  /** The latest reported value of each status field. */
+  readonly told: NodeStateDelta;
+  readonly groups: Readonly<Record<string, ReplicaView>>;
+  /** The node's process; null unless this client is attached to its supervisor. */
+  readonly process: ProcessView | null;
+}
+
+export interface ProcessView {
+  readonly state: ProcessState;
+  readonly pid: number | null;
+  readonly reason: string;
+  readonly since: number;
+}
+
+export type EventKind = 'up' | 'down' | 'leader' | 'warn' | 'good' | 'process';
+
+/** An event before it gets its ID and timestamp. */
+export interface NewEvent {
+  readonly kind: EventKind;
+  readonly text: string;
+  /** A merge key: a later event with the same cause soon after replaces this one. '' disables merging. */
+  readonly cause: string;
+  /** If true, events with the same cause are merged however late they occur. */
+  readonly lasting?: boolean;
+  /** For a leader change, maps each affected Raft group to its new leader. */
+  readonly leads?: Readonly<Record<string, string>>;
+}
+
+export function createEvent(kind: EventKind, text: string): NewEvent {
+  return { kind, text, cause: '' };
+}
+
+export interface LoggedEvent extends NewEvent {
+  readonly id: number;
+  readonly at: number;
+  readonly wall: number;
+}
+
+export type OutputEntry =
+  | { readonly form: 'note'; readonly id: number; readonly text: string; readonly tone: 'plain' | 'good' | 'warn' }
+  /** `asked` is true if the line needs confirmation before it runs. */
+  | { readonly form: 'queued'; readonly id: number; readonly line: string; readonly asked: boolean }
+  | { readonly form: 'dropped'; readonly id: number; readonly line: string }
+  | {
+      readonly form: 'running';
+      readonly id: number;
+      readonly line: string;
+      readonly since: number;
+      readonly givenUp: boolean;
+      readonly progress: string;
+    }
+  | {
+      readonly form: 'done';
+      readonly id: number;
+      readonly line: string;
+      readonly reply: Reply;
+      /** The approximate memory use of the result, in bytes. */
+      readonly weight: number;
+    };
+
+/** A confirmation prompt for a destructive command. */
+export interface Confirmation {
+  readonly text: string;
+  /** The line to execute once confirmed: the original, or a variant that includes the confirmation. */
+  readonly line: string;
+}
+
+/** A confirmation prompt that blocks all other input until the user responds. */
+export interface PendingConfirmation extends Confirmation {
+  readonly purpose: 'run' | 'paste' | 'leave';
+  readonly lines: readonly string[];
+}
+
+/** A queue's counters at the last sample, and its rates in messages per second. */
+export interface QueueSample {
+  readonly at: number;
+  readonly last: QueueState;
+  readonly in: number;
+  readonly out: number;
+}
+
+export interface RewindState {
+  /** The displayed time. */
+  readonly at: number;
+  /** The ID of the first output entry that was added after the rewind began. */
+  readonly since: number;
+  /** The focused group's log entries up to `at`, which are immutable and can be read later. null until read. */
+  readonly log: ScreenState['log'] | null;
+  /** The live state; absent during a replay. */
+  readonly meanwhile?: ScreenState;
+}
+
+export interface PeerMessageView {
+  readonly from: string;
+  readonly to: string;
+  readonly text: string;
+  readonly sent: number;
+  /** When the message arrives; null if it is lost. */
+  readonly due: number | null;
+}
+
+export type PanelName = 'raft' | 'queues' | 'locks' | 'cache' | 'files' | 'events' | 'slowest' | 'messages';
+
+export interface ScreenState {
+  readonly title: string;
+  readonly size: { readonly columns: number; readonly rows: number };
+  /** The displayed time, from which ages are computed. */
+  readonly now: number;
+  /** The displayed time as wall-clock time. */
+  readonly wall: number;
+  readonly began: number;
+  readonly nodes: Readonly<Record<string, NodeView>>;
+  readonly view: { readonly use: string; readonly focus: string };
+  readonly session: SessionInfo;
+  readonly heldLocks: readonly string[];
+  readonly readonly: boolean;
+  readonly work: Readonly<Record<string, RequestRateSample>>;
+  readonly progress: CommitProgress;
+  /** The nodes that are absent or have only recently recovered. */
+  readonly outages: Outages;
+  /** The description of all injected faults at the last tick. */
+  readonly faults: string;
+  /** The last known leader of each Raft group, which may since have failed. */
+  readonly leaders: Readonly<Record<string, string>>;
+  readonly queues: Readonly<Record<string, QueueSample>>;
+  readonly feed: readonly LoggedEvent[];
+  readonly output: readonly OutputEntry[];
+  /** The scroll offset in rows: from the end of the output, or from the top of the help or an open panel. */
+  readonly scroll: number;
+  readonly editor: EditorState;
+  readonly question: PendingConfirmation | null;
+  readonly help: boolean;
+  readonly open: PanelName | null;
+  /** The latest Raft log entries of the focused group, while the Raft panel is open. */
+  readonly log: readonly Readonly<Record<string, unknown>>[];
+  /** The latest messages between nodes, newest first. Only the simulator reports them. */
+  readonly messages: readonly PeerMessageView[];
+  /** The rewind state; null in the live view. */
+  readonly past: RewindState | null;
+  /** The ID of the next event or output entry. */
+  readonly nextId: number;
+}
+
+/** The fields that the user controls. They stay live during a rewind, and are not recorded. */
+const UI_FIELDS = ['size', 'view', 'readonly', 'scroll', 'editor', 'question', 'help', 'open', 'past'] as const;
+type UiState = Pick<ScreenState, (typeof UI_FIELDS)[number]>;
+
+export function pickUiState(state: ScreenState): UiState {
+  return Object.fromEntries(UI_FIELDS.map((key) => [key, state[key]])) as unknown as UiState;
+}
+
+export function pickRecordedState(state: ScreenState): Omit<ScreenState, keyof UiState> {
+  const uiFields = new Set<string>(UI_FIELDS);
+  return Object.fromEntries(Object.entries(state).filter(([key]) => !uiFields.has(key))) as unknown as ScreenState;
+}
+
+export function initialScreenState(title: string, readonly: boolean, now: number): ScreenState {
+  return {
+    title,
+    size: { columns: 80, rows: 24 },
+    now,
+    wall: 0,
+    began: now,
+    nodes: {},
+    view: { use: 'auto', focus: 'auto' },
+    session: { id: 0, state: 'none' },
+    heldLocks: [],
+    readonly,
+    work: {},
+    progress: { at: Number.MIN_SAFE_INTEGER, newest: {}, earlier: {} },
+    outages: {},
+    faults: '',
+    leaders: {},
+    queues: {},
+    feed: [],
+    output: [],
+    scroll: 0,
+    editor: emptyEditor(),
+    question: null,
+    help: false,
+    open: null,
+    log: [],
+    messages: [],
+    past: null,
+    nextId: 1,
+  };
+}
+
+/** The reason why a node's displayed state is not current. */
+export type NodeAbsence = 'down' | 'silent' | 'connecting' | Exclude<ProcessState, 'running'>;
+
+export type OutageCause = NodeAbsence | 'cut-off';
+
+export interface Outage {
+  readonly at: number;
+  readonly why: OutageCause;
+  /** The Raft groups that the node led when the outage began. */
+  readonly led: readonly string[];
+  /** The new leaders, and the time in ms until every group had one; null while any group has none. */
+  readonly taken: { readonly by: readonly string[]; readonly ms: number } | null;
+  /** True if no other node was absent during the outage, so in-memory writes survived on a backup replica. */
+  readonly alone: boolean;
+  /** When the node returned; null while it is absent. */
+  readonly back: number | null;
+  /** When the node caught up with the others; null until then. */
+  readonly whole: number | null;
+}
+
+/** The latest outage of each node, kept until shortly after its recovery. */
+export type Outages = Readonly<Record<string, Outage>>;
+
+/** The highest commit index of each Raft group, at the latest sample and one second earlier. */
+export interface CommitProgress {
+  readonly at: number;
+  readonly newest: Readonly<Record<string, number>>;
+  readonly earlier: Readonly<Record<string, number>>;
+}
+
+/** A node's request count at the last sample, and its past rates per second, oldest first. */
+export interface RequestRateSample {
+  readonly at: number;
+  /** The number of requests served; null if the node was absent or does not report it. */
+  readonly served: number | null;
+  readonly rates: readonly number[];
+}

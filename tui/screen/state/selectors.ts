@@ -1,0 +1,139 @@
+/** Pure selectors that derive each node's liveness and condition from the screen state. */
+
+import type { Fault, GroupState } from '../../../protocol/schema/node-state.js';
+import { routeQueue } from '../../../protocol/schema/routing.js';
+import { ownValue } from '../../../protocol/util/records.js';
+import { AUTO } from '../../connection/selection.js';
+import { compareNames } from '../../syntax/names.js';
+import type { NodeAbsence, NodeView, ScreenState } from './screen-state.js';
+
+/** A node counts as unresponsive if it has reported nothing for this long while other nodes made progress. */
+export const UNRESPONSIVE_AFTER_MS = 2000;
+
+/** A live node's role in the focused Raft group, or else the reason for its absence. */
+export type NodeCondition =
+  | GroupState['role']
+  /** The replica has no vote, because part of the node's data was corrupt. */
+  | 'repairing'
+  | 'installing'
+  | 'no-replica'
+  | NodeAbsence;
+
+export function sortedNodes(state: ScreenState): NodeView[] {
+  return Object.values(state.nodes).sort((a, b) => compareNames(a.id, b.id));
+}
+
+/** Returns the cluster's name or, until a node has reported it, the connection target. */
+export function clusterTitle({ nodes, title }: ScreenState): string {
+  return Object.values(nodes).find(({ told }) => told.cluster)?.told.cluster ?? title;
+}
+
+/** Returns 0 until a node has reported the number of shards. */
+export function shardCount(state: ScreenState): number {
+  return Object.values(state.nodes).find((node) => node.told.shards)?.told.shards ?? 0;
+}
+
+/** Returns the Raft group that the TUI shows, by default that of the queue `default`; '' while that is unknown. */
+export function focusedGroup(state: ScreenState): string {
+  const { focus } = state.view;
+  if (focus !== AUTO) return focus;
+  const shards = shardCount(state);
+  return shards === 0 ? '' : routeQueue('', shards).group;
+}
+
+export function conditionOf(state: ScreenState, node: NodeView): NodeCondition {
+  const absence = absenceOf(state, node);
+  if (absence !== null) return absence;
+  const replica = node.groups[focusedGroup(state)];
+  if (replica === undefined) return 'no-replica';
+  if (replica.repairing) return 'repairing';
+  return replica.installing ? 'installing' : replica.role;
+}
+
+/** Returns why a node is absent from this client's point of view, or null if it is live. */
+export function absenceOf(state: ScreenState, node: NodeView): NodeAbsence | null {
+  const process = node.process?.state ?? 'running';
+  if (process === 'starting') {
+    if (node.link !== 'up') return 'starting';
+  } else if (process !== 'running') {
+    return process;
+  }
+  if (node.link === 'down') return 'down';
+  // A status from before the last reconnect is stale.
+  if (node.link === 'unknown' || node.heard === null || node.heard < node.linkSince) return 'connecting';
+  // An isolated node has no changes to report, so it does not count as unresponsive.
+  if (node.overtaken === null || state.now - node.overtaken < UNRESPONSIVE_AFTER_MS || hasNoLeader(state, node))
+    return null;
+  return 'silent';
+}
+
+/** True if a node follows no leader in any group, or if injected faults separate it from a majority. */
+export function hasNoLeader(state: ScreenState, node: NodeView): boolean {
+  const replicas = Object.values(node.groups);
+  return isPartitioned(state, node) || (replicas.length > 0 && replicas.every(({ alone }) => alone !== null));
+}
+
+/** True if injected partitions leave the node without a connection to a majority. */
+export function isPartitioned(state: ScreenState, { told }: NodeView): boolean {
+  const blockedPeers = new Set((told.faults ?? []).flatMap(({ fault, peer }) => (fault === 'partition' ? [peer] : [])));
+  const nodeCount = Object.keys(state.nodes).length;
+  return blockedPeers.size > 0 && nodeCount - blockedPeers.size <= nodeCount / 2;
+}
+
+export function isLive(state: ScreenState, node: NodeView): boolean {
+  return absenceOf(state, node) === null;
+}
+
+/** Returns how long a node's values have been stale, in ms; null if they are current or were never reported. */
+export function staleDuration(state: ScreenState, node: NodeView): number | null {
+  if (isLive(state, node) || node.heard === null) return null;
+  const times = [node.link === 'down' ? node.linkSince : null, processEndTime(node)].filter((time) => time !== null);
+  const since = times.length > 0 ? Math.min(...times) : node.heard;
+  return Math.max(0, state.now - since);
+}
+
+const NO_PROCESS_ABSENCES: ReadonlySet<NodeAbsence | null> = new Set<NodeAbsence>([
+  'stopped',
+  'killed',
+  'failed',
+  'starting',
+]);
+
+/** Returns a node's last reported faults. They end with its process, not with this client's connection. */
+export function activeFaults(state: ScreenState, node: NodeView): readonly Fault[] {
+  const absence = absenceOf(state, node);
+  const hasEnded = NO_PROCESS_ABSENCES.has(absence) || (absence === 'down' && !isReachedByPeers(state, node.id));
+  return hasEnded ? [] : (node.told.faults ?? []);
+}
+
+function processEndTime(node: NodeView): number | null {
+  return node.process && node.process.state !== 'running' ? node.process.since : null;
+}
+
+export function highestCommit(state: ScreenState, group: string): number {
+  return Object.values(state.nodes).reduce((highest, node) => Math.max(highest, node.groups[group]?.commit ?? 0), 0);
+}
+
+/** True if this client reaches the node and it is not partitioned, or if a live node is connected to it. */
+export function countsTowardQuorum(state: ScreenState, id: string): boolean {
+  const node = ownValue(state.nodes, id);
+  if (!node) return false;
+  const absence = absenceOf(state, node);
+  if (absence === null) return !isPartitioned(state, node);
+  return (absence === 'down' || absence === 'connecting') && isReachedByPeers(state, id);
+}
+
+export function isLeaving(state: ScreenState, id: string): boolean {
+  return Object.values(state.nodes).some(
+    (node) => isLive(state, node) && node.told.members?.some((member) => member.id === id && member.leaving) === true,
+  );
+}
+
+export function isReachedByPeers(state: ScreenState, id: string): boolean {
+  return Object.values(state.nodes).some(
+    (node) =>
+      node.id !== id &&
+      isLive(state, node) &&
+      (node.told.members ?? []).some((member) => member.id === id && member.connected),
+  );
+}

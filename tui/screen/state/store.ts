@@ -1,0 +1,82 @@
+/**
+ * The TUI's state store. It lives outside React, because sockets and keys change it at any time. Listeners are notified
+ * of user input immediately, and of other changes at most ten times per second.
+ */
+import type { Timer } from '../../../protocol/platform/env.js';
+
+export const NOTIFY_INTERVAL_MS_MIN = 100;
+
+export interface ScreenClock {
+  /** Monotonic time in ms, from which all ages are computed. */
+  now(): number;
+  /** Milliseconds since 1970, used only to display the time of day. */
+  wall(): number;
+  after(delay_ms: number, task: () => void): Timer;
+}
+
+/** When an action happened, in monotonic and wall-clock time. */
+export interface ActionTime {
+  readonly at: number;
+  readonly wall: number;
+}
+
+export class ReducerStore<State, Action> {
+  #state: State;
+  readonly #reduce: (state: State, action: Action, stamp: ActionTime) => State;
+  readonly #clock: ScreenClock;
+  readonly #onAction: (state: State, action: Action, stamp: ActionTime) => void;
+  readonly #listeners = new Set<() => void>();
+  #timer: Timer | null = null;
+  #notifiedAt = Number.NEGATIVE_INFINITY;
+
+  /** `onAction` is called with each action before the action is applied. */
+  constructor(
+    initial: State,
+    reduce: (state: State, action: Action, stamp: ActionTime) => State,
+    clock: ScreenClock,
+    onAction: (state: State, action: Action, stamp: ActionTime) => void = () => {},
+  ) {
+    this.#onAction = onAction;
+    this.#state = initial;
+    this.#reduce = reduce;
+    this.#clock = clock;
+  }
+
+  readonly get = (): State => this.#state;
+
+  /** Calls `listener` after state changes. Returns a function that unsubscribes. */
+  readonly subscribe = (listener: () => void): (() => void) => {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  };
+
+  /** Applies an action. `now` notifies listeners immediately (keys, replies), and `soon` is throttled (data). */
+  dispatch(action: Action, when: 'now' | 'soon' = 'now'): void {
+    const stamp = { at: this.#clock.now(), wall: this.#clock.wall() };
+    this.#onAction(this.#state, action, stamp);
+    const next = this.#reduce(this.#state, action, stamp);
+    if (next === this.#state) return;
+    this.#state = next;
+    if (when === 'now') this.#notify();
+    else this.#scheduleNotify();
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+    this.#timer = null;
+    this.#listeners.clear();
+  }
+
+  #scheduleNotify(): void {
+    if (this.#timer !== null) return;
+    const delay = Math.max(0, this.#notifiedAt + NOTIFY_INTERVAL_MS_MIN - this.#clock.now());
+    this.#timer = this.#clock.after(delay, () => this.#notify());
+  }
+
+  #notify(): void {
+    this.#timer?.cancel();
+    this.#timer = null;
+    this.#notifiedAt = this.#clock.now();
+    for (const listener of this.#listeners) listener();
+  }
+}

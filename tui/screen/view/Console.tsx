@@ -1,0 +1,88 @@
+/** The console: the command output and the prompt below it, in one frame. */
+import { formatKey, PANEL_KEYS, REWIND_KEY } from '../state/key-bindings.js';
+import type { ScreenState } from '../state/screen-state.js';
+import { drawBox, drawDivider } from './box.js';
+import { consoleRows } from './console-rows.js';
+import { Lines } from './Lines.js';
+import type { ScreenLayout } from './layout.js';
+import { PANELS } from './panel-registry.js';
+import { dim, joinSegments, type RowSegment, type ScreenRow, span } from './row.js';
+import type { Theme } from './theme.js';
+
+/** Renders exactly `layout.consoleHeight` rows. The bare layout has no frame. */
+export function Console(props: { state: ScreenState; layout: ScreenLayout; hint: string; theme: Theme }) {
+  const { state, layout, hint, theme } = props;
+  const rows = consoleRows(state, layout, hint, theme);
+  const content = [...rows.output, ...rows.popup];
+  const { consoleWidth: columns } = layout;
+  if (layout.mode === 'bare') {
+    return <Lines rows={[...content, rows.prompt.row]} width={columns} theme={theme} />;
+  }
+  const borderStyle = { dim: true };
+  const framed = drawBox([...content, rows.prompt.row], columns, theme, {
+    title: [dim('output')],
+    corner: scrollIndicator(rows.above, rows.below),
+    footer: footerRow(state, columns),
+    borderStyle,
+  });
+  const all: ScreenRow[] = [...framed.slice(0, -2), drawDivider(columns, theme, borderStyle), ...framed.slice(-2)];
+  return <Lines rows={all} width={columns} theme={theme} />;
+}
+
+function scrollIndicator(above: number, below: number): ScreenRow {
+  if (below > 0) return [span(`${below} below, PgDn`, { tone: 'warn' })];
+  return above > 0 ? [dim(`${above} above, PgUp`)] : [];
+}
+
+function footerRow(state: ScreenState, columns: number): ScreenRow {
+  const hints = keyHints(state).map(
+    ([key, label]): RowSegment => ({
+      variants: [[span(key, { tone: 'command' }), dim(` ${label}`)]],
+      dropPriority: DROPPABLE_HINTS.indexOf(key) + 1,
+    }),
+  );
+  return joinSegments(hints, columns - FOOTER_MARGIN, '  ');
+}
+
+const FOOTER_MARGIN = 8;
+/** The only key hints that are dropped if space is short, starting from the end. The quit hint is kept longest. */
+const DROPPABLE_HINTS = ['^D', ...Object.values(PANEL_KEYS).map(formatKey), formatKey(REWIND_KEY)];
+
+type KeyHint = readonly [key: string, label: string];
+
+function keyHints(state: ScreenState): readonly KeyHint[] {
+  const { question, editor, open, output, past } = state;
+  if (question)
+    return [
+      ['Enter', 'submit'],
+      ['Esc', 'cancel'],
+    ];
+  if (editor.search)
+    return [
+      ['^R', 'older'],
+      ['Enter', 'run'],
+      ['Tab', 'edit'],
+      ['^C', 'cancel'],
+    ];
+  if (editor.completion)
+    return [
+      ['Tab', 'next'],
+      ['Enter', 'select'],
+      ['Esc', 'close'],
+    ];
+  const isRunning = output.some((entry) => entry.form === 'running');
+  const panels = Object.values(PANELS).filter((panel) => panel.name !== open && panel.count(state) > 0);
+  const rewindHints: readonly KeyHint[] = [
+    ['Up Down', 'events'],
+    ['Left Right', '0.1s'],
+    ...(past?.meanwhile === undefined || open !== null ? [] : [['Esc', 'live view'] as const]),
+  ];
+  return [
+    ...(past !== null ? rewindHints : [isRunning ? (['^C', 'cancel'] as const) : (['Tab', 'complete'] as const)]),
+    ...(open === null ? [] : [['Esc', 'close'] as const]),
+    ...panels.map(({ name }) => [formatKey(PANEL_KEYS[name]), name === 'raft' ? 'Raft' : name] as const),
+    ...(past === null ? [[formatKey(REWIND_KEY), 'rewind'] as const] : []),
+    ['?', 'help'],
+    ['^D', 'quit'],
+  ];
+}

@@ -1,0 +1,109 @@
+/** The header row: the cluster's name, its health summary with a remedy, and its load. */
+
+import { formatRate, formatTimeWithMs, pluralize } from '../../format/format.js';
+import { type HealthSummary, summarizeHealth } from '../state/health-summary.js';
+import { totalRates } from '../state/rate-samples.js';
+import type { ScreenState } from '../state/screen-state.js';
+import { activeFaults, clusterTitle, isLive, sortedNodes } from '../state/selectors.js';
+import { Lines } from './Lines.js';
+import { dim, joinSegments, justify, type RowSegment, rowWidth, type ScreenRow, span, sparkline } from './row.js';
+import type { Theme, Tone } from './theme.js';
+
+export function Header({ state, theme }: { state: ScreenState; theme: Theme }) {
+  const width = state.size.columns;
+  return <Lines rows={[headerRow(state, width, theme)]} width={width} theme={theme} />;
+}
+
+const LEVEL_STYLES = {
+  unknown: { tone: 'plain', glyph: 'waiting' },
+  good: { tone: 'good', glyph: 'ok' },
+  warn: { tone: 'warn', glyph: 'flag' },
+  bad: { tone: 'bad', glyph: 'down' },
+} as const satisfies Record<HealthSummary['level'], { tone: Tone; glyph: 'waiting' | 'ok' | 'flag' | 'down' }>;
+
+const GAP = 3;
+
+function headerRow(state: ScreenState, width: number, theme: Theme): ScreenRow {
+  const health = summarizeHealth(state);
+  const segments: RowSegment[] = [
+    {
+      variants: [[span(' concord ', { inverse: true, bold: true }), span(` ${clusterTitle(state)}`, { bold: true })]],
+      dropPriority: 1,
+    },
+    ...modeLabels(state).map((label) => ({
+      variants: [[span(label, { tone: 'warn' as const, bold: true })]],
+      dropPriority: 2,
+    })),
+    ...(state.past === null ? [] : [{ variants: rewindLabelVariants(state.wall, theme), dropPriority: 0 }]),
+    { variants: healthVariants(health, theme), dropPriority: 0 },
+    ...faultSegments(state, health),
+  ];
+  const { meanwhile: liveState } = state.past ?? {};
+  if (liveState !== undefined) {
+    // While the display is rewound, the live health must stay visible.
+    const liveHealth = liveHealthRow(liveState, theme);
+    return justify(joinSegments(segments, width - rowWidth(liveHealth) - GAP, '   '), liveHealth, width);
+  }
+  const left = joinSegments(segments, width, '   ');
+  const right = loadVariants(state, theme).find((variant) => rowWidth(left) + rowWidth(variant) + GAP <= width) ?? [];
+  return justify(left, right, width);
+}
+
+function healthVariants({ level, label, texts, command }: HealthSummary, theme: Theme): ScreenRow[] {
+  const { tone, glyph } = LEVEL_STYLES[level];
+  const status = span(`${theme.glyphs[glyph]} ${label}`, { tone, bold: true });
+  const remedy: ScreenRow = command === '' ? [] : [span(': '), span(command, { tone: 'command', bold: true })];
+  return [...texts.map((text) => [status, span(text), ...remedy]), [status]];
+}
+
+function modeLabels({ readonly, past }: ScreenState): string[] {
+  return [...(past !== null && past.meanwhile === undefined ? ['RECORDING'] : []), ...(readonly ? ['READ ONLY'] : [])];
+}
+
+/** Returns variants of the label that makes clear that the display is rewound. */
+function rewindLabelVariants(wall: number, theme: Theme): ScreenRow[] {
+  return ['rewound to', 'as of'].map((text) => [
+    span(` ${theme.glyphs.paused} ${text} ${formatTimeWithMs(wall)} `, { tone: 'command', inverse: true, bold: true }),
+  ]);
+}
+
+function liveHealthRow(state: ScreenState, theme: Theme): ScreenRow {
+  const { level, label } = summarizeHealth(state);
+  const { tone, glyph } = LEVEL_STYLES[level];
+  return [dim('now '), span(`${theme.glyphs[glyph]} ${label}`, { tone }), dim(' ')];
+}
+
+/** Flags injected faults if the health summary does not mention them, whatever else is wrong. */
+function faultSegments(state: ScreenState, { texts: [text] }: HealthSummary): RowSegment[] {
+  const faulty = sortedNodes(state).filter((node) => activeFaults(state, node).length > 0);
+  if (faulty.length === 0 || /\bfaults\b/.test(text)) return [];
+  return [
+    {
+      variants: [
+        [span(`${pluralize(faulty.length, 'node')} with faults`, { tone: 'warn' })],
+        [span('faults', { tone: 'warn' })],
+      ],
+      dropPriority: 0,
+    },
+  ];
+}
+
+const SPARKLINE_WIDTH = 12;
+
+function loadVariants(state: ScreenState, theme: Theme): ScreenRow[] {
+  const rates = totalRates(state);
+  const clients = Math.max(
+    0,
+    ...sortedNodes(state).map((node) => (isLive(state, node) ? (node.told.clients ?? 0) : 0)),
+  );
+  if (clients === 0) return [];
+  const rateRow: ScreenRow = [span(formatRate(rates.at(-1) ?? 0)), dim(' commands/s')];
+  const graph = span(` ${sparkline(rates, SPARKLINE_WIDTH, Math.max(...rates), theme)}`);
+  const clientsRow: ScreenRow = [dim('   '), span(pluralize(clients, 'client'))];
+  return [
+    [...rateRow, graph, ...clientsRow],
+    [...rateRow, graph],
+    rateRow,
+    [span(formatRate(rates.at(-1) ?? 0)), dim('/s')],
+  ].map((row) => [...row, dim(' ')]);
+}

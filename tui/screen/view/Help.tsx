@@ -1,0 +1,85 @@
+/** The full-screen help, generated from the key bindings and the command grammar. */
+import type { CompletionCandidate } from '../../commands/parser/index.js';
+import { displayWidth, fitToWidth } from '../../terminal/cells.js';
+import { formatKeys, KEY_BINDINGS } from '../state/key-bindings.js';
+import { BOX_MARGIN, drawBox } from './box.js';
+import { Lines } from './Lines.js';
+import { dim, fitRow, type ScreenRow, span } from './row.js';
+import type { Theme } from './theme.js';
+
+const TWO_COLUMN_WIDTH_MIN = 90;
+const GAP = 4;
+
+interface HelpProps {
+  readonly commands: readonly CompletionCandidate[];
+  readonly columns: number;
+  readonly rows: number;
+  /** The scroll offset from the top, in rows. */
+  readonly scroll: number;
+  readonly theme: Theme;
+}
+
+export function Help({ commands, columns, rows, scroll, theme }: HelpProps) {
+  const all = helpRows(commands, columns, theme);
+  const height = Math.max(1, rows - 2);
+  const first = Math.min(scroll, Math.max(0, all.length - height));
+  const visible = all.slice(first, first + height);
+  while (visible.length < height) visible.push([]);
+  const rowsBelow = all.length - first - height;
+  const framed = drawBox(visible, columns, theme, {
+    title: [span('help', { bold: true })],
+    corner: rowsBelow > 0 ? [dim(`${rowsBelow} more, PgDn`)] : [],
+    footer: [dim('Esc close')],
+    borderStyle: { tone: 'command' },
+  });
+  return <Lines rows={framed} width={columns} theme={theme} />;
+}
+
+export function helpScrollMax(
+  commands: readonly CompletionCandidate[],
+  columns: number,
+  rows: number,
+  theme: Theme,
+): number {
+  return Math.max(0, helpRows(commands, columns, theme).length - Math.max(1, rows - 2));
+}
+
+function helpRows(commands: readonly CompletionCandidate[], columns: number, theme: Theme): ScreenRow[] {
+  const keys = sectionRows('KEYS', keyHelpEntries(), theme);
+  const commandRows = sectionRows(
+    'COMMANDS',
+    commands.map((command) => [command.text.trim(), command.help] as const),
+    theme,
+  );
+  const width = columns - BOX_MARGIN;
+  if (width < TWO_COLUMN_WIDTH_MIN) return [...keys, [], ...commandRows];
+  const half = Math.floor((width - GAP) / 2);
+  return Array.from(
+    { length: Math.max(keys.length, commandRows.length) },
+    (_, index): ScreenRow => [
+      ...fitRow(keys[index] ?? [], half, theme),
+      { text: ' '.repeat(GAP) },
+      ...(commandRows[index] ?? []),
+    ],
+  );
+}
+
+function keyHelpEntries(): (readonly [string, string])[] {
+  return KEY_BINDINGS.filter((binding) => binding.help !== '').map(
+    (binding) => [formatKeys(binding), binding.scope === 'past' ? `rewind: ${binding.help}` : binding.help] as const,
+  );
+}
+
+function sectionRows(title: string, entries: readonly (readonly [string, string])[], theme: Theme): ScreenRow[] {
+  const names = entries.map(([name]) => span(name).text);
+  const width = Math.min(24, Math.max(0, ...names.map(displayWidth)));
+  return [
+    [dim(title)],
+    ...entries.map(
+      ([, text], index): ScreenRow => [
+        span(`  ${fitToWidth(names[index] ?? '', width, 'left', theme.glyphs.more)}  `, { tone: 'command' }),
+        span(text),
+      ],
+    ),
+  ];
+}

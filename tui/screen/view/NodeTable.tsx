@@ -1,0 +1,53 @@
+/** Renders one row per node, for terminals that have no space for node cards. */
+import { formatCount, formatCountOrDash, formatRate } from '../../format/format.js';
+import { fitToWidth } from '../../terminal/cells.js';
+import { Lines } from './Lines.js';
+import type { NodeDisplay } from './node-display.js';
+import { dim, type ScreenRow, span } from './row.js';
+import type { Theme } from './theme.js';
+
+export function NodeTable(props: { nodes: readonly NodeDisplay[]; hidden: number; width: number; theme: Theme }) {
+  const { nodes, hidden, width, theme } = props;
+  const idWidth = Math.max(2, ...nodes.map(({ id }) => Math.min(ID_WIDTH_MAX, id.length)));
+  const labelWidth = Math.max(...nodes.map(({ label, since }) => label.length + (since === '' ? 0 : since.length + 1)));
+  const rows = nodes.map((node) => nodeRow(node, idWidth, Math.min(LABEL_WIDTH_MAX, labelWidth), width, theme));
+  const overflowRows: ScreenRow[] = hidden > 0 ? [[dim(` and ${hidden} more: see \`nodes\``)]] : [];
+  return <Lines rows={[...rows, ...overflowRows]} width={width} theme={theme} />;
+}
+
+const ID_WIDTH_MAX = 12;
+const LABEL_WIDTH_MAX = 20;
+/** From this width, labels are spelled out (`term`, `commit`) rather than abbreviated. */
+const WIDE_WIDTH_MIN = 76;
+
+function nodeRow(node: NodeDisplay, idWidth: number, labelWidth: number, width: number, theme: Theme): ScreenRow {
+  const { id, glyph, label, since, tone, isStale, term, commit, missingEntries, rates, cache, warning } = node;
+  const isWide = width >= WIDE_WIDTH_MIN;
+  const state = fitToWidth(`${label}${since === '' ? '' : ` ${since}`}`, labelWidth);
+  const prefix: ScreenRow = [
+    span(` ${fitToWidth(span(id).text, idWidth)}`, { bold: true }),
+    span(` ${glyph} ${state}`, { tone, bold: label === label.toUpperCase() }),
+  ];
+  if (term === null && (isStale || node.condition !== 'no-replica'))
+    return [...prefix, span('  '), ...remedyRow(node), dim(node.description)];
+  const [termLabel, commitLabel] = isWide ? ['term ', 'commit '] : ['t', 'c'];
+  const indexes: ScreenRow = [
+    dim(`  ${termLabel}`),
+    span(String(term ?? '-').padEnd(isWide ? 2 : 1), { dim: isStale }),
+    dim(`  ${commitLabel}`),
+    span(formatCountOrDash(commit).padEnd(isWide ? 8 : 6), { dim: isStale }),
+  ];
+  if (isStale)
+    return [...prefix, ...indexes, span('  '), ...remedyRow(node), dim(node.failoverTexts.at(-1) ?? node.description)];
+  const rateRow: ScreenRow = [span(`${formatRate(rates.at(-1) ?? 0).padStart(isWide ? 6 : 5)}`), dim('/s  ')];
+  const cacheRow: ScreenRow = cache === null ? [dim('-')] : [span(cache.lines, { bold: true })];
+  if (warning !== '')
+    return [...prefix, ...indexes, ...cacheRow, span(`  ${theme.glyphs.flag} ${warning}`, { tone: 'warn' })];
+  const syncRow: ScreenRow =
+    missingEntries === 0 ? [dim('  in sync')] : [span(`  ${formatCount(missingEntries)} behind`, { tone: 'warn' })];
+  return [...prefix, ...indexes, ...rateRow, ...cacheRow, ...(isWide || missingEntries > 0 ? syncRow : [])];
+}
+
+function remedyRow({ remedy }: NodeDisplay): ScreenRow {
+  return remedy === '' ? [] : [span(remedy, { tone: 'command', bold: true }), span('  ')];
+}

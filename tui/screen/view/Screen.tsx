@@ -1,0 +1,72 @@
+/** Renders the screen state as the whole screen, always with exactly the terminal's rows and columns. */
+import { Box } from 'ink';
+import type { CompletionCandidate } from '../../commands/parser/index.js';
+import type { ScreenState } from '../state/screen-state.js';
+import { sortedNodes } from '../state/selectors.js';
+import { Console } from './Console.js';
+import { Header } from './Header.js';
+import { Help } from './Help.js';
+import { Lines } from './Lines.js';
+import { computeLayout, type ScreenLayout } from './layout.js';
+import { NodeCard } from './NodeCard.js';
+import { NodeTable } from './NodeTable.js';
+import { describeNode } from './node-display.js';
+import { Panels, SidePanel } from './Panels.js';
+import { span } from './row.js';
+import type { Theme } from './theme.js';
+
+export interface ScreenProps {
+  readonly state: ScreenState;
+  readonly theme: Theme;
+  /** The usage of the command being typed. */
+  readonly hint: string;
+  readonly commands: readonly CompletionCandidate[];
+}
+
+export function Screen({ state, theme, hint, commands }: ScreenProps) {
+  const layout = computeLayout(state);
+  const { columns, rows } = layout;
+  if (layout.mode === 'tiny') return <TooSmall columns={columns} rows={rows} theme={theme} />;
+  if (state.help) return <Help commands={commands} columns={columns} rows={rows} scroll={state.scroll} theme={theme} />;
+  return (
+    <Box flexDirection="column" width={columns} height={rows}>
+      <Header state={state} theme={theme} />
+      <Nodes state={state} layout={layout} theme={theme} />
+      <Panels state={state} layout={layout} theme={theme} />
+      <Box>
+        <Console state={state} layout={layout} hint={hint} theme={theme} />
+        {layout.sideWidth > 0 ? <SidePanel state={state} layout={layout} theme={theme} /> : null}
+      </Box>
+    </Box>
+  );
+}
+
+function Nodes({ state, layout, theme }: { state: ScreenState; layout: ScreenLayout; theme: Theme }) {
+  if (layout.nodeRows === 0) return null;
+  const all = sortedNodes(state);
+  const nodes = all.slice(0, layout.nodeCount).map((node) => describeNode(state, node, theme));
+  if (layout.mode === 'lines') {
+    return <NodeTable nodes={nodes} hidden={all.length - nodes.length} width={layout.columns} theme={theme} />;
+  }
+  const width = Math.floor(layout.columns / nodes.length);
+  const remainder = layout.columns - width * nodes.length;
+  const peakRate = Math.max(...nodes.flatMap(({ rates }) => rates));
+  return (
+    <Box>
+      {nodes.map((node, index) => (
+        <NodeCard
+          key={node.id}
+          node={node}
+          peakRate={peakRate}
+          width={index < remainder ? width + 1 : width}
+          theme={theme}
+        />
+      ))}
+    </Box>
+  );
+}
+
+function TooSmall({ columns, rows, theme }: { columns: number; rows: number; theme: Theme }) {
+  const text = ['This terminal is too small:', 'Concord needs 40 x 8.', 'Or run: concord --plain'];
+  return <Lines rows={text.slice(0, rows).map((line) => [span(line)])} width={columns} theme={theme} />;
+}

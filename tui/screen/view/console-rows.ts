@@ -1,0 +1,115 @@
+/** Builds the console's rows (output, popup and prompt), and computes scrolling and the cursor position. */
+
+import type { CursorPosition } from '../../terminal/frame-writer.js';
+import { formatKeys, REWIND_BINDINGS } from '../state/key-bindings.js';
+import type { ScreenState } from '../state/screen-state.js';
+import { computeLayout, type ScreenLayout } from './layout.js';
+import { isTextReply, outputRows } from './output-rows.js';
+import { PANELS } from './panel-registry.js';
+import { completionRows, confirmationRows } from './popup.js';
+import { confirmationPromptRow, type PromptRow, promptRow } from './prompt-row.js';
+import { type ScreenRow, span } from './row.js';
+import type { Theme } from './theme.js';
+
+export interface ConsoleRows {
+  readonly output: readonly ScreenRow[];
+  readonly popup: readonly ScreenRow[];
+  readonly prompt: PromptRow;
+  /** The number of output rows above the visible ones. */
+  readonly above: number;
+  readonly below: number;
+}
+
+export function consoleRows(state: ScreenState, layout: ScreenLayout, hint: string, theme: Theme): ConsoleRows {
+  const { outputWidth } = layout;
+  const popup = popupRows(state, layout, theme);
+  const height = Math.max(0, layout.outputHeight - popup.length);
+  const all = outputRows(state.output, outputWidth, theme, state.now);
+  // While a panel is open, the scroll offset applies to the panel rather than the output.
+  const scroll = state.open === null ? state.scroll : 0;
+  const below = Math.min(scroll, Math.max(0, all.length - height));
+  const end = all.length - below;
+  const start = Math.max(0, end - height);
+  const visible = all.length === 0 ? welcomeRows(height, state.past !== null) : all.slice(start, end);
+  const blank: ScreenRow[] = Array.from({ length: Math.max(0, height - visible.length) }, () => []);
+  const prompt = state.question
+    ? confirmationPromptRow(outputWidth, theme)
+    : promptRow(state.editor, state.view.use, hint, outputWidth, theme);
+  return { output: [...visible, ...blank], popup, prompt, above: start, below };
+}
+
+function popupRows(state: ScreenState, layout: ScreenLayout, theme: Theme): ScreenRow[] {
+  const rows = Math.max(1, layout.outputHeight - 1);
+  if (state.question) return confirmationRows(state.question, layout.outputWidth, theme).slice(0, rows);
+  const { completion } = state.editor;
+  return completion ? completionRows(completion, rows, theme) : [];
+}
+
+/** Suggestions for an empty console: a command, a follow-up command and a description. */
+const WELCOME_EXAMPLES = [
+  ['enqueue 5', 'dequeue', 'send and receive a value'],
+  ['write city Oslo', 'read city @n2', 'write a key, read it on another node'],
+  ['kill n1', 'start n1', 'crash a node, then restart it'],
+] as const;
+
+function welcomeRows(height: number, isRewound: boolean): ScreenRow[] {
+  if (isRewound) return height < REWIND_BINDINGS.length ? [] : rewindHelpRows();
+  if (height < WELCOME_EXAMPLES.length + 1) return [];
+  const commandSpan = (text: string, width: number) => span(text.padEnd(width), { tone: 'command' });
+  return [
+    [span('Try these commands, or type '), span('help', { tone: 'command' }), span(' to list all:')],
+    ...WELCOME_EXAMPLES.map(
+      ([first, second, description]): ScreenRow => [
+        span('  '),
+        commandSpan(first, 17),
+        commandSpan(second, 15),
+        span(description),
+      ],
+    ),
+  ];
+}
+
+const PANEL_FRAME_ROWS = 3;
+
+function rewindHelpRows(): ScreenRow[] {
+  return REWIND_BINDINGS.map((binding) => [
+    span(formatKeys(binding).padEnd(24), { tone: 'command' }),
+    span(binding.help),
+  ]);
+}
+
+/** Returns the page size and maximum scroll offset of the open panel, or else of the output. */
+export function scrollRange(state: ScreenState, theme: Theme): { readonly page: number; readonly max: number } {
+  const layout = computeLayout(state);
+  if (state.open !== null) {
+    const visible = (layout.bands[0]?.height ?? 0) - PANEL_FRAME_ROWS;
+    return { page: Math.max(1, visible - 1), max: Math.max(0, PANELS[state.open].count(state) - visible) };
+  }
+  const height = Math.max(1, layout.outputHeight - popupRows(state, layout, theme).length);
+  const all = outputRows(state.output, layout.outputWidth, theme, state.now).length;
+  return { page: Math.max(1, height - 1), max: Math.max(0, all - height) };
+}
+
+/** Returns the scroll offset that shows a text reply from its start; 0 if it fits or is not a text. */
+export function textScrollOffset(state: ScreenState, id: number, theme: Theme): number {
+  const layout = computeLayout(state);
+  const entry = state.output.find((other) => other.id === id);
+  if (entry?.form !== 'done' || !isTextReply(entry.reply)) return 0;
+  const rowCount = outputRows(
+    state.output.slice(state.output.indexOf(entry)),
+    layout.outputWidth,
+    theme,
+    state.now,
+  ).length;
+  return Math.max(0, rowCount - Math.max(1, layout.outputHeight - popupRows(state, layout, theme).length));
+}
+
+/** Returns null if no prompt is displayed. */
+export function cursorPosition(state: ScreenState, hint: string, theme: Theme): CursorPosition | null {
+  const layout = computeLayout(state);
+  if (layout.mode === 'tiny' || state.help) return null;
+  const { cursor } = consoleRows(state, layout, hint, theme).prompt;
+  return layout.mode === 'bare'
+    ? { row: layout.rows - 1, column: cursor }
+    : { row: layout.rows - 2, column: cursor + 2 };
+}

@@ -1,0 +1,44 @@
+/** The events panel: cluster events, newest first, with one entry per cause. */
+
+import { formatTime } from '../../format/format.js';
+import { wrapText } from '../../terminal/cells.js';
+import type { EventKind, LoggedEvent } from '../state/screen-state.js';
+import type { LivePanel } from './live-panel.js';
+import { dim, type ScreenRow, span } from './row.js';
+import type { GlyphName, Theme, Tone } from './theme.js';
+
+const EVENT_STYLES: Readonly<Record<EventKind, { glyph: GlyphName; tone: Tone }>> = {
+  up: { glyph: 'up', tone: 'good' },
+  down: { glyph: 'down', tone: 'bad' },
+  leader: { glyph: 'leader', tone: 'good' },
+  warn: { glyph: 'flag', tone: 'warn' },
+  good: { glyph: 'ok', tone: 'good' },
+  process: { glyph: 'gear', tone: 'plain' },
+};
+
+export const EVENT_PANEL: LivePanel = {
+  name: 'events',
+  count: ({ feed }) => feed.length,
+  renderTable: ({ feed }, { width, offset, rows }, theme) =>
+    feed
+      .toReversed()
+      .slice(offset, offset + rows)
+      .flatMap((event) => eventRows(event, width, theme))
+      .slice(0, rows),
+  renderSummary({ feed }, theme) {
+    const last = feed.at(-1);
+    return last === undefined ? [dim(' no events yet')] : [span(' '), ...(eventRows(last, 1000, theme)[0] ?? [])];
+  },
+};
+
+const EVENT_ROWS_MAX = 3;
+
+function eventRows(event: LoggedEvent, width: number, theme: Theme): ScreenRow[] {
+  const { glyph, tone } = EVENT_STYLES[event.kind];
+  const prefix: ScreenRow = [dim(`${formatTime(event.wall)}  `), span(`${theme.glyphs[glyph]} `, { tone })];
+  const [first = '', ...more] = wrapText(span(event.text).text, Math.max(1, width - PREFIX_WIDTH), EVENT_ROWS_MAX);
+  return [[...prefix, span(first)], ...more.map((text): ScreenRow => [span(' '.repeat(PREFIX_WIDTH)), span(text)])];
+}
+
+/** The width of an event's prefix, such as `12:04:31  ✖ `. */
+const PREFIX_WIDTH = 12;

@@ -1,0 +1,33 @@
+/** The files panel: recently written files, and the nodes that have a copy. */
+
+import { formatSize } from '../../format/format.js';
+import { formatList } from '../../syntax/names.js';
+import { type FileRow, selectFiles } from '../state/file-rows.js';
+import type { LivePanel } from './live-panel.js';
+import { fittedColumn, listPanel } from './live-panel.js';
+import { dim, type ScreenRow, span } from './row.js';
+
+export const FILE_PANEL: LivePanel = {
+  name: 'files',
+  example: 'put README.md readme',
+  ...listPanel(
+    selectFiles,
+    (width) => [
+      fittedColumn('FILE', width < 50 ? 14 : 32, ({ path }) => span(path)),
+      { header: 'SIZE', width: 7, align: 'right', cell: (file) => span(formatSize(file.size)) },
+      { header: 'COPIES', width: 0, cell: (file) => [span(file.on.join(' ')), ...missingCopiesRow(file)] },
+    ],
+    (file) => [
+      span(` ${file.path}`, { bold: true }),
+      span(` ${formatSize(file.size)}`),
+      ...missingCopiesRow(file),
+      span(' '),
+    ],
+  ),
+};
+
+function missingCopiesRow({ offline, pending }: FileRow): ScreenRow {
+  if (offline.length > 0)
+    return [span(`   ${formatList(offline)} ${offline.length === 1 ? 'is' : 'are'} offline`, { tone: 'warn' })];
+  return pending.length > 0 ? [dim(`   copying to ${formatList(pending)}`)] : [];
+}

@@ -1,0 +1,121 @@
+/** Divides the terminal's rows and columns among the parts of the screen. */
+
+import type { ScreenState } from '../state/screen-state.js';
+import { sortedNodes } from '../state/selectors.js';
+import type { LivePanel } from './live-panel.js';
+import { LIVE_PANELS, PANELS } from './panel-registry.js';
+
+export type LayoutMode =
+  /** Node cards side by side, and framed panels. */
+  | 'cards'
+  /** One row per node, and panels without frames. */
+  | 'lines'
+  /** Only the header, the output and the prompt. */
+  | 'bare'
+  /** Only a message that the terminal is too small. */
+  | 'tiny';
+
+/** A horizontal strip of panels that are displayed side by side. */
+export interface PanelBand {
+  readonly panels: readonly LivePanel[];
+  /** The height in rows, including frames. At height 1, each panel is a one-line summary. */
+  readonly height: number;
+}
+
+/** The size of each part of the screen. A part of size 0 is omitted. */
+export interface ScreenLayout {
+  readonly mode: LayoutMode;
+  readonly columns: number;
+  readonly rows: number;
+  readonly nodeCount: number;
+  readonly nodeRows: number;
+  readonly bands: readonly PanelBand[];
+  readonly sideWidth: number;
+  /** The height of the console (output and prompt), including its frame. */
+  readonly consoleHeight: number;
+  readonly consoleWidth: number;
+  /** The number of output rows while no popup is open. */
+  readonly outputHeight: number;
+  readonly outputWidth: number;
+}
+
+const CARDS_SIZE = { columns: 110, rows: 34 };
+const LINES_SIZE = { columns: 60, rows: 16 };
+const BARE_SIZE = { columns: 40, rows: 8 };
+
+const CARD_WIDTH_MIN = 36;
+const CARD_ROWS = 5;
+/** The minimum width of a panel that shares its band. */
+const PANEL_WIDTH_MIN = { cards: 56, lines: 38 };
+/** The console's two borders, its divider and the prompt. */
+const CONSOLE_FRAME_ROWS = 4;
+const FRAME_WIDTH = 4;
+/** From this terminal width, the events panel is displayed to the right of the console. */
+const SIDE_PANEL_COLUMNS_MIN = 170;
+/** The rows that remain for the console while a panel is open at full size. */
+const CONSOLE_ROWS_MIN = { cards: 12, lines: 8 };
+
+export function computeLayout(state: ScreenState): ScreenLayout {
+  const { columns, rows } = state.size;
+  const count = sortedNodes(state).length;
+  const fits = (minimum: { columns: number; rows: number }) => columns >= minimum.columns && rows >= minimum.rows;
+  if (!fits(BARE_SIZE)) return { ...bareLayout(columns, rows), mode: 'tiny' };
+  if (!fits(LINES_SIZE)) return bareLayout(columns, rows);
+  const asCards = fits(CARDS_SIZE) && count > 0 && count <= Math.floor(columns / CARD_WIDTH_MIN);
+  const mode = asCards ? 'cards' : 'lines';
+  const nodeCount = asCards ? count : Math.min(count, Math.max(1, Math.floor(rows / 4)));
+  const nodeRows = asCards ? CARD_ROWS : nodeCount + (nodeCount < count ? 1 : 0);
+  const sideWidth =
+    asCards && state.open !== 'events' && columns >= SIDE_PANEL_COLUMNS_MIN ? Math.floor(columns / 3) : 0;
+  const all = state.open === null ? computeBands(state, mode) : [fullSizeBand(state.open, mode, rows - 1 - nodeRows)];
+  const bands = sideWidth === 0 ? all : all.filter(({ panels: [panel] }) => panel !== PANELS.events);
+  const consoleHeight = rows - 1 - nodeRows - bands.reduce((sum, { height }) => sum + height, 0);
+  const consoleWidth = columns - sideWidth;
+  const sizes = {
+    consoleHeight,
+    consoleWidth,
+    outputHeight: consoleHeight - CONSOLE_FRAME_ROWS,
+    outputWidth: consoleWidth - FRAME_WIDTH,
+  };
+  return { mode, columns, rows, nodeCount, nodeRows, bands, sideWidth, ...sizes };
+}
+
+function fullSizeBand(name: NonNullable<ScreenState['open']>, mode: 'cards' | 'lines', rows: number): PanelBand {
+  return { panels: [PANELS[name]], height: rows - CONSOLE_ROWS_MIN[mode] };
+}
+
+function computeBands(state: ScreenState, mode: 'cards' | 'lines'): PanelBand[] {
+  const { columns, rows } = state.size;
+  const nonEmpty = LIVE_PANELS.filter((panel) => panel.count(state) > 0);
+  const eventRows = Math.max(1, Math.min(PANELS.events.count(state), rows < 50 ? 3 : 8));
+  if (mode === 'cards') {
+    const entriesMax = rows < 50 ? 3 : 8;
+    const perBandMax = Math.floor(columns / PANEL_WIDTH_MIN.cards);
+    const bands = splitIntoBands(nonEmpty, perBandMax).map((panels) => sizeBand(state, panels, entriesMax, 3));
+    return [...bands, { panels: [PANELS.events], height: eventRows + 2 }];
+  }
+  const isLarge = columns >= 2 * PANEL_WIDTH_MIN.lines && rows >= 24;
+  const summaryBand = (panel: LivePanel): PanelBand => ({ panels: [panel], height: 1 });
+  if (!isLarge) return [...nonEmpty, PANELS.events].map(summaryBand);
+  const [first, second, ...others] = nonEmpty;
+  const tables = [first, second].filter((panel) => panel !== undefined);
+  const entriesMax = rows < 34 ? 3 : 8;
+  const top = tables.length === 0 ? [] : [sizeBand(state, tables, entriesMax, 1)];
+  return [...top, ...others.map(summaryBand), { panels: [PANELS.events], height: rows < 34 ? 1 : eventRows }];
+}
+
+/** Makes a band as high as its fullest panel needs, up to `entriesMax` entries, plus `frameRows`. */
+function sizeBand(state: ScreenState, panels: readonly LivePanel[], entriesMax: number, frameRows: number): PanelBand {
+  return { panels, height: frameRows + Math.min(entriesMax, Math.max(...panels.map((panel) => panel.count(state)))) };
+}
+
+function splitIntoBands(panels: readonly LivePanel[], perBandMax: number): LivePanel[][] {
+  const bands = Math.ceil(panels.length / Math.max(1, perBandMax));
+  const perBand = Math.ceil(panels.length / Math.max(1, bands));
+  return Array.from({ length: bands }, (_, index) => panels.slice(index * perBand, (index + 1) * perBand));
+}
+
+function bareLayout(columns: number, rows: number): ScreenLayout {
+  const rest = { nodeCount: 0, nodeRows: 0, bands: [], sideWidth: 0, consoleHeight: rows - 1, outputHeight: rows - 2 };
+  return { mode: 'bare', columns, rows, ...rest, consoleWidth: columns, outputWidth: columns };
+}

@@ -1,0 +1,39 @@
+/** The locks panel: contended and recently acquired locks, with their holders, hold time and waiters. */
+
+import { formatAge } from '../../format/format.js';
+import { type LockRow, OWN_CLIENT_LABEL, selectLocks } from '../state/lock-rows.js';
+import type { LivePanel } from './live-panel.js';
+import { fittedColumn, listPanel, type PanelColumn } from './live-panel.js';
+import { dim, type ScreenRow, span, type TextSpan } from './row.js';
+
+export const LOCK_PANEL: LivePanel = {
+  name: 'locks',
+  example: 'acquire deploy',
+  ...listPanel(selectLocks, lockColumns, (lock) => [
+    span(` ${lock.name}`, { bold: true }),
+    ...(lock.held === 0 ? [dim(' not held')] : [dim(' held by '), holdersSpan(lock)]),
+    ...(lock.waiting > 0 ? [span(` ${lock.waiting} waiting`, { tone: 'warn' })] : []),
+    span(' '),
+  ]),
+};
+
+function lockColumns(width: number): PanelColumn<LockRow>[] {
+  return [
+    fittedColumn('LOCK', width < 50 ? 10 : 28, (lock) => span(lock.name)),
+    fittedColumn('HELD BY', width < 50 ? 9 : 20, holdersSpan),
+    { header: 'FOR', width: 6, cell: ({ age, held }) => (held === 0 ? dim('-') : span(formatAge(age))) },
+    { header: width < 50 ? 'NEXT' : 'WAIT QUEUE', width: 0, cell: waitersRow },
+  ];
+}
+
+function holdersSpan({ holders, held }: LockRow): TextSpan {
+  const unlisted = held - holders.length;
+  const text = [...holders, ...(unlisted > 0 ? [`+${unlisted}`] : [])].join(' ');
+  return span(text === '' ? '-' : text, { bold: holders.includes(OWN_CLIENT_LABEL) });
+}
+
+function waitersRow({ queue, waiting }: LockRow): ScreenRow {
+  if (waiting === 0) return [dim('-')];
+  const unlisted = waiting - queue.length;
+  return [span(queue.join('  '), { tone: 'warn' }), ...(unlisted > 0 ? [dim(`  and ${unlisted} more`)] : [])];
+}

@@ -1,0 +1,237 @@
+/** Derives the glyph, label and description of a node's state. Every state has a label, not only a colour. */
+
+import type { CacheState } from '../../../protocol/schema/node-state.js';
+import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
+import { ownValue } from '../../../protocol/util/records.js';
+import { formatAge, formatDuration, pluralize } from '../../format/format.js';
+import { describeFaults, describeRepairWait } from '../../health/fault-text.js';
+import { formatList } from '../../syntax/names.js';
+import { selectSafety } from '../state/cluster-safety.js';
+import { isIsolated, selectGroup } from '../state/group-summaries.js';
+import { remedyFor } from '../state/health-summary.js';
+import { countMissingEntries } from '../state/rate-samples.js';
+import type { NodeView, ReplicaView, ScreenState } from '../state/screen-state.js';
+import {
+  activeFaults,
+  conditionOf,
+  focusedGroup,
+  highestCommit,
+  isLeaving,
+  isLive,
+  isReachedByPeers,
+  type NodeCondition,
+  staleDuration,
+} from '../state/selectors.js';
+import type { GlyphName, Theme, Tone } from './theme.js';
+
+interface ConditionStyle {
+  readonly glyph: GlyphName;
+  readonly label: string;
+  readonly tone: Tone;
+}
+
+const CONDITION_STYLES: Readonly<Record<NodeCondition | 'cut-off', ConditionStyle>> = {
+  leader: { glyph: 'leader', label: 'LEADER', tone: 'good' },
+  follower: { glyph: 'follower', label: 'follower', tone: 'plain' },
+  candidate: { glyph: 'candidate', label: 'CANDIDATE', tone: 'warn' },
+  precandidate: { glyph: 'candidate', label: 'pre-vote', tone: 'warn' },
+  learner: { glyph: 'learner', label: 'learner', tone: 'plain' },
+  repairing: { glyph: 'repair', label: 'REPAIRING', tone: 'warn' },
+  installing: { glyph: 'snapshot', label: 'installing', tone: 'warn' },
+  'no-replica': { glyph: 'dot', label: 'no replica', tone: 'plain' },
+  'cut-off': { glyph: 'down', label: 'ISOLATED', tone: 'bad' },
+  connecting: { glyph: 'waiting', label: 'connecting', tone: 'plain' },
+  silent: { glyph: 'waiting', label: 'NO RESPONSE', tone: 'warn' },
+  down: { glyph: 'down', label: 'DOWN', tone: 'bad' },
+  starting: { glyph: 'waiting', label: 'starting', tone: 'plain' },
+  stopping: { glyph: 'waiting', label: 'stopping', tone: 'warn' },
+  stopped: { glyph: 'down', label: 'STOPPED', tone: 'warn' },
+  killed: { glyph: 'down', label: 'KILLED', tone: 'bad' },
+  failed: { glyph: 'down', label: 'FAILED', tone: 'bad' },
+  paused: { glyph: 'paused', label: 'PAUSED', tone: 'warn' },
+};
+
+/** Conditions that are past events, so their age is displayed as `3s ago`. */
+const ENDED_CONDITIONS: ReadonlySet<string> = new Set(['killed', 'stopped', 'failed']);
+
+export interface NodeDisplay {
+  readonly id: string;
+  readonly address: string;
+  readonly condition: NodeCondition | 'cut-off';
+  readonly glyph: string;
+  readonly label: string;
+  readonly tone: Tone;
+  readonly description: string;
+  /** How long the node has been absent (`3s`), or when it stopped (`3s ago`); '' while it is live. */
+  readonly since: string;
+  /** True if the values are the last known ones of a node that is not live. */
+  readonly isStale: boolean;
+  readonly term: number | null;
+  readonly commit: number | null;
+  readonly applied: number | null;
+  /** How many entries the node is behind the highest known commit index of the focused group. */
+  readonly lag: number | null;
+  /** How many entries committed a second ago the node lacks, in all its Raft groups. */
+  readonly missingEntries: number;
+  /** The node's request rates (commands and reads), one value per second. */
+  readonly rates: readonly number[];
+  /** The number of Raft groups that the node leads; null if it is not live. */
+  readonly ledCount: number | null;
+  readonly replicaCount: number | null;
+  /** Cache line counts by state, and the hit rate; null if the node has no cache or is not live. */
+  readonly cache: { readonly lines: string; readonly hits: string } | null;
+  readonly log_bytes: number | null;
+  readonly faults: string;
+  /** A warning about a live node, such as a fault, a full disk or a suspended vote; '' if there is none. */
+  readonly warning: string;
+  /** Variants of the failover result of an absent node, longest first; empty if it is unknown. */
+  readonly failoverTexts: readonly string[];
+  readonly remedy: string;
+  readonly uptime: string | null;
+  readonly pid: number | null;
+}
+
+/** For a node that is not live, keeps the last reported state, sets `isStale` and omits its activity. */
+export function describeNode(state: ScreenState, node: NodeView, theme: Theme): NodeDisplay {
+  const condition = isIsolated(state, node) ? 'cut-off' : conditionOf(state, node);
+  const focusedReplica = node.groups[focusedGroup(state)];
+  // A node without a replica of the focused group shows its role in the coordination group instead.
+  const replica = focusedReplica ?? node.groups[COORDINATION_GROUP];
+  const showsCoordination = condition === 'no-replica' && replica !== undefined;
+  const style = CONDITION_STYLES[showsCoordination ? replica.role : condition];
+  const stale_ms = staleDuration(state, node);
+  const ifLive = (value: number | undefined) => (stale_ms === null ? (value ?? null) : null);
+  return {
+    id: node.id,
+    address: node.address,
+    condition,
+    glyph: theme.glyphs[style.glyph],
+    label: showsCoordination ? `${style.label.toLowerCase()} in ${COORDINATION_GROUP}` : style.label,
+    tone: style.tone,
+    description: describeCondition(state, node, condition),
+    since:
+      stale_ms === null || condition === 'connecting'
+        ? ''
+        : `${formatAge(stale_ms)}${ENDED_CONDITIONS.has(condition) ? ' ago' : ''}`,
+    isStale: stale_ms !== null,
+    term: replica?.term ?? null,
+    commit: replica?.commit ?? null,
+    applied: replica?.applied ?? null,
+    lag: focusedReplica ? lagOf(state, focusedReplica) : null,
+    ledCount: ifLive(node.told.leads),
+    replicaCount: node.heard === null ? null : Object.keys(node.groups).length,
+    missingEntries: countMissingEntries(state, node),
+    rates: ownValue(state.work, node.id)?.rates ?? [],
+    cache: stale_ms === null ? describeCache(node.told.cache) : null,
+    log_bytes: node.told.bytes?.log ?? null,
+    faults: describeFaults(activeFaults(state, node)).join(', '),
+    warning: stale_ms === null ? warningFor(state, node, condition) : '',
+    failoverTexts: stale_ms === null ? [] : describeFailover(state, node),
+    remedy: stale_ms === null ? '' : remedyFor(state, node),
+    uptime: stale_ms === null && node.started !== null ? formatAge(state.now - node.started) : null,
+    pid: node.process ? node.process.pid : (node.told.pid ?? null),
+  };
+}
+
+function describeCache(cache: CacheState | undefined): NodeDisplay['cache'] {
+  if (cache === undefined) return null;
+  const { modified, exclusive, shared, invalid, hits, misses } = cache;
+  const reads = hits + misses;
+  return {
+    lines: `M${modified} E${exclusive} S${shared} I${invalid}`,
+    hits: reads === 0 ? '' : `${Math.floor((100 * hits) / reads)}% hits`,
+  };
+}
+
+function warningFor(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {
+  const faults = describeFaults(activeFaults(state, node));
+  if (faults.length > 0) return `fault: ${faults.join(', ')}`;
+  if (condition === 'cut-off') return 'no contact with any leader';
+  if (condition === 'repairing' || condition === 'installing') return describeCondition(state, node, condition);
+  if (isLeaving(state, node.id)) return `leaving: ${pluralize(Object.keys(node.groups).length, 'group')} to move`;
+  const { space = 'ok' } = node.told;
+  return space === 'ok' ? '' : `disk ${space === 'full' ? 'full' : 'nearly full'}`;
+}
+
+function describeFailover(state: ScreenState, { id }: NodeView): string[] {
+  const outage = ownValue(state.outages, id);
+  if (outage === undefined || !Object.values(state.nodes).some((node) => isLive(state, node))) return [];
+  if (selectSafety(state).level === 'lost') return ['quorum lost'];
+  const { taken } = outage;
+  if (taken === null) return ['electing new leaders'];
+  if (taken.by.length === 0) return ['no failover was needed'];
+  const takeoverText = `${formatList(taken.by)} took over`;
+  return outage.alone ? [`${takeoverText}: no data lost`, takeoverText] : [takeoverText];
+}
+
+function lagOf(state: ScreenState, replica: ReplicaView): number {
+  return Math.max(0, highestCommit(state, focusedGroup(state)) - replica.commit);
+}
+
+function describeCondition(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {
+  const group = focusedGroup(state);
+  const replica = node.groups[group];
+  const roleAge = replica ? formatAge(state.now - replica.since) : '';
+  const term = replica?.term ?? 0;
+  switch (condition) {
+    case 'leader':
+      return `leader of ${group} for ${roleAge}`;
+    case 'follower':
+      return describeFollower(state, replica?.leader ?? '');
+    case 'candidate':
+      return `requesting votes in term ${term}`;
+    case 'precandidate':
+      return `pre-vote for term ${term + 1}`;
+    case 'learner':
+      return `learner in ${group}${replica?.leader ? `, led by ${replica.leader}` : ''}`;
+    case 'repairing':
+      return describeResync(node, replica);
+    case 'installing':
+      return `receiving ${group} snapshot${replica?.leader ? ` from ${replica.leader}` : ''}`;
+    case 'no-replica':
+      return `no replica of ${group}`;
+    case 'cut-off':
+      return 'no contact with any leader';
+    case 'connecting':
+      return 'no status received yet';
+    case 'silent':
+      return `no response for ${formatDuration(state.now - (node.heard ?? state.now))}`;
+    case 'down':
+      return `${node.reason || 'no connection'}${isReachedByPeers(state, node.id) ? ', but peers reach it' : ''}`;
+    default:
+      return describeProcess(state, node, condition);
+  }
+}
+
+function describeResync(node: NodeView, replica: ReplicaView | undefined): string {
+  const waitingFor = node.told.repair == null ? '' : describeRepairWait(node.told.repair);
+  if (waitingFor !== '') return waitingFor;
+  const from = replica?.leader ? ` from ${replica.leader}` : '';
+  return replica?.installing ? `receiving snapshot${from}` : `resyncing${from}`;
+}
+
+function describeFollower(state: ScreenState, leader: string): string {
+  if (leader === '') return 'no known leader';
+  const { leader: currentLeader, since = null } = selectGroup(state, focusedGroup(state)) ?? {};
+  if (currentLeader === leader && since !== null) return `following ${leader} for ${formatAge(state.now - since)}`;
+  // A live node may have just won or lost an election without having reported that yet.
+  const node = ownValue(state.nodes, leader);
+  return node === undefined || isLive(state, node) ? `following ${leader}` : `its leader ${leader} is unreachable`;
+}
+
+function describeProcess(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {
+  const { process } = node;
+  const age = process ? formatDuration(state.now - process.since) : '';
+  switch (condition) {
+    case 'starting':
+      return `starting for ${age}`;
+    case 'stopping':
+      return `stopping for ${age}`;
+    case 'paused':
+      return `paused for ${age}`;
+    case 'failed':
+      return process?.reason || 'process exited unexpectedly';
+    default:
+      return `${condition} ${age} ago`;
+  }
+}

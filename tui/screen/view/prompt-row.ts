@@ -1,0 +1,57 @@
+/** Renders the prompt row: the input line, the cursor, and the command's usage at the right. */
+
+import { AUTO } from '../../connection/selection.js';
+import { displayWidth, truncateEnd, truncateStart } from '../../terminal/cells.js';
+import { sanitize } from '../../terminal/sanitize.js';
+import type { EditorState } from '../editor/editor.js';
+import { dim, fitRow, justify, rowWidth, type ScreenRow, span, type TextSpan } from './row.js';
+import type { Theme } from './theme.js';
+
+export interface PromptRow {
+  readonly row: ScreenRow;
+  readonly cursor: number;
+}
+
+const CURSOR_MARGIN = 2;
+
+/** `use` is the selected node, or 'auto'. */
+export function promptRow(editor: EditorState, use: string, hint: string, width: number, theme: Theme): PromptRow {
+  const prefix = promptPrefix(editor, use, theme);
+  const { line } = editor;
+  return inputRow(prefix, line.text.slice(0, line.cursor), line.text.slice(line.cursor), hint, width, theme);
+}
+
+export function confirmationPromptRow(width: number, theme: Theme): PromptRow {
+  const prefix: ScreenRow = [span(`y for yes, Esc for no ${theme.glyphs.prompt} `, { tone: 'warn', bold: true })];
+  return inputRow(prefix, '', '', '', width, theme);
+}
+
+function promptPrefix(editor: EditorState, use: string, theme: Theme): ScreenRow {
+  const { search } = editor;
+  if (search) {
+    const style = search.failed ? ({ tone: 'bad' } as const) : ({ tone: 'command' } as const);
+    return [span(`${search.failed ? 'not found' : 'search'} "${search.query}" `, style)];
+  }
+  const node: readonly TextSpan[] = use === AUTO ? [] : [span(use, { tone: 'command' })];
+  return [...node, span(`${theme.glyphs.prompt} `, { tone: 'good', bold: true })];
+}
+
+/** Renders the input line, scrolled horizontally so that the cursor stays visible. */
+function inputRow(
+  prefix: ScreenRow,
+  before: string,
+  after: string,
+  hint: string,
+  width: number,
+  theme: Theme,
+): PromptRow {
+  const fittedPrefix = rowWidth(prefix) > width / 2 ? fitRow(prefix, Math.floor(width / 2), theme) : prefix;
+  const prefixWidth = rowWidth(fittedPrefix);
+  const available = Math.max(1, width - prefixWidth - CURSOR_MARGIN);
+  const start = truncateStart(sanitize(before), available, theme.glyphs.more);
+  const cursor = prefixWidth + displayWidth(start);
+  const rest = truncateEnd(sanitize(after), Math.max(0, width - cursor), theme.glyphs.more);
+  const input: ScreenRow = [...fittedPrefix, { text: start }, { text: rest }];
+  const hintRow: ScreenRow = hint === '' ? [] : [dim(hint)];
+  return { row: justify(input, hintRow, width), cursor: Math.min(cursor, width - 1) };
+}

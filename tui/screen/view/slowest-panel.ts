@@ -1,0 +1,27 @@
+/** The panel of the slowest commands of the last hour, and what they waited for. */
+import type { SlowState } from '../../../protocol/schema/node-state.js';
+import { formatLatency } from '../../format/format.js';
+import { describeWaits, takeSlowest } from '../../health/slowest.js';
+import type { ScreenState } from '../state/screen-state.js';
+import type { LivePanel } from './live-panel.js';
+import { fittedColumn, listPanel } from './live-panel.js';
+import { dim, span } from './row.js';
+
+export const SLOWEST_PANEL: LivePanel = {
+  name: 'slowest',
+  title: 'slowest commands of the last hour',
+  ...listPanel(
+    selectSlowest,
+    (width) => [
+      { header: 'TIME', width: 6, align: 'right', cell: ({ ms }) => span(formatLatency(ms), { bold: true }) },
+      fittedColumn('COMMAND', width < 80 ? 20 : 36, (slow) => span(slow.command)),
+      { ...fittedColumn('CLIENT', 18, (slow: SlowState) => span(slow.client || '-')), panelWidthMin: 80 },
+      { header: 'WAITED FOR', width: 0, cell: (slow) => span(describeWaits(slow)) },
+    ],
+    (slow) => [span(` ${slow.command}`, { bold: true }), dim(` ${formatLatency(slow.ms)} `)],
+  ),
+};
+
+function selectSlowest({ nodes }: ScreenState): SlowState[] {
+  return takeSlowest(Object.values(nodes).flatMap(({ told }) => told.slowest ?? []));
+}

@@ -1,0 +1,217 @@
+/** Parses the YAML configuration of a local cluster, and reports an error with its line and field. */
+import { existsSync, readFileSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+import { type Document, isMap, isScalar, LineCounter, parseDocument } from 'yaml';
+import * as z from 'zod';
+import { type BaseUnit, describeUnits, parseQuantity } from '../../protocol/config/quantity.js';
+import { findStrayPathText, unquotedAddressHint } from '../../protocol/config/setting-text.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { describeSystemError } from '../../protocol/platform/system-error.js';
+import { REPLICAS_MAX, ZONE_PATTERN, ZONE_RULE } from '../../protocol/schema/primitives/replication.js';
+import { decodeTextFile, TextDecodingError } from '../../protocol/util/text-decoding.js';
+import { NAME_PATTERN, NAME_RULE_TEXT } from '../syntax/names.js';
+import { findPasteArtifact, findVersionMismatch, findYamlErrors } from '../syntax/yaml-errors.js';
+import { LOCAL_NODES_MAX, type NodeAddress } from './types.js';
+
+const CONFIG_FORMAT_VERSION = 1;
+
+const CONFIG_LENGTH_MAX = 65_536;
+
+export interface LocalClusterConfig {
+  readonly cluster: string;
+  /** Absolute path of the cluster's data directory. */
+  readonly data: string;
+  /** The nodes, in file order. */
+  readonly nodes: readonly NodeAddress[];
+  /** Time to stop before a node is killed, 100 to 20,000 ms. Callers wait at most 30 s for the supervisor. */
+  readonly stop_grace_ms: number;
+  /** Each node serves HTTP on its own port plus this offset; null disables HTTP. */
+  readonly http_offset: number | null;
+  readonly settings: LocalNodeSettings;
+  /** The zone of each node that has one, by node name. It can include nodes that `add` starts later. */
+  readonly zones?: Readonly<Record<string, string>>;
+}
+
+/** Settings that are passed to every node. Null selects the node's default. */
+export interface LocalNodeSettings {
+  /** Memory for messages and for changes that are not yet in the state store, in bytes. */
+  readonly memory_budget: number | null;
+  /** Disk space for the write-ahead log, in bytes. */
+  readonly log_budget: number | null;
+  /** Delay before a cache write is flushed to the Raft log. */
+  readonly cache_flush_ms: number | null;
+  /** Maximum number of keys in a node's cache. `cache_bytes` limits their total size. */
+  readonly cache_lines: number | null;
+  readonly cache_bytes: number | null;
+  /** The replication factor with which a new cluster starts. Default: 3. */
+  readonly replicas?: number | undefined;
+}
+
+const NAME_ERROR = `expected a name: ${NAME_RULE_TEXT}`;
+const REPLICAS_ERROR = `expected a replication factor from 1 to ${REPLICAS_MAX}`;
+const ZONE_ERROR = `expected a zone: ${ZONE_RULE}`;
+const ADDRESS_RULE = 'expected a loopback address with a port, such as 127.0.0.1:7101 or "[::1]:7101"';
+
+const name = z.string({ error: NAME_ERROR }).regex(NAME_PATTERN, { error: NAME_ERROR });
+const address = z.string({ error: ADDRESS_RULE }).refine(isLoopback, { error: ADDRESS_RULE });
+
+const orNull = (setting: z.ZodType<number>) => setting.nullable().default(null);
+
+const schema = z.strictObject({
+  version: z.literal(CONFIG_FORMAT_VERSION),
+  cluster: name,
+  data: z.string({ error: 'expected the path of a directory' }).min(1, { error: 'expected the path of a directory' }),
+  nodes: z
+    .record(name, address, { error: 'expected a line "name: address" for each node' })
+    .superRefine((nodes, context) => {
+      const count = Object.keys(nodes).length;
+      if (count < 1 || count > LOCAL_NODES_MAX) {
+        context.addIssue({
+          code: 'custom',
+          path: [],
+          message: `expected 1 to ${LOCAL_NODES_MAX} nodes, found ${count}`,
+        });
+      }
+      const owners = new Map<string, string>();
+      for (const [id, nodeAddress] of Object.entries(nodes)) {
+        const owner = owners.get(nodeAddress);
+        if (owner !== undefined) {
+          context.addIssue({
+            code: 'custom',
+            path: [id],
+            message: `${nodeAddress} is already the address of ${owner}`,
+          });
+        }
+        owners.set(nodeAddress, id);
+      }
+    }),
+  stop_grace_ms: quantity('ms', 100, 20_000).default(5000),
+  http_offset: orNull(integer(1, 65_534, 'expected a port offset from 1 to 65534')),
+  memory_budget: orNull(quantity('bytes', 1 << 20, 2 ** 36)),
+  log_budget: orNull(quantity('bytes', 64 << 20, 2 ** 40)),
+  cache_flush_ms: orNull(quantity('ms', 10, 60_000)),
+  cache_lines: orNull(integer(1, 10_000_000, 'expected a number of keys from 1 to 10000000')),
+  cache_bytes: orNull(quantity('bytes', 1 << 20, 2 ** 36)),
+  replicas: integer(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
+  zones: z
+    .record(name, z.string({ error: ZONE_ERROR }).regex(ZONE_PATTERN, { error: ZONE_ERROR }), {
+      error: 'expected a line "name: zone" for each node that has a zone',
+    })
+    .optional(),
+});
+
+function integer(min: number, max: number, error: string) {
+  return z.int({ error }).min(min, { error }).max(max, { error });
+}
+
+function quantity(unit: BaseUnit, min: number, max: number) {
+  const error = `expected ${unit === 'ms' ? 'milliseconds' : 'bytes'}, ${min} to ${max}, or ${describeUnits(unit, min, max)}`;
+  const parse = (value: unknown) => (typeof value === 'string' ? (parseQuantity(value, unit) ?? value) : value);
+  return z.preprocess(parse, integer(min, max, error));
+}
+
+/** @throws ConcordError BAD_CONFIG with the file, line, column and field in its details */
+export function readConfig(file: string): LocalClusterConfig {
+  let text: string;
+  try {
+    text = decodeTextFile(readFileSync(file));
+  } catch (error) {
+    if (error instanceof TextDecodingError) throw configError(file, error, '', error.problem);
+    throw new ConcordError('BAD_CONFIG', `cannot read ${file}: ${describeSystemError(error)}`, {
+      details: { file },
+    });
+  }
+  return parseConfig(text, file);
+}
+
+/** Like `readConfig`, but takes the file's contents. A relative data directory is resolved against `file`. */
+export function parseConfig(text: string, file: string): LocalClusterConfig {
+  if (text.length > CONFIG_LENGTH_MAX) {
+    throw new ConcordError(
+      'BAD_CONFIG',
+      `${file} exceeds the maximum configuration size of ${CONFIG_LENGTH_MAX} characters`,
+      {
+        details: { file },
+      },
+    );
+  }
+  const lines = new LineCounter();
+  const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, merge: true });
+  const errorAtOffset = (offset: number, field: string, message: string) => {
+    const { line, col: column } = lines.linePos(offset);
+    return configError(file, { line, column }, field, message);
+  };
+  const errorAtPath = (path: readonly PropertyKey[], message: string) =>
+    errorAtOffset(findOffset(document, path), path.join('.'), message);
+  const foreign = findPasteArtifact(text, document);
+  if (foreign !== undefined) throw errorAtOffset(foreign.offset, '', foreign.message);
+  const [syntaxError] = findYamlErrors(document);
+  if (syntaxError !== undefined)
+    throw errorAtOffset(syntaxError.offset, '', syntaxError.message + unquotedAddressHint(text));
+  let value: unknown;
+  try {
+    value = document.toJS({ maxAliasCount: 100 });
+  } catch (error) {
+    throw errorAtPath([], (error as Error).message);
+  }
+  const mismatch = findVersionMismatch(value, CONFIG_FORMAT_VERSION);
+  if (mismatch !== null) throw errorAtPath(['version'], `${mismatch.found} is not supported; ${mismatch.advice}`);
+  const result = schema.safeParse(value);
+  if (!result.success) {
+    const [issue] = result.error.issues;
+    if (issue === undefined) throw new Error('configuration validation failed without reporting a cause');
+    if (issue.code === 'unrecognized_keys') throw errorAtPath([...issue.path, issue.keys[0] ?? ''], 'unknown option');
+    if (issue.path.length === 0) throw errorAtPath([], 'expected options such as "version: 1"');
+    if (!document.hasIn(issue.path)) throw errorAtPath(issue.path, 'this required option is missing');
+    const [inner] = issue.code === 'invalid_key' ? issue.issues : [];
+    throw errorAtPath(issue.path, inner?.message ?? issue.message);
+  }
+  const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, zones, ...settings } = result.data;
+  // Release 0.2.0 took a path with stray text literally, so accept it if a cluster's data may already be there.
+  const stray = existsSync(resolve(dirname(file), data)) ? null : findStrayPathText(data);
+  if (stray !== null) throw errorAtPath(['data'], stray);
+  return {
+    cluster,
+    data: resolve(dirname(file), data),
+    nodes: Object.entries(nodes).map(([id, nodeAddress]) => ({ id, address: nodeAddress })),
+    stop_grace_ms,
+    http_offset,
+    settings,
+    ...(zones && { zones }),
+  };
+}
+
+/** Returns the offset of the key at `path`, or of the innermost part of the path that exists. */
+function findOffset(document: Document, path: readonly PropertyKey[]): number {
+  let node: unknown = document.contents;
+  let offset = 0;
+  for (const segment of path) {
+    if (!isMap(node)) break;
+    const pair = node.items.find((item) => isScalar(item.key) && String(item.key.value) === String(segment));
+    if (pair === undefined) break;
+    if (isScalar(pair.key)) offset = pair.key.range?.[0] ?? offset;
+    node = pair.value;
+  }
+  return offset;
+}
+
+function configError(
+  file: string,
+  { line, column }: { line: number; column: number },
+  field: string,
+  message: string,
+): ConcordError {
+  const subject = field === '' ? '' : `${field}: `;
+  return new ConcordError('BAD_CONFIG', `${file}, line ${line}, column ${column}: ${subject}${message}`, {
+    details: { file, line, column, field },
+  });
+}
+
+function isLoopback(text: string): boolean {
+  const parts = /^(?:127\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})|\[::1\]):(\d{1,5})$/.exec(text);
+  if (parts === null) return false;
+  const [a, b, c, port] = parts.slice(1).map((part) => Number(part ?? 0));
+  return (
+    [a, b, c].every((byte) => byte !== undefined && byte <= 255) && port !== undefined && port >= 1 && port <= 65_535
+  );
+}

@@ -1,0 +1,353 @@
+/** Controls the process of one local node: its states, and the actions that move between them. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { closeSync, rmSync, writeFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
+import { join } from 'node:path';
+import { ENV_VAR_PREFIX } from '../../protocol/config/settings.js';
+import { ConcordError, type ErrorCode, isErrorCode } from '../../protocol/errors.js';
+import { createDirectory } from '../../protocol/platform/durable-directory.js';
+import { createDeferred, type Deferred } from '../platform/control-flow.js';
+import type { LocalNodeSettings } from './config.js';
+import { readJsonLines } from './ipc.js';
+import { openLog, readLastError } from './log-file.js';
+import { type LocalNodeRegistry, SUPERVISOR_FILES } from './node-registry.js';
+import { assertPortFree } from './ports.js';
+import { findOrphan, stopOrphanedNode } from './processes.js';
+import type { FaultMode, LocalNode, NodeAction, ProcessState } from './types.js';
+
+/** `start` fails after this time, but the node keeps running and may still become ready after reading a long log. */
+const READY_TIMEOUT_MS = 60_000;
+
+const FAULT_FLAGS: Readonly<Record<FaultMode, readonly string[]>> = {
+  off: [],
+  on: ['--faults'],
+  'hold-writes': ['--faults-hold-writes'],
+};
+
+export interface NodeProcessOptions {
+  readonly id: string;
+  readonly address: string;
+  /** The address on which the node serves HTTP; null disables HTTP. */
+  readonly http: string | null;
+  /** Absolute path of the node's data directory. */
+  readonly data: string;
+  readonly cluster: string;
+  /** `--peers n1=127.0.0.1:7101,n2=...` for an initial member, or `--join 127.0.0.1:7101,...` for a later one. */
+  readonly joinArgs: readonly [flag: '--peers' | '--join', members: string];
+  readonly script: string;
+  readonly faults: FaultMode;
+  readonly settings: LocalNodeSettings;
+  /** The node's zone. If omitted or '', the node has none. */
+  readonly zone?: string;
+  /** Time that the node gets to stop before it is killed. */
+  readonly grace_ms: number;
+}
+
+/** One run of a node, from the request to start it until its process exits. */
+interface ProcessRun {
+  child: ChildProcess | null;
+  /** The state to enter when the process exits on request; null while an exit would be a failure. */
+  exitState: 'stopped' | 'killed' | null;
+  reportedError: { readonly code: ErrorCode; readonly message: string } | null;
+  readonly ready: Deferred;
+  readonly exited: Deferred;
+}
+
+export class NodeProcess {
+  readonly #options: NodeProcessOptions;
+  readonly #registry: LocalNodeRegistry;
+  readonly #onStatusChange: () => void;
+  #state: ProcessState = 'stopped';
+  #reason = '';
+  #run: ProcessRun | null = null;
+  #isRetired = false;
+
+  constructor(options: NodeProcessOptions, registry: LocalNodeRegistry, onStatusChange: () => void) {
+    this.#options = options;
+    this.#registry = registry;
+    this.#onStatusChange = onStatusChange;
+  }
+
+  get status(): LocalNode {
+    const { id, address, data } = this.#options;
+    return { id, address, data, state: this.#state, pid: this.#run?.child?.pid ?? null, reason: this.#reason };
+  }
+
+  /** Resolves when the process has reached the state that the action leads to. @throws ConcordError */
+  async perform(action: NodeAction): Promise<LocalNode> {
+    switch (action) {
+      case 'start':
+        await this.#start();
+        break;
+      case 'stop':
+        await this.#stop();
+        break;
+      case 'kill':
+        await this.#kill();
+        break;
+      case 'restart':
+        if (this.#run !== null) await this.#stop();
+        await this.#start();
+        break;
+      case 'pause':
+        this.#pause();
+        break;
+      case 'resume':
+        this.#resume();
+        break;
+    }
+    return this.status;
+  }
+
+  /** Stops the node permanently, so that no pending request restarts it. Resolves when the process has exited. */
+  async retire(): Promise<void> {
+    this.#isRetired = true;
+    if (this.#run !== null) await this.#stop();
+  }
+
+  /** Stops this node's process if a dead supervisor left it running. A paused node cannot notice that death. */
+  async stopOrphan(): Promise<void> {
+    const orphan = findOrphan(this.#options.data);
+    if (orphan !== null) await stopOrphanedNode(orphan, this.#options.grace_ms);
+    rmSync(join(this.#options.data, SUPERVISOR_FILES.pid), { force: true });
+  }
+
+  /** @throws ConcordError PORT_TAKEN, START_FAILED */
+  async checkPort(): Promise<void> {
+    await assertPortFree(this.#options.id, this.#options.address);
+  }
+
+  async #start(): Promise<void> {
+    if (this.#state === 'stopping') await this.#run?.exited.promise;
+    if (this.#isRetired) throw this.#createError('STOPPING', 'cannot be started: the local cluster is shutting down');
+    if (this.#run !== null && this.#state === 'starting') return this.#run.ready.promise;
+    if (this.#run !== null) throw this.#createError('ALREADY', `is already ${this.#state}`);
+    const run: ProcessRun = {
+      child: null,
+      exitState: null,
+      reportedError: null,
+      ready: createDeferred(),
+      exited: createDeferred(),
+    };
+    this.#run = run;
+    this.#setState('starting');
+    try {
+      this.#registry.assertDataExists(this.#options.id, this.#options.data);
+      await this.checkPort();
+      if (run.exitState === null) this.#spawn(run);
+      else this.#finishRun(run, run.exitState, '');
+    } catch (error) {
+      run.child?.kill('SIGKILL');
+      const failure =
+        error instanceof ConcordError ? error : this.#createError('START_FAILED', (error as Error).message);
+      this.#finishRun(run, 'failed', failure.message, failure);
+    }
+    const timeout = setTimeout(() => {
+      run.ready.reject(
+        this.#createError('START_FAILED', `is still not ready after ${READY_TIMEOUT_MS / 1000} s`, false),
+      );
+    }, READY_TIMEOUT_MS);
+    await run.ready.promise.finally(() => clearTimeout(timeout));
+  }
+
+  async #stop(): Promise<void> {
+    const run = this.#requireRun();
+    run.exitState ??= 'stopped';
+    // A paused process handles SIGTERM only after it is resumed.
+    if (this.#state === 'paused') run.child?.kill('SIGCONT');
+    run.child?.kill('SIGTERM');
+    this.#setState('stopping');
+    const timeout = setTimeout(() => {
+      run.exitState = 'killed';
+      this.#reason = `did not stop within ${this.#options.grace_ms} ms and was killed`;
+      run.child?.kill('SIGKILL');
+    }, this.#options.grace_ms);
+    await run.exited.promise;
+    clearTimeout(timeout);
+  }
+
+  async #kill(): Promise<void> {
+    const run = this.#requireRun();
+    run.exitState = 'killed';
+    run.child?.kill('SIGKILL');
+    this.#setState('stopping');
+    await run.exited.promise;
+  }
+
+  #pause(): void {
+    const run = this.#requireRun();
+    if (this.#state === 'paused') throw this.#createError('ALREADY', 'is already paused');
+    if (this.#state !== 'running') throw this.#createError('NOT_RUNNING', `cannot be paused: it is ${this.#state}`);
+    run.child?.kill('SIGSTOP');
+    this.#setState('paused');
+  }
+
+  #resume(): void {
+    const run = this.#requireRun();
+    if (this.#state !== 'paused') throw this.#createError('ALREADY', `is not paused: it is ${this.#state}`);
+    run.child?.kill('SIGCONT');
+    this.#setState('running');
+  }
+
+  #requireRun(): ProcessRun {
+    if (this.#run === null) throw this.#createError('NOT_RUNNING', `is not running: it is ${this.#state}`);
+    return this.#run;
+  }
+
+  #spawn(run: ProcessRun): void {
+    const { id, address, http, data, cluster, joinArgs, script, faults, settings, zone = '' } = this.#options;
+    createDirectory(data);
+    const logFile = join(data, SUPERVISOR_FILES.log);
+    const { fd: log, size: logOffset } = openLog(logFile);
+    const args = ['--id', id, '--listen', address, '--data', data, '--cluster', cluster, ...joinArgs];
+    if (http !== null) args.push('--http', http);
+    if (zone !== '') args.push('--zone', zone);
+    args.push(...toSettingFlags(settings), ...FAULT_FLAGS[faults]);
+    // Detached, so that Ctrl-C in a terminal does not reach the node. The node reports readiness on file descriptor 3,
+    // and detects the supervisor's death when that pipe closes.
+    const child = spawn(process.execPath, [...heapFlags(settings.memory_budget), script, ...args, '--keeper-fd', '3'], {
+      detached: true,
+      cwd: data,
+      env: nodeEnvironment(),
+      stdio: ['ignore', log, log, 'pipe'],
+    });
+    closeSync(log);
+    run.child = child;
+    child.on('error', (error) => {
+      if (child.pid === undefined) this.#finishRun(run, 'failed', `failed to start: ${error.message}`);
+    });
+    child.on('close', (code, signal) => {
+      if (run.exitState !== null) this.#finishRun(run, run.exitState, this.#reason);
+      else if (run.reportedError?.code === 'REMOVED') this.#onRemoved(run);
+      else
+        this.#finishRun(
+          run,
+          'failed',
+          describeExit(code, signal, run.reportedError?.message ?? readLastError(logFile, logOffset)),
+        );
+    });
+    if (child.pid === undefined) return;
+    this.#writePidFile(child.pid);
+    const pipe = child.stdio[3] as Socket;
+    readJsonLines(
+      pipe,
+      (value) => this.#onMessage(run, value),
+      () => pipe.destroy(),
+    );
+    this.#onStatusChange();
+  }
+
+  /** Lets the next supervisor find the node if this one dies. On a full disk, the node runs without a pid file. */
+  #writePidFile(pid: number): void {
+    try {
+      writeFileSync(join(this.#options.data, SUPERVISOR_FILES.pid), `${pid}\n`);
+    } catch {
+      // A paused node without a pid file is still detected by its port.
+    }
+  }
+
+  /** Handles a message from the node, which reports that it is ready or why it is about to exit. */
+  #onMessage(run: ProcessRun, value: unknown): void {
+    if (!(value instanceof Object)) return;
+    if ('ready' in value) this.#onReady(run);
+    else if ('error' in value && value.error instanceof Object) {
+      const { code, message } = value.error as { code?: unknown; message?: unknown };
+      run.reportedError = {
+        code: typeof code === 'string' && isErrorCode(code) ? code : 'START_FAILED',
+        message: typeof message === 'string' ? message : 'unknown',
+      };
+    }
+  }
+
+  #onReady(run: ProcessRun): void {
+    if (this.#state !== 'starting') return;
+    try {
+      this.#registry.markServed(this.#options.id);
+    } catch (error) {
+      run.reportedError = {
+        code: 'START_FAILED',
+        message: `cannot record the node's first start: ${(error as Error).message}`,
+      };
+      run.child?.kill('SIGTERM');
+      return;
+    }
+    this.#setState('running');
+    run.ready.resolve();
+  }
+
+  /** Handles the exit of a node that was removed from the cluster, whether through this supervisor or not. */
+  #onRemoved(run: ProcessRun): void {
+    this.#registry.markRemoved(this.#options.id);
+    this.#finishRun(run, 'stopped', 'it was removed from the cluster');
+  }
+
+  #finishRun(run: ProcessRun, state: 'stopped' | 'killed' | 'failed', reason: string, error?: ConcordError): void {
+    if (this.#run !== run) return;
+    this.#run = null;
+    rmSync(join(this.#options.data, SUPERVISOR_FILES.pid), { force: true });
+    this.#setState(state, reason);
+    const problem = `failed to start: ${reason === '' ? `it was ${state}` : reason}`;
+    run.ready.reject(error ?? this.#createError(run.reportedError?.code ?? 'START_FAILED', problem));
+    run.exited.resolve();
+  }
+
+  #setState(state: ProcessState, reason = ''): void {
+    this.#state = state;
+    this.#reason = reason;
+    this.#onStatusChange();
+  }
+
+  #createError(code: ErrorCode, problem: string, definite = true): ConcordError {
+    return new ConcordError(code, `${this.#options.id} ${problem}`, { definite, details: { node: this.#options.id } });
+  }
+}
+
+function toSettingFlags(settings: LocalNodeSettings): string[] {
+  const defined = Object.entries(settings).filter(([, value]) => value !== null && value !== undefined);
+  return defined.flatMap(([name, value]) => [`--${name.replaceAll('_', '-')}`, `${value}`]);
+}
+
+function describeExit(code: number | null, signal: NodeJS.Signals | null, detail: string): string {
+  const cause = signal === null ? `exited unexpectedly with code ${code}` : `was terminated by ${signal}`;
+  return detail === '' ? cause : `${cause}: ${detail}`;
+}
+
+/**
+ * V8 does no full garbage collection below this heap size. A node mostly allocates Buffers, which would otherwise
+ * trigger one every few megabytes, several times per second under load. Must match the second line of node/main.ts.
+ */
+const INITIAL_HEAP_MIB_MAX = 64;
+/** The heap size flags of a node are limited to this share of its memory budget. */
+const HEAP_SHARE = 1 / 4;
+
+/** V8's default semi-space size. The young generation takes up to three times this, too much for a small budget. */
+const SEMI_SPACE_MIB_MAX = 16;
+
+/** Node.js flags for a memory budget in bytes (null: the default). They must be set before the process starts. */
+export function heapFlags(memory_budget: number | null): string[] {
+  const mib = Math.floor(((memory_budget ?? Number.POSITIVE_INFINITY) * HEAP_SHARE) / 2 ** 20);
+  const clamp = (limit: number) => Math.min(Math.max(mib, 1), limit);
+  const semiSpace = clamp(SEMI_SPACE_MIB_MAX);
+  // Omit the flag if it equals the default, because extra flags make V8 reject the node's code cache.
+  return [
+    `--initial-old-space-size=${clamp(INITIAL_HEAP_MIB_MAX)}`,
+    ...(semiSpace < SEMI_SPACE_MIB_MAX ? [`--max-semi-space-size=${semiSpace}`] : []),
+  ];
+}
+
+/**
+ * Returns this process's environment plus defaults that suit a node. Concord's settings are removed because a local
+ * node is configured only by its command line, and the user's secret because it is not meant for nodes.
+ */
+export function nodeEnvironment(): NodeJS.ProcessEnv {
+  const isExcluded = (name: string) => name.startsWith(ENV_VAR_PREFIX) || name === 'CONCORD_SECRET';
+  return {
+    /** Number of threads in which Node.js performs file I/O. */
+    UV_THREADPOOL_SIZE: '8',
+    /** By default, glibc gives each thread its own arena, which rarely returns memory to the system. */
+    MALLOC_ARENA_MAX: '2',
+    ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !isExcluded(name))),
+    /** Node.js would read these certificates at every start, and a local node needs none. */
+    NODE_EXTRA_CA_CERTS: undefined,
+  };
+}

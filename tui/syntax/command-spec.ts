@@ -1,0 +1,161 @@
+/** The declarative description of a CLI command's arguments and flags, and the parsed types derived from it. */
+
+import type { LockMode } from '../../protocol/client/types.js';
+import type { Fence } from '../../protocol/schema/fence.js';
+import type { DeliveryReceipt } from '../../protocol/schema/receipt.js';
+import type { PartitionSides } from './partition-sides.js';
+
+/** Maps each kind of argument or flag value to its parsed TypeScript type. */
+export interface ArgumentKinds {
+  /** JSON (object keys need no quotes), bytes such as `hex:00ff`, or otherwise the token as a string. */
+  value: unknown;
+  word: string;
+  /** The rest of the line, parsed as another command. Calling the function runs that command. */
+  command: () => Promise<{ readonly result: unknown }>;
+  node: string;
+  /** The ID of a new node, or the host:port on which it will listen. */
+  newcomer: string;
+  /** A Raft group such as `c` or `s0`, or a queue name that selects its shard. */
+  group: string;
+  queue: string;
+  /** A message priority from 0 to 9. */
+  priority: number;
+  receipt: DeliveryReceipt;
+  receipts: readonly DeliveryReceipt[];
+  /** Two tokens: a queue name and a message body. */
+  message: MessageArgument;
+  /** All remaining tokens, unparsed. */
+  texts: readonly string[];
+  key: string;
+  /** The version of a key or file. 0 means that it does not exist. */
+  version: number;
+  durability: 'memory' | 'quorum';
+  lock: string;
+  locks: readonly string[];
+  semaphore: string;
+  glob: string;
+  mode: LockMode;
+  modes: readonly LockMode[];
+  /** Typed as `lock:token`. */
+  fence: Fence;
+  token: number;
+  permits: number;
+  session: number;
+  /** A substring of a metric name, or a glob. */
+  metric: string;
+  /** An integer from 1 to 500, unless the argument sets its own `max`. */
+  count: number;
+  index: number;
+  /** A hold time in ms, typed as 200ms, 5s, 2m, 1h, 30d or 0. */
+  duration: number;
+  /** A duration in ms that can last years, such as a retention period. */
+  span: number;
+  /** How long a command waits, in ms. */
+  wait: number;
+  /** 0 to 100, typed as `10%`. */
+  percent: number;
+  /** All remaining tokens: node IDs, with a `|` between the two sides of a network partition. */
+  sides: PartitionSides;
+  text: string;
+  /** The path of a local file. */
+  path: string;
+  /** The path of a file in the cluster. */
+  file: string;
+  choice: string;
+  switch: true;
+}
+export type ArgumentKind = keyof ArgumentKinds;
+
+export interface MessageArgument {
+  readonly queue: string;
+  readonly body: unknown;
+}
+
+export function isVariadic(kind: ArgumentKind): boolean {
+  return kind === 'sides' || kind === 'locks' || kind === 'receipts' || kind === 'texts';
+}
+
+export function countValueTokens(kind: ArgumentKind): number {
+  return kind === 'switch' ? 0 : kind === 'message' ? 2 : 1;
+}
+
+/** What a command does to the cluster, from least to most severe. */
+export type CommandEffect = 'none' | 'reads' | 'changes' | 'destroys';
+
+export interface ArgumentChoice {
+  readonly help: string;
+  readonly effect: CommandEffect;
+  /** Describes the argument that must follow this choice, if there is one. */
+  readonly needs?: string;
+}
+
+export interface ArgumentSpec {
+  readonly name: string;
+  readonly kind: ArgumentKind;
+  readonly help: string;
+  /** The argument can be omitted. If it has a `default`, its parsed value is never undefined. */
+  readonly optional?: true;
+  readonly default?: number;
+  /** The upper limit of a `count` argument. Default: `COUNT_MAX`. */
+  readonly max?: number;
+  /** The command's effect if this argument is given. Applies only if it is more severe than the command's own. */
+  readonly effect?: CommandEffect;
+  /** The name of a flag that can be given instead of this argument. */
+  readonly replacedByFlag?: string;
+  /** Shown in the usage line instead of `name`. */
+  readonly placeholder?: string;
+  /** Literal values that are accepted in addition to the values of the argument's kind, such as `auto`. */
+  readonly keywords?: readonly string[];
+  readonly choices?: Readonly<Record<string, ArgumentChoice>>;
+}
+
+export interface FlagSpec {
+  readonly name: string;
+  readonly kind: ArgumentKind;
+  readonly help: string;
+  readonly choices?: Readonly<Record<string, ArgumentChoice>>;
+  readonly allowsEmpty?: true;
+}
+
+/** The area that a command acts on. Help output groups commands by `HELP_TOPICS` instead. */
+export const COMMAND_SECTIONS = ['queue', 'locks', 'cache', 'files', 'cluster', 'nodes', 'terminal'] as const;
+
+export interface CommandSpec {
+  readonly section: (typeof COMMAND_SECTIONS)[number];
+  readonly aliases?: readonly string[];
+  /** Names of this command in other tools. Typing one does not run the command, but suggests it. */
+  readonly synonyms?: readonly string[];
+  readonly arguments: readonly ArgumentSpec[];
+  readonly flags: readonly FlagSpec[];
+  /** True if a Raft group serves the command, so that `--fence` can guard it. */
+  readonly supportsFence?: true;
+  readonly effect: CommandEffect;
+  /** The shape of the result, as shown in the help. */
+  readonly returns: string;
+  /** Returns what `--raw` prints, or null if the command has printed it. If absent, `--raw` is rejected. */
+  rawValues?(result: unknown, flags: Readonly<Record<string, unknown>>): readonly unknown[] | null;
+  /** Help text for the condition under which the exit code is 1 even though the command succeeded. */
+  readonly failsIf?: string;
+  readonly help: string;
+  readonly details: string;
+  readonly examples: readonly string[];
+  readonly tooManyMessage?: string;
+  /** Appended to the error for an invalid file path, for users who meant a key. */
+  readonly badPathAdvice?: string;
+}
+
+type ParsedArgument<A extends ArgumentSpec> =
+  | ArgumentKinds[A['kind']]
+  | (A extends { readonly default: number }
+      ? never
+      : A extends { readonly optional: true } | { readonly replacedByFlag: string }
+        ? undefined
+        : never);
+
+export type ParsedArguments<A extends readonly ArgumentSpec[]> = {
+  readonly [Spec in A[number] as Spec['name']]: ParsedArgument<Spec>;
+};
+
+export type ParsedFlags<F extends readonly FlagSpec[]> = {
+  readonly [Spec in F[number] as Spec['name']]?: ArgumentKinds[Spec['kind']];
+};

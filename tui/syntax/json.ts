@@ -1,0 +1,140 @@
+/** Parses JSON values on a command line. Object keys need no quotes. */
+import { LIMITS } from '../../protocol/limits.js';
+import { isLossless, parseJsonNumber } from './number.js';
+import { quoteTruncated, usageError } from './usage-error.js';
+
+export interface JsonReadResult {
+  readonly value: unknown;
+  readonly end: number;
+}
+
+const SPACE = /\s*/y;
+const BARE_TOKEN = /[^\s"',:{}[\]]+/y;
+const LITERALS = new Map<string, unknown>([
+  ['null', null],
+  ['true', true],
+  ['false', false],
+]);
+
+export function readJson(line: string, at: number, depth = 0): JsonReadResult {
+  switch (line[at]) {
+    case '"':
+      return readString(line, at);
+    case '{':
+      return readObject(line, at, incrementDepth(depth, at));
+    case '[':
+      return readArray(line, at, incrementDepth(depth, at));
+    default:
+      return readScalar(line, at);
+  }
+}
+
+export function readString(line: string, at: number): JsonReadResult {
+  let end = at + 1;
+  while (line[end] !== '"') {
+    if (end >= line.length) throw usageError('missing closing quote', at);
+    end += line[end] === '\\' ? 2 : 1;
+  }
+  end++;
+  try {
+    return { value: JSON.parse(line.slice(at, end)), end };
+  } catch {
+    throw usageError('this string contains a character or escape sequence that is not valid in JSON', at);
+  }
+}
+
+/** Returns the value of `null`, `true` or `false`, or undefined for any other text. */
+export function readLiteral(text: string): unknown {
+  return LITERALS.get(text);
+}
+
+function readObject(line: string, at: number, depth: number): JsonReadResult {
+  const value: Record<string, unknown> = {};
+  const end = readItems(line, at, '}', (start) => {
+    const key = readKey(line, start);
+    const colon = skipSpace(line, key.end);
+    if (line[colon] !== ':') throw unexpectedCharError(line, colon, at, '":"');
+    const element = readJson(line, skipSpace(line, colon + 1), depth);
+    value[key.name] = element.value;
+    return element.end;
+  });
+  return { value, end };
+}
+
+function readArray(line: string, at: number, depth: number): JsonReadResult {
+  const value: unknown[] = [];
+  const end = readItems(line, at, ']', (start) => {
+    const element = readJson(line, start, depth);
+    value.push(element.value);
+    return element.end;
+  });
+  return { value, end };
+}
+
+/** Reads comma-separated items and returns the position after `close`. `readItem` returns an item's end position. */
+function readItems(line: string, open: number, close: string, readItem: (start: number) => number): number {
+  let at = skipSpace(line, open + 1);
+  if (line[at] === close) return at + 1;
+  for (;;) {
+    at = skipSpace(line, readItem(at));
+    if (line[at] === close) return at + 1;
+    if (line[at] !== ',') throw unexpectedCharError(line, at, open, `"," or "${close}"`);
+    at = skipSpace(line, at + 1);
+  }
+}
+
+function readKey(line: string, at: number): { name: string; end: number } {
+  let name: string;
+  let end: number;
+  if (line[at] === '"') {
+    const quoted = readString(line, at);
+    name = String(quoted.value);
+    end = quoted.end;
+  } else {
+    name = matchAt(BARE_TOKEN, line, at);
+    end = at + name.length;
+    if (name === '') throw usageError('expected an object key', at);
+  }
+  if (name === '__proto__') throw usageError('__proto__ is not allowed as an object key', at);
+  return { name, end };
+}
+
+function readScalar(line: string, at: number): JsonReadResult {
+  const text = matchAt(BARE_TOKEN, line, at);
+  const end = at + text.length;
+  const number = parseJsonNumber(text);
+  if (number !== undefined) return { value: requireExactNumber(text, number, at), end };
+  const value = readLiteral(text);
+  if (value !== undefined) return { value, end };
+  if (text === '') throw usageError(at >= line.length ? 'missing closing bracket' : 'expected a value', at);
+  throw usageError(`a string inside brackets must be quoted: write ${quoteTruncated(text)} with its quotes`, at);
+}
+
+/** @throws ConcordError USAGE if the number overflows, or is an integer that would be rounded */
+function requireExactNumber(text: string, number: number, at: number): number {
+  if (!Number.isFinite(number)) throw usageError('this number is too large: quote it to store it as a string', at);
+  // Fractions may be rounded, because applications often print more digits than are significant.
+  if (Number.isInteger(number) && !Number.isSafeInteger(number) && !isLossless(text, number))
+    throw usageError(`${quoteTruncated(text)} would be rounded to ${number}: quote it to store it as a string`, at);
+  return number;
+}
+
+function unexpectedCharError(line: string, at: number, open: number, expected: string): Error {
+  if (at >= line.length) return usageError('missing closing bracket', open);
+  return usageError(`expected ${expected}`, at);
+}
+
+function incrementDepth(depth: number, at: number): number {
+  if (depth === LIMITS.depth_max)
+    throw usageError(`brackets are nested too deeply (maximum: ${LIMITS.depth_max} levels)`, at);
+  return depth + 1;
+}
+
+function skipSpace(line: string, at: number): number {
+  return at + matchAt(SPACE, line, at).length;
+}
+
+function matchAt(pattern: RegExp, line: string, at: number): string {
+  pattern.lastIndex = at;
+  return pattern.exec(line)?.[0] ?? '';
+}

@@ -1,0 +1,134 @@
+/**
+ * Splits a command line into tokens, in plain syntax (`cmd a b --flag v @n2`) or call syntax (`cmd(a, b) --flag v`).
+ * Never throws: an incomplete or invalid line yields the tokens so far and the error, as completion requires.
+ */
+import { ConcordError } from '../../protocol/errors.js';
+import { readJson, readString } from './json.js';
+import { usageError } from './usage-error.js';
+
+export interface Token {
+  /** The characters as typed, including any quotes or brackets. */
+  readonly text: string;
+  readonly start: number;
+  readonly end: number;
+  /** `bare` is unquoted text, `string` is quoted text, and `brackets` is an object or array. */
+  readonly form: 'bare' | 'string' | 'brackets';
+  readonly value?: unknown;
+}
+
+export interface LexedLine {
+  readonly nameToken: Token | null;
+  /** True for call syntax, as in `command(a, b)`. */
+  readonly isCall: boolean;
+  /** The tokens inside the parentheses or, in plain syntax, all tokens after the command name. */
+  readonly argumentTokens: readonly Token[];
+  readonly trailingTokens: readonly Token[];
+  /** In call syntax, what is expected next, or `closed` after the parenthesis. Always `closed` in plain syntax. */
+  readonly state: 'closed' | 'item' | 'comma';
+  readonly error: ConcordError | null;
+}
+
+/** True for an empty line or a `#` comment. */
+export function isBlankLine(line: string): boolean {
+  return /^\s*(?:#|$)/.test(line);
+}
+
+export function lex(line: string): LexedLine {
+  const result: MutableLexedLine = {
+    nameToken: null,
+    isCall: false,
+    argumentTokens: [],
+    trailingTokens: [],
+    state: 'closed',
+    error: null,
+  };
+  try {
+    scanLine(line, result);
+  } catch (error) {
+    if (!(error instanceof ConcordError)) throw error;
+    result.error = error;
+  }
+  return result;
+}
+
+interface MutableLexedLine {
+  nameToken: Token | null;
+  isCall: boolean;
+  argumentTokens: Token[];
+  trailingTokens: Token[];
+  state: LexedLine['state'];
+  error: ConcordError | null;
+}
+
+const SPACE = /\s*/y;
+const COMMAND_NAME = /[^\s(]+/y;
+const PLAIN_TOKEN = /\S+/y;
+const CALL_TOKEN = /[^\s,()]+/y;
+
+function scanLine(line: string, result: MutableLexedLine): void {
+  let at = skipSpace(line, 0);
+  if (at === line.length) return;
+  result.nameToken = readBareToken(COMMAND_NAME, line, at);
+  if (result.nameToken === null) throw usageError('expected a command name', at);
+  at = result.nameToken.end;
+  if (line[at] === '(') {
+    result.isCall = true;
+    at = scanCallArguments(line, at, result);
+    if (at < line.length && !/\s/.test(line[at] ?? ''))
+      throw usageError('expected a space after the closing parenthesis', at);
+  }
+  const rest = result.isCall ? result.trailingTokens : result.argumentTokens;
+  for (at = skipSpace(line, at); at < line.length; at = skipSpace(line, at)) {
+    const token = readToken(line, at, PLAIN_TOKEN);
+    if (token === null) throw usageError('expected a value', at);
+    rest.push(token);
+    at = token.end;
+  }
+}
+
+/** Reads the argument list that opens at `open`, and returns the position after its closing parenthesis. */
+function scanCallArguments(line: string, open: number, result: MutableLexedLine): number {
+  result.state = 'item';
+  let at = skipSpace(line, open + 1);
+  if (line[at] === ')') {
+    result.state = 'closed';
+    return at + 1;
+  }
+  for (;;) {
+    if (at >= line.length) throw usageError('missing closing parenthesis', open);
+    const token = readToken(line, at, CALL_TOKEN);
+    if (token === null) throw usageError('expected a value', at);
+    result.argumentTokens.push(token);
+    result.state = 'comma';
+    at = skipSpace(line, token.end);
+    if (at >= line.length) throw usageError('missing closing parenthesis', open);
+    if (line[at] === ')') {
+      result.state = 'closed';
+      return at + 1;
+    }
+    if (line[at] !== ',')
+      throw usageError('expected "," or ")"; quote a string that contains spaces or parentheses', at);
+    result.state = 'item';
+    at = skipSpace(line, at + 1);
+  }
+}
+
+function readToken(line: string, at: number, pattern: RegExp): Token | null {
+  const first = line[at];
+  if (first !== '"' && first !== '{' && first !== '[') return readBareToken(pattern, line, at);
+  const { value, end } = first === '"' ? readString(line, at) : readJson(line, at);
+  if (readBareToken(pattern, line, end) !== null)
+    throw usageError('expected a space after the closing quote or bracket', end);
+  return { text: line.slice(at, end), start: at, end, form: first === '"' ? 'string' : 'brackets', value };
+}
+
+function readBareToken(pattern: RegExp, line: string, at: number): Token | null {
+  pattern.lastIndex = at;
+  const text = pattern.exec(line)?.[0];
+  return text === undefined ? null : { text, start: at, end: at + text.length, form: 'bare' };
+}
+
+function skipSpace(line: string, at: number): number {
+  SPACE.lastIndex = at;
+  return at + (SPACE.exec(line)?.[0].length ?? 0);
+}

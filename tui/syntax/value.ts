@@ -1,0 +1,227 @@
+/** Converts tokens to the values of arguments and flags, according to their declared kind. */
+
+import { parseQuantity } from '../../protocol/config/quantity.js';
+import { LIMITS } from '../../protocol/limits.js';
+import { isAddress } from '../../protocol/platform/address.js';
+import { FENCE_RULE, type Fence, parseFence } from '../../protocol/schema/fence.js';
+import { findPathProblem } from '../../protocol/schema/file-path.js';
+import { type DeliveryReceipt, parseReceipt } from '../../protocol/schema/receipt.js';
+import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
+import { PRIORITY } from '../../protocol/schema/services/queues.js';
+import { findClosestName } from './closest-name.js';
+import type { ArgumentKinds, ArgumentSpec, FlagSpec, MessageArgument } from './command-spec.js';
+import { readLiteral } from './json.js';
+import type { Token } from './lexer.js';
+import { COUNT_MAX, DAY_MS, DURATION_MS_MAX, SEMAPHORE_PERMITS_MAX, SPAN_MS_MAX, WAIT_MS_MAX } from './limits.js';
+import { readLockMode, readLockModes, readLockNames } from './locks.js';
+import { NAME_PATTERN, NAME_RULE_TEXT } from './names.js';
+import { parseBareNumber, parseJsonNumber } from './number.js';
+import { readPartitionSides } from './partition-sides.js';
+import { quoteTruncated, usageError } from './usage-error.js';
+
+export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unknown {
+  if ('keywords' in parameter && parameter.keywords?.includes(token.text)) return token.text;
+  switch (parameter.kind) {
+    case 'value':
+      return readDataValue(token);
+    case 'word':
+    case 'path':
+      return readText(token, parameter.name);
+    case 'file':
+      return readFilePath(token, parameter.name);
+    case 'node':
+      return requireMaxLength(readText(token, parameter.name), LIMITS.id_length_max, token);
+    case 'newcomer':
+      return readNewNode(token, parameter.name);
+    case 'group':
+    case 'queue':
+    case 'key':
+    case 'metric':
+    case 'lock':
+    case 'semaphore':
+    case 'glob':
+      return requireMaxLength(readText(token, parameter.name), LIMITS.name_length_max, token);
+    case 'locks':
+      return readLockNames([token]);
+    case 'receipt':
+      return readDelivery(token);
+    case 'receipts':
+      return [readDelivery(token)];
+    case 'texts':
+      return [token.text];
+    case 'message':
+      throw usageError(`${parameter.name} must be a queue followed by a value`, token.start);
+    case 'command':
+      throw usageError(`${parameter.name} must be the rest of the command line`, token.start);
+    case 'priority':
+      return readInteger(token, parameter, PRIORITY.lowest, PRIORITY.highest);
+    case 'mode':
+      return readLockMode(token);
+    case 'modes':
+      return readLockModes(token);
+    case 'fence':
+      return readFenceToken(token, parameter.name);
+    case 'text':
+      if ('allowsEmpty' in parameter && token.form === 'string' && token.value === '') return '';
+      return requireMaxLength(readText(token, parameter.name), LOCK_SERVICE.limits.note_length_max.value, token);
+    case 'count':
+      return readInteger(token, parameter, 1, 'max' in parameter ? (parameter.max ?? COUNT_MAX) : COUNT_MAX);
+    case 'permits':
+      return readInteger(token, parameter, 0, SEMAPHORE_PERMITS_MAX);
+    case 'version':
+      return readInteger(token, parameter, 0, Number.MAX_SAFE_INTEGER);
+    case 'durability':
+      return readChoice(token, DURABILITIES);
+    case 'index':
+    case 'token':
+    case 'session':
+      return readInteger(token, parameter, 1, Number.MAX_SAFE_INTEGER);
+    case 'duration':
+      return readDuration(token, parameter.name, DURATION_MS_MAX);
+    case 'span':
+      return readDuration(token, parameter.name, SPAN_MS_MAX);
+    case 'wait':
+      return Math.min(readDuration(token, parameter.name, SPAN_MS_MAX), WAIT_MS_MAX);
+    case 'percent':
+      return readPercent(token, parameter.name);
+    case 'sides':
+      return readPartitionSides([token], token.end);
+    case 'choice':
+      return readChoice(token, parameter.choices ?? {});
+    case 'switch':
+      return true satisfies ArgumentKinds['switch'];
+  }
+}
+
+function readDelivery(token: Token): DeliveryReceipt {
+  const delivery = parseReceipt(token.form === 'brackets' ? '' : token.text);
+  if (delivery !== undefined) return delivery;
+  throw usageError(
+    `expected a receipt from \`consume\`, such as s7.jobs.1042.1, got ${quoteTruncated(token.text)}`,
+    token.start,
+  );
+}
+
+export function readMessage(queue: Token, body: Token): MessageArgument {
+  return {
+    queue: requireMaxLength(readText(queue, 'queue'), LIMITS.name_length_max, queue),
+    body: readDataValue(body),
+  };
+}
+
+const DURABILITIES: Readonly<Record<ArgumentKinds['durability'], null>> = { memory: null, quorum: null };
+
+function readDataValue(token: Token): unknown {
+  if (token.form !== 'bare') return token.value;
+  const { text, start } = token;
+  if (text.startsWith('hex:')) return readHex(text.slice(4), start);
+  const number = parseBareNumber(text);
+  if (number !== undefined) return number;
+  const literal = readLiteral(text);
+  return literal === undefined ? text : literal;
+}
+
+/** Warns about a value that may be unintended: `3.10` is stored as 3.1, and “a” with its typographic quotes. */
+export function getValueWarnings({ form, text }: Pick<Token, 'form' | 'text'>): string[] {
+  if (form === 'bare' && TYPOGRAPHIC_QUOTE.test(text))
+    return [
+      `the typographic quotes in ${text} are stored as part of the value: use straight quotes (") to delimit a string`,
+    ];
+  const number = form === 'bare' ? parseBareNumber(text) : undefined;
+  if (number === undefined || String(number) === text) return [];
+  return [`${text} is stored as the number ${number}; to store a string, quote it: "${text}"`];
+}
+
+export const TYPOGRAPHIC_QUOTE = /^[“”„]/;
+
+function readHex(digits: string, start: number): Buffer {
+  if (!/^(?:[0-9a-fA-F]{2})*$/.test(digits))
+    throw usageError('hex: must be followed by pairs of hexadecimal digits, as in hex:00ff', start);
+  return Buffer.from(digits, 'hex');
+}
+
+function readText(token: Token, name: string): string {
+  if (token.form === 'brackets')
+    throw usageError(`${name} must be a string: quote it if it starts with a bracket`, token.start);
+  const text = token.form === 'string' ? String(token.value) : token.text;
+  if (text === '') throw usageError(`${name} must not be empty`, token.start);
+  return text;
+}
+
+function requireMaxLength(text: string, max: number, token: Token): string {
+  if (text.length > max) throw usageError(`this argument is too long (maximum: ${max} characters)`, token.start);
+  return text;
+}
+
+function readFilePath(token: Token, name: string): string {
+  const path = readText(token, name);
+  const problem = findPathProblem(path);
+  if (problem !== undefined) throw usageError(`${quoteTruncated(path)} ${problem}`, token.start);
+  return path;
+}
+
+function readNewNode(token: Token, name: string): string {
+  const text = readText(token, name);
+  if (NAME_PATTERN.test(text) || isAddress(text)) return text;
+  throw usageError(`expected a host:port address or a node ID (${NAME_RULE_TEXT})`, token.start);
+}
+
+function readFenceToken(token: Token, name: string): Fence {
+  const fence = parseFence(readText(token, name));
+  if (fence === undefined) throw usageError(`${FENCE_RULE}, got ${quoteTruncated(token.text)}`, token.start);
+  return fence;
+}
+
+function readInteger(token: Token, parameter: ArgumentSpec | FlagSpec, min: number, max: number): number {
+  const number = token.form === 'bare' ? parseJsonNumber(token.text) : undefined;
+  if (number === undefined || !Number.isInteger(number) || number < min || number > max)
+    throw usageError(
+      `${parameter.name} must be ${describeIntegerRange(parameter, min, max)}, got ${quoteTruncated(token.text)}`,
+      token.start,
+    );
+  return number;
+}
+
+function describeIntegerRange(parameter: ArgumentSpec | FlagSpec, min: number, max: number): string {
+  const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
+  const keywords = 'keywords' in parameter ? (parameter.keywords ?? []) : [];
+  return [`an integer ${range}`, ...keywords].join(' or ');
+}
+
+function readDuration(token: Token, name: string, max_ms: number): number {
+  const duration_ms = token.form === 'bare' ? parseDuration(token.text) : undefined;
+  if (duration_ms === undefined)
+    throw usageError(
+      `${name} must be a duration such as 200ms, 5s, 2m, 1h or 30d, got ${quoteTruncated(token.text)}`,
+      token.start,
+    );
+  if (duration_ms > max_ms) throw usageError(`${name} must be at most ${Math.floor(max_ms / DAY_MS)}d`, token.start);
+  return duration_ms;
+}
+
+/** Returns a duration such as `5s` in milliseconds, or undefined if it is invalid. */
+export function parseDuration(text: string): number | undefined {
+  // Reject a number without a unit: unlike a setting's name, a command argument does not imply one.
+  return /^(\d+[a-z]+|0)$/.test(text) ? parseQuantity(text, 'ms') : undefined;
+}
+
+/** Parses a duration and caps it at `WAIT_MS_MAX`. Returns undefined if it is invalid. */
+export function parseWaitTime(text: string): number | undefined {
+  const duration_ms = parseDuration(text);
+  return duration_ms === undefined ? undefined : Math.min(duration_ms, WAIT_MS_MAX);
+}
+
+function readPercent(token: Token, name: string): number {
+  const percent = token.form === 'bare' && /^\d+(?:\.\d+)?%$/.test(token.text) ? Number(token.text.slice(0, -1)) : -1;
+  if (percent < 0 || percent > 100)
+    throw usageError(`${name} must be a percentage from 0% to 100%, got ${quoteTruncated(token.text)}`, token.start);
+  return percent;
+}
+
+function readChoice(token: Token, choices: object): string {
+  const names = Object.keys(choices);
+  if (token.form === 'bare' && names.includes(token.text)) return token.text;
+  throw usageError(`expected ${names.join(' or ')}, got ${quoteTruncated(token.text)}`, token.start, {
+    suggestion: findClosestName(token.text, names),
+  });
+}

@@ -1,0 +1,194 @@
+/**
+ * Switches the terminal to full-screen mode, and restores it however the process ends: by signal, error or exit. The
+ * mouse is never captured, so that the terminal's own selection and copying still work.
+ */
+
+import { constants } from 'node:os';
+import { debounceSignal } from '../../protocol/platform/signal-debounce.js';
+import { stopForeground } from './environment.js';
+import type { FrameClock } from './frame-writer.js';
+import type { KeyEvent } from './key-event.js';
+import { KeyReader } from './key-reader.js';
+
+const CSI = '\u001b[';
+/** Switches to the alternate screen, disables line wrapping and enables bracketed paste. */
+const ENTER_FULL_SCREEN = `${CSI}?1049h${CSI}?7l${CSI}?2004h${CSI}0m${CSI}2J`;
+const LEAVE_FULL_SCREEN = `${CSI}?2004l${CSI}?7h${CSI}?25h${CSI}0m${CSI}?1049l`;
+
+const ESCAPE_TIMEOUT_MS = 50;
+/** A paste that pauses for this long counts as ended. */
+const PASTE_TIMEOUT_MS = 2000;
+/** Terminals drop sequences of more than 100,000 bytes. This much text fits into one as base64. */
+const COPY_BYTES_MAX = 74_994;
+const STDERR_WRITES_MAX = 200;
+
+/** Signals that terminate a process but can be handled first. */
+const TERMINATION_SIGNALS = ['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM', 'SIGUSR2', 'SIGALRM', 'SIGXCPU'] as const;
+export type TerminationSignal = (typeof TERMINATION_SIGNALS)[number];
+
+export function signalExitCode(signal: TerminationSignal): number {
+  return 128 + constants.signals[signal];
+}
+
+export interface TtyHandlers {
+  /** Receives all key events of one input chunk, in order. */
+  onKeys(events: readonly KeyEvent[]): void;
+  /** Called after a signal has restored the terminal. The handler must shut the process down. */
+  onTerminate(signal: TerminationSignal): void;
+  /** Called if the whole screen must be repainted, as after a resume or a resize. */
+  repaint(): void;
+  /** Returns the lines to print on the main screen after the terminal is restored. */
+  exitLines(): readonly string[];
+}
+
+export class TtyMode {
+  readonly #reader = new KeyReader();
+  readonly #handlers: TtyHandlers;
+  readonly #clock: FrameClock;
+  #timer: { cancel(): void } | null = null;
+  #state: 'new' | 'open' | 'stopped' | 'closed' = 'new';
+  #bufferedStderr: string[] = [];
+  readonly #originalStderrWrite = process.stderr.write;
+
+  constructor(handlers: TtyHandlers, clock: FrameClock) {
+    this.#handlers = handlers;
+    this.#clock = clock;
+  }
+
+  open(): void {
+    this.#state = 'open';
+    this.#enterFullScreen();
+    process.stdin.on('data', this.#onData);
+    process.stdin.on('end', this.#onHangup);
+    process.stdin.on('error', this.#onHangup);
+    process.stdout.on('error', ignore);
+    process.on('exit', this.#onExit);
+    process.on('uncaughtExceptionMonitor', this.#onExit);
+    process.on('SIGTSTP', this.#onStop);
+    process.on('SIGCONT', this.#onResume);
+    process.on('SIGWINCH', this.#onResize);
+    for (const [signal, handler] of this.#signalHandlers) process.on(signal, handler);
+  }
+
+  /** Restores the terminal and prints the exit lines. Idempotent. */
+  close(): void {
+    if (this.#state === 'new' || this.#state === 'closed') return;
+    if (this.#state === 'open') this.#restore();
+    this.#state = 'closed';
+    this.#timer?.cancel();
+    process.stdin.off('data', this.#onData);
+    process.stdin.off('end', this.#onHangup);
+    process.off('exit', this.#onExit);
+    process.off('uncaughtExceptionMonitor', this.#onExit);
+    process.off('SIGTSTP', this.#onStop);
+    process.off('SIGCONT', this.#onResume);
+    process.off('SIGWINCH', this.#onResize);
+    for (const line of this.#handlers.exitLines()) process.stdout.write(`${line}\n`);
+    for (const text of this.#bufferedStderr) process.stderr.write(text);
+  }
+
+  /** Copies text to the terminal's clipboard with OSC 52, even over SSH. Returns false if it is too long. */
+  copy(text: string): boolean {
+    const bytes = Buffer.from(text);
+    if (bytes.length > COPY_BYTES_MAX) return false;
+    process.stdout.write(`\u001b]52;c;${bytes.toString('base64')}\u0007`);
+    return true;
+  }
+
+  /** Suspends the process as ^Z normally does, and restores the terminal until `fg`. */
+  readonly suspend = (): void => {
+    if (this.#state !== 'open') return;
+    this.#restore();
+    process.off('SIGTSTP', this.#onStop);
+    stopForeground();
+    process.on('SIGTSTP', this.#onStop);
+    this.#onResume();
+  };
+
+  /** Handles a SIGTSTP from another process. */
+  readonly #onStop = (): void => {
+    if (this.#state !== 'open') return;
+    this.#restore();
+    this.#state = 'stopped';
+    process.kill(process.pid, 'SIGSTOP');
+  };
+
+  readonly #onResume = (): void => {
+    if (this.#state === 'closed') return;
+    this.#state = 'open';
+    this.#enterFullScreen();
+    this.#handlers.repaint();
+  };
+
+  // Node.js emits no `resize` if the size changes and changes back, although the terminal loses rows.
+  readonly #onResize = (): void => {
+    if (this.#state === 'open') this.#handlers.repaint();
+  };
+
+  /**
+   * The first signal closes the TUI, and a second exits the process. These handlers are never removed: if Ink's handler
+   * were the only one left, it would exit before the cluster connection is closed.
+   */
+  readonly #signalHandlers = TERMINATION_SIGNALS.map((signal) => {
+    const handler = debounceSignal(() => {
+      // A closing terminal is reported twice: by the end of stdin, and by SIGHUP.
+      if (this.#state === 'closed' && signal === 'SIGHUP') return;
+      if (this.#state === 'closed') process.exit(signalExitCode(signal));
+      this.close();
+      this.#handlers.onTerminate(signal);
+    });
+    return [signal, handler] as const;
+  });
+
+  readonly #onExit = (): void => this.close();
+
+  /** Handles the loss of the terminal like SIGHUP, which usually accompanies it. */
+  readonly #onHangup = (): void => {
+    this.close();
+    this.#handlers.onTerminate('SIGHUP');
+  };
+
+  readonly #onData = (chunk: Buffer): void => {
+    this.#timer?.cancel();
+    this.#timer = null;
+    this.#emitKeys(this.#reader.push(chunk));
+    const { pending } = this.#reader;
+    if (pending === null || this.#state === 'closed') return;
+    this.#timer = this.#clock.after(pending === 'paste' ? PASTE_TIMEOUT_MS : ESCAPE_TIMEOUT_MS, () =>
+      this.#emitKeys(this.#reader.flush()),
+    );
+  };
+
+  #emitKeys(events: readonly KeyEvent[]): void {
+    if (events.length > 0) this.#handlers.onKeys(events);
+  }
+
+  #enterFullScreen(): void {
+    setRawMode(true);
+    process.stdin.resume();
+    process.stdout.write(ENTER_FULL_SCREEN);
+    // Buffer stderr until exit, because a warning would garble the screen.
+    process.stderr.write = (text: string | Uint8Array): boolean => {
+      this.#bufferedStderr.push(text.toString());
+      if (this.#bufferedStderr.length > STDERR_WRITES_MAX) this.#bufferedStderr.shift();
+      return true;
+    };
+  }
+
+  #restore(): void {
+    process.stderr.write = this.#originalStderrWrite;
+    process.stdout.write(LEAVE_FULL_SCREEN);
+    setRawMode(false);
+    process.stdin.pause();
+  }
+}
+
+function setRawMode(isEnabled: boolean): void {
+  try {
+    if (process.stdin.isTTY) process.stdin.setRawMode(isEnabled);
+  } catch {
+    // The terminal is already gone, so there is no mode to set.
+  }
+}
+
+function ignore(): void {}

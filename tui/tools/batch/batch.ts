@@ -1,0 +1,111 @@
+/** Types of a compiled batch, in which names are resolved, quantities are numbers and commands are validated. */
+import type { Durability } from '../../../protocol/client/types.js';
+import type { FaultMode } from '../../supervisor/types.js';
+import type { Expectation } from './expectation.js';
+import type { SourceLocation } from './source.js';
+import type { Template } from './template.js';
+
+export interface Batch {
+  /** The path of the batch file, as the user gave it. */
+  readonly file: string;
+  readonly name: string;
+  readonly target: BatchTarget;
+  readonly drill: DrillSettings;
+  readonly clients: readonly BatchClient[];
+  /** If true, the commands are independent, so a client continues after a failed step. */
+  readonly continueOnFailure: boolean;
+  /** Warnings about the batch file, printed before it runs. */
+  readonly notes?: readonly string[];
+}
+
+export interface DrillSettings {
+  readonly allowedOutage_ms: number;
+  readonly cacheDurability: Durability;
+  readonly messageBytes: number;
+}
+
+export const DEFAULT_DRILL_SETTINGS: DrillSettings = {
+  allowedOutage_ms: 10_000,
+  cacheDurability: 'memory',
+  messageBytes: 0,
+};
+
+export type BatchTarget =
+  | { readonly kind: 'temp'; readonly nodes: number; readonly faults?: FaultMode }
+  | { readonly kind: 'connect'; readonly addresses: readonly string[] }
+  | { readonly kind: 'local' };
+
+/** A session and the steps that it runs. The clients of a batch run concurrently. */
+export interface BatchClient {
+  readonly name: string;
+  readonly variables: ReadonlyMap<string, unknown>;
+  /** TTL of the client's session; null for the client library's default. */
+  readonly ttl_ms: number | null;
+  readonly steps: readonly BatchStep[];
+  /** Cleanup steps, which run last even if an earlier step failed. */
+  readonly finally: readonly BatchStep[];
+}
+
+export type BatchStep = RunStep | DoStep | BarrierStep | SleepStep | VanishStep;
+
+/** A step that contains no other steps. Only leaf steps are reported. */
+export type LeafStep = Exclude<BatchStep, DoStep>;
+
+export interface RunStep {
+  readonly kind: 'run';
+  /** The step's position among all leaf steps of its client, starting at 1. */
+  readonly number: number;
+  readonly location: SourceLocation;
+  readonly command: Template;
+  readonly expect: Expectation | null;
+  /** Variables to set, each with the path of the reply field that supplies its value. */
+  readonly capture: readonly (readonly [name: string, field: string])[];
+  /** Time within which retries must meet the expectation; null allows only one attempt. */
+  readonly within_ms: number | null;
+  /** The client whose session runs the command; null for the step's own client. */
+  readonly as: string | null;
+  readonly repeat: Repetition | null;
+}
+
+export interface DoStep {
+  readonly kind: 'do';
+  readonly steps: readonly BatchStep[];
+  readonly repeat: Repetition | null;
+}
+
+/** Waits until every client that uses this barrier has reached it. */
+export interface BarrierStep {
+  readonly kind: 'barrier';
+  readonly number: number;
+  readonly location: SourceLocation;
+  readonly name: string;
+}
+
+export interface SleepStep {
+  readonly kind: 'sleep';
+  readonly number: number;
+  readonly location: SourceLocation;
+  readonly ms: number;
+}
+
+/** Disconnects a client abruptly, as if its process were killed. Its session ends only when the TTL expires. */
+export interface VanishStep {
+  readonly kind: 'vanish';
+  readonly number: number;
+  readonly location: SourceLocation;
+  readonly client: string;
+}
+
+/** The number of repetitions of a step, and the delay between them. The variable `${i}` counts them from 1. */
+export interface Repetition {
+  readonly times: number;
+  readonly pace_ms: number;
+}
+
+export function flattenSteps(steps: readonly BatchStep[]): LeafStep[] {
+  return steps.flatMap((step) => (step.kind === 'do' ? flattenSteps(step.steps) : [step]));
+}
+
+export function countSteps({ clients }: Batch): number {
+  return clients.flatMap((client) => flattenSteps([...client.steps, ...client.finally])).length;
+}

@@ -1,0 +1,204 @@
+/** Runs the steps of one client of a batch, and keeps its variables. */
+
+import type { Reply } from '../../commands/runtime/reply.js';
+import type { CommandContext } from '../../connection/command-call.js';
+import { estimateBytes } from '../../screen/state/output-reducer.js';
+import { type AttemptResult, type BatchClock, runWithRetries } from './attempt.js';
+import type { Barriers } from './barriers.js';
+import type { BatchClient, BatchStep, LeafStep, Repetition, RunStep } from './batch.js';
+import { BATCH_LIMITS } from './limits.js';
+import { getReplyField } from './reply-fields.js';
+import { createSyntheticReply, type StepResult } from './step-result.js';
+import { fillText, MissingVariableError, parseTemplate, type VariableLookup } from './template.js';
+
+export interface ClientEnvironment {
+  context(client: string): CommandContext;
+  vanish(client: string): void;
+  report(stepResult: StepResult): void;
+  readonly clock: BatchClock;
+  readonly barriers: Barriers;
+  readonly goesOn: boolean;
+}
+
+/** A step's position within the repeats that enclose it. */
+interface Iteration {
+  /** The counter of the innermost repeat, or null outside any repeat. */
+  readonly repeatCounter: number | null;
+  /** True if the step will not run again, because every enclosing repeat is in its last iteration. */
+  readonly isLast: boolean;
+  readonly signal: AbortSignal;
+}
+
+interface StepTally {
+  readonly runs: number;
+  readonly ms: number;
+  /** The result to report if the step does not run again. */
+  readonly stepResult: StepResult;
+}
+
+export class ClientRunner {
+  readonly #client: BatchClient;
+  readonly #env: ClientEnvironment;
+  readonly #variables: ClientVariables;
+  /** Repeated steps whose last iteration is still to come. Each is reported once, with its totals. */
+  readonly #tallies = new Map<LeafStep, StepTally>();
+
+  constructor(client: BatchClient, env: ClientEnvironment) {
+    this.#client = client;
+    this.#env = env;
+    this.#variables = new ClientVariables(client.variables);
+  }
+
+  /** Runs the client's steps until one fails or the signal is aborted. */
+  async runSteps(signal: AbortSignal): Promise<void> {
+    await this.#runList(this.#client.steps, { repeatCounter: null, isLast: true, signal });
+    this.#reportTallies();
+  }
+
+  /** Runs every step of the client's `finally` list, even if an earlier one fails. */
+  async runFinally(signal: AbortSignal): Promise<void> {
+    for (const step of this.#client.finally) await this.#runStep(step, { repeatCounter: null, isLast: true, signal });
+    this.#reportTallies();
+  }
+
+  /** Resolves to false if the client must stop. */
+  async #runList(steps: readonly BatchStep[], iteration: Iteration): Promise<boolean> {
+    for (const step of steps) if (!(await this.#runStep(step, iteration))) return false;
+    return true;
+  }
+
+  #runStep(step: BatchStep, iteration: Iteration): Promise<boolean> {
+    switch (step.kind) {
+      case 'do':
+        return this.#runRepeated(step.repeat, iteration, (inner) => this.#runList(step.steps, inner));
+      case 'run':
+        return this.#runRepeated(step.repeat, iteration, (inner) => this.#runCommand(step, inner));
+      default:
+        return this.#runDirective(step, iteration);
+    }
+  }
+
+  async #runRepeated(
+    repeat: Repetition | null,
+    iteration: Iteration,
+    body: (iteration: Iteration) => Promise<boolean>,
+  ): Promise<boolean> {
+    if (repeat === null) return body(iteration);
+    for (let repeatCounter = 1; repeatCounter <= repeat.times; repeatCounter++) {
+      if (repeatCounter > 1 && repeat.pace_ms > 0) await this.#env.clock.sleep(repeat.pace_ms, iteration.signal);
+      if (!(await body({ ...iteration, repeatCounter, isLast: iteration.isLast && repeatCounter === repeat.times })))
+        return false;
+    }
+    return true;
+  }
+
+  async #runCommand(step: RunStep, iteration: Iteration): Promise<boolean> {
+    if (iteration.signal.aborted) return false;
+    const { clock, context } = this.#env;
+    const started = clock.now();
+    const lookup = this.#variables.createLookup(iteration.repeatCounter);
+    let attempted: AttemptResult;
+    try {
+      const commandContext = context(step.as ?? this.#client.name);
+      attempted = await runWithRetries(step, lookup, commandContext, clock, iteration.signal);
+    } catch (error) {
+      // The step that captures the variable was skipped. Only `finally` steps can get this error.
+      if (error instanceof MissingVariableError) return true;
+      throw error;
+    }
+    const { reply, expected, difference, tries: lastRunAttempts } = attempted;
+    const reason = attempted.reason ?? (difference === null ? this.#variables.capture(step, reply, lookup) : null);
+    const outcome = difference === null && reason === null ? 'held' : iteration.signal.aborted ? 'stopped' : 'missed';
+    return this.#recordRun(
+      step,
+      iteration,
+      { outcome, reply, expected, difference, reason, lastRunAttempts },
+      clock.now() - started,
+    );
+  }
+
+  /** Runs a step that sends no command: `barrier`, `sleep` or `vanish`. */
+  async #runDirective(step: Exclude<LeafStep, RunStep>, iteration: Iteration): Promise<boolean> {
+    if (iteration.signal.aborted) return false;
+    const { barriers, clock } = this.#env;
+    const started = clock.now();
+    const finish = (command: string, isPassed: boolean, reason: string | null = null) => {
+      const ms = clock.now() - started;
+      const outcome = isPassed ? 'held' : iteration.signal.aborted ? 'stopped' : 'missed';
+      return this.#recordRun(
+        step,
+        iteration,
+        { ...EMPTY_RESULT, outcome, reply: createSyntheticReply(command, ms), reason },
+        ms,
+      );
+    };
+    if (step.kind === 'barrier') {
+      const reason = await barriers.arrive(step.name, this.#client.name);
+      return finish(`barrier ${step.name}`, reason === null, reason);
+    }
+    if (step.kind === 'sleep') {
+      await clock.sleep(step.ms, iteration.signal);
+      return finish(`sleep ${step.ms}ms`, !iteration.signal.aborted);
+    }
+    this.#env.vanish(step.client);
+    return finish(`vanish ${step.client}`, true);
+  }
+
+  /** Records one run of a step, and reports the step after its last run. Returns false if the client must stop. */
+  #recordRun(
+    step: LeafStep,
+    iteration: Iteration,
+    result: Pick<StepResult, keyof typeof EMPTY_RESULT | 'outcome' | 'reply'>,
+    ms: number,
+  ): boolean {
+    const previous = this.#tallies.get(step);
+    const runs = (previous?.runs ?? 0) + 1;
+    const total_ms = (previous?.ms ?? 0) + ms;
+    const stepResult: StepResult = { ...result, client: this.#client.name, step, runs, ms: total_ms };
+    if (iteration.isLast || result.outcome !== 'held') {
+      this.#tallies.delete(step);
+      if (result.outcome !== 'held') this.#reportTallies();
+      this.#env.report(stepResult);
+    } else {
+      this.#tallies.set(step, { runs, ms: total_ms, stepResult });
+    }
+    return result.outcome === 'held' || (result.outcome === 'missed' && this.#env.goesOn);
+  }
+
+  #reportTallies(): void {
+    for (const { stepResult } of this.#tallies.values()) this.#env.report(stepResult);
+    this.#tallies.clear();
+  }
+}
+
+/** Result fields of a step that has no expectation and no failure reason. */
+const EMPTY_RESULT = { expected: null, difference: null, reason: null, lastRunAttempts: 1 } as const;
+
+class ClientVariables {
+  readonly #predefined: ReadonlyMap<string, unknown>;
+  readonly #captured = new Map<string, unknown>();
+
+  constructor(predefined: ReadonlyMap<string, unknown>) {
+    this.#predefined = predefined;
+  }
+
+  createLookup(repeatCounter: number | null): VariableLookup {
+    return (name) => {
+      if (name === 'i' && repeatCounter !== null) return repeatCounter;
+      return this.#captured.has(name) ? this.#captured.get(name) : this.#predefined.get(name);
+    };
+  }
+
+  /** Stores the reply fields that a step captures. Returns an error message, or null on success. */
+  capture(step: RunStep, reply: Reply, lookup: VariableLookup): string | null {
+    for (const [name, path] of step.capture) {
+      const field = String(fillText(parseTemplate(path), lookup));
+      const value = field === 'result' ? reply.result : getReplyField(reply, field);
+      if (value === undefined) return `cannot capture ${name}: the reply has no field ${field}`;
+      this.#captured.set(name, value);
+    }
+    const bytes = [...this.#captured.values()].reduce((sum: number, value) => sum + estimateBytes(value), 0);
+    if (step.capture.length === 0 || bytes <= BATCH_LIMITS.captured_bytes_max) return null;
+    return `the captured values total ${bytes} bytes; the maximum per client is ${BATCH_LIMITS.captured_bytes_max}`;
+  }
+}

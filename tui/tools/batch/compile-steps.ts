@@ -1,0 +1,243 @@
+/** Compiles the steps of one client in execution order, so that the variables available to each step are known. */
+import type { BatchClient, BatchStep, Repetition, RunStep } from './batch.js';
+import type { Expectation } from './expectation.js';
+import { BATCH_LIMITS } from './limits.js';
+import { type CommandProblem, checkCommand } from './plain-batch.js';
+import { BUILT_IN_VARIABLES, type QuantityReader } from './quantities.js';
+import type { RawClient, RawRunStep, RawStep } from './schema.js';
+import type { BatchErrors, BatchSource, ValuePath } from './source.js';
+import { didYouMean } from './source.js';
+import {
+  createLiteralTemplate,
+  fillCommand,
+  listVariables,
+  parseTemplate,
+  type Template,
+  TemplateSyntaxError,
+} from './template.js';
+
+export interface StepCompilerContext {
+  readonly quantities: QuantityReader;
+  readonly clientNames: readonly string[];
+  /** The name of the client, or of its first copy if it has a `readCount`. */
+  readonly clientName: string;
+  readonly source: BatchSource;
+  readonly errors: BatchErrors;
+  readonly hasDroppedSteps: boolean;
+}
+
+export function compileSteps(
+  raw: RawClient,
+  path: ValuePath,
+  context: StepCompilerContext,
+): Pick<BatchClient, 'steps' | 'finally'> {
+  const compiler = new StepCompiler(context);
+  const steps = compiler.compileList(raw.steps ?? [], [...path, 'steps'], TOP_LEVEL_SCOPE);
+  return {
+    steps,
+    finally: compiler.compileList(raw.finally ?? [], [...path, 'finally'], { ...TOP_LEVEL_SCOPE, inFinally: true }),
+  };
+}
+
+/** What a step inherits from the steps that enclose it. */
+interface StepScope {
+  readonly depth: number;
+  /** True inside a repeat, where `${i}` is defined. */
+  readonly inRepeat: boolean;
+  readonly as: string | null;
+  readonly inFinally: boolean;
+}
+
+const TOP_LEVEL_SCOPE: StepScope = { depth: 0, inRepeat: false, as: null, inFinally: false };
+
+/** Substitutes for captured variables during validation. Wherever a captured value is allowed, one is valid. */
+const SAMPLE_VALUES: readonly unknown[] = [1, 'x', '1s', 'x:1', 's0.x.1.1'];
+
+class StepCompiler {
+  readonly #context: StepCompilerContext;
+  readonly #captured = new Set<string>();
+  #stepNumber = 0;
+
+  constructor(context: StepCompilerContext) {
+    this.#context = context;
+  }
+
+  compileList(raw: readonly RawStep[], path: ValuePath, scope: StepScope): BatchStep[] {
+    return raw.map((step, i) => this.#compileStep(step, [...path, i], scope));
+  }
+
+  #compileStep(raw: RawStep, path: ValuePath, scope: StepScope): BatchStep {
+    const { quantities, source, errors } = this.#context;
+    if ('run' in raw) return this.#compileRun(raw, path, scope);
+    if ('do' in raw) {
+      if (scope.depth === BATCH_LIMITS.nesting_depth_max)
+        errors.add(
+          source.locate(path),
+          `\`do\` steps can be nested at most ${BATCH_LIMITS.nesting_depth_max} levels deep`,
+        );
+      const repeat = this.#compileRepeat(raw, path);
+      const as = this.#checkClient(raw.as, [...path, 'as']) ?? scope.as;
+      const inner = { ...scope, depth: scope.depth + 1, inRepeat: scope.inRepeat || repeat !== null, as };
+      return { kind: 'do', steps: this.compileList(raw.do, [...path, 'do'], inner), repeat };
+    }
+    const location = source.locate(path);
+    this.#stepNumber++;
+    if ('sleep' in raw)
+      return {
+        kind: 'sleep',
+        number: this.#stepNumber,
+        location,
+        ms: quantities.readDuration_ms(raw.sleep, [...path, 'sleep']),
+      };
+    if ('vanish' in raw) {
+      const client = this.#checkClient(raw.vanish, [...path, 'vanish']) ?? '';
+      return { kind: 'vanish', number: this.#stepNumber, location, client };
+    }
+    if (scope.inFinally)
+      errors.add(location, 'a barrier is not allowed in `finally`, because another client may already have stopped');
+    return { kind: 'barrier', number: this.#stepNumber, location, name: raw.barrier };
+  }
+
+  #compileRun(raw: RawRunStep, path: ValuePath, scope: StepScope): RunStep {
+    const { quantities, source } = this.#context;
+    this.#stepNumber++;
+    const repeat = this.#compileRepeat(raw, path);
+    const inRepeat = scope.inRepeat || repeat !== null;
+    const expect: Expectation | null = raw.expect === undefined ? null : (raw.expect as Expectation);
+    // A step that is written as a plain string has no `run` key.
+    const commandPath = source.has([...path, 'run']) ? [...path, 'run'] : path;
+    const step: RunStep = {
+      kind: 'run',
+      number: this.#stepNumber,
+      location: source.locate(path),
+      command: this.#compileCommand(raw.run, commandPath, inRepeat, expect),
+      expect,
+      capture: [...(raw.capture ?? [])],
+      within_ms: raw.within === undefined ? null : quantities.readDuration_ms(raw.within, [...path, 'within']),
+      as: this.#checkClient(raw.as, [...path, 'as']) ?? scope.as,
+      repeat,
+    };
+    if (expect !== null) this.#checkNestedTemplates(expect, [...path, 'expect'], inRepeat);
+    // Check all field paths first, because a path cannot use a variable that the same step captures.
+    for (const [name, field] of step.capture) this.#compileTemplate(field, [...path, 'capture', name], inRepeat);
+    for (const [name] of step.capture) this.#declareCapture(name, [...path, 'capture', name]);
+    return step;
+  }
+
+  #compileRepeat(raw: { repeat?: unknown; pace?: unknown }, path: ValuePath): Repetition | null {
+    const { quantities, source, errors } = this.#context;
+    if (raw.repeat === undefined) {
+      if (raw.pace !== undefined)
+        errors.add(
+          source.locateKey([...path, 'pace']),
+          '`pace` is the delay between repetitions, so it requires `repeat`',
+        );
+      return null;
+    }
+    const times = quantities.readCount(raw.repeat, [...path, 'repeat'], BATCH_LIMITS.runs_max);
+    return { times, pace_ms: raw.pace === undefined ? 0 : quantities.readDuration_ms(raw.pace, [...path, 'pace']) };
+  }
+
+  #checkClient(name: string | undefined, path: ValuePath): string | null {
+    const { clientNames, source, errors } = this.#context;
+    if (name !== undefined && !clientNames.includes(name)) {
+      const advice = didYouMean(name, clientNames) || `; the clients are ${clientNames.slice(0, 8).join(', ')}`;
+      errors.add(source.locate(path), `unknown client ${name}${advice}`);
+    }
+    return name ?? null;
+  }
+
+  #declareCapture(name: string, path: ValuePath): void {
+    const { quantities, source, errors } = this.#context;
+    if (BUILT_IN_VARIABLES.includes(name))
+      errors.add(source.locateKey(path), `${name} is a built-in variable: use another name`);
+    if (quantities.variables.has(name))
+      errors.add(source.locateKey(path), `${name} is already defined in \`vars\`: use another name`);
+    this.#captured.add(name);
+  }
+
+  #compileCommand(text: string, path: ValuePath, inRepeat: boolean, expect: Expectation | null): Template {
+    const { source, errors } = this.#context;
+    const command = this.#compileTemplate(text, path, inRepeat);
+    if (command === null) return createLiteralTemplate(text);
+    const problem = this.#findProblem(command);
+    const expected: readonly string[] = expect?.error === undefined ? [] : [expect.error].flat();
+    if (problem !== null && !expected.includes(problem.code))
+      errors.add(
+        problem.position === null ? source.locate(path) : source.locateInString(path, problem.position),
+        problem.message,
+      );
+    return command;
+  }
+
+  /** Returns a command's error if no sample values make it valid. The error's position refers to the template. */
+  #findProblem(command: Template): CommandProblem | null {
+    const { quantities, clientName } = this.#context;
+    const values = new Map<string, unknown>([...quantities.variables, ['i', 1], ['client', clientName], ['index', 1]]);
+    const unbound = new Set(listVariables(command).flatMap(({ name }) => (values.has(name) ? [] : [name])));
+    let first: CommandProblem | null = null;
+    for (const samples of combineSamples([...unbound])) {
+      const filled = fillCommand(command, (name) => values.get(name) ?? samples.get(name) ?? null);
+      const checked = checkCommand(filled.text);
+      if (!('message' in checked)) return checked.commandName === 'exit' ? EXIT_NOT_ALLOWED : null;
+      first ??= { ...checked, position: checked.position === null ? null : filled.toSourcePosition(checked.position) };
+    }
+    return first;
+  }
+
+  /** Parses a template and checks that its variables are defined. Returns null after recording an error. */
+  #compileTemplate(text: string, path: ValuePath, inRepeat: boolean): Template | null {
+    const { quantities, source, errors, hasDroppedSteps } = this.#context;
+    let parsed: Template;
+    try {
+      parsed = parseTemplate(text);
+    } catch (error) {
+      if (!(error instanceof TemplateSyntaxError)) throw error;
+      errors.add(source.locateInString(path, error.position), error.message);
+      return null;
+    }
+    const builtIn = BUILT_IN_VARIABLES.filter((name) => name !== 'i' || inRepeat);
+    const known = new Set([...quantities.variables.keys(), ...this.#captured, ...builtIn]);
+    const unknown = listVariables(parsed).filter(({ name }) => !known.has(name));
+    for (const { name, offset } of unknown) {
+      if (hasDroppedSteps && name !== 'i') continue;
+      const advice =
+        name === 'i'
+          ? '; it is defined only inside a step with `repeat`'
+          : didYouMean(name, [...known], (match) => `\${${match}}`);
+      errors.add(
+        source.locateInString(path, offset),
+        `variable \${${name}} is not defined in \`vars\` or captured by an earlier step${advice}`,
+      );
+    }
+    return unknown.length === 0 ? parsed : null;
+  }
+
+  #checkNestedTemplates(value: unknown, path: ValuePath, inRepeat: boolean): void {
+    if (typeof value === 'string') this.#compileTemplate(value, path, inRepeat);
+    else if (value instanceof Object)
+      for (const [key, child] of Object.entries(value)) {
+        // The short forms of an expectation (a bare value or pattern) have no key in the source file.
+        const childPath = [...path, Array.isArray(value) ? Number(key) : key];
+        this.#checkNestedTemplates(child, this.#context.source.has(childPath) ? childPath : path, inRepeat);
+      }
+  }
+}
+
+const EXIT_NOT_ALLOWED: CommandProblem = {
+  code: 'USAGE',
+  message: '`exit` is not allowed here: a batch ends after its last step',
+  position: 0,
+};
+
+function combineSamples(names: readonly string[]): Map<string, unknown>[] {
+  let combinations = [new Map<string, unknown>()];
+  for (const name of names)
+    combinations = combinations
+      .flatMap((combination) => SAMPLE_VALUES.map((sample) => new Map([...combination, [name, sample]])))
+      .slice(0, COMBINATIONS_MAX);
+  return combinations;
+}
+
+/** Enough to try every combination of sample values for five variables. */
+const COMBINATIONS_MAX = SAMPLE_VALUES.length ** 5;

@@ -1,0 +1,184 @@
+/** Compares the reply to a batch step with the step's expectation. */
+import { isDeepStrictEqual } from 'node:util';
+import type { ErrorCode } from '../../../protocol/errors.js';
+import type { Reply } from '../../commands/runtime/reply.js';
+import { formatValue } from '../../syntax/format-value.js';
+import { getReplyField, resultToJson } from './reply-fields.js';
+import { fillText, parseTemplate, parseTypedValue, type VariableLookup } from './template.js';
+import { coerceToNumber } from './yaml-numbers.js';
+
+/** Conditions on a reply, all of which must hold. Unless `error` is set, the command must also succeed. */
+export interface Expectation {
+  /** The command must fail with this error code, or with one of these codes. */
+  readonly error?: ErrorCode | readonly ErrorCode[] | undefined;
+  /** Whether the reply must be empty: nothing was found (as in an empty queue), or the list has no rows. */
+  readonly empty?: boolean | undefined;
+  /** Path of the reply field that the comparisons apply to. Default: `result`. */
+  readonly field?: string | undefined;
+  readonly equals?: unknown;
+  readonly not?: unknown;
+  /** A regular expression `/.../`. A value that is not a string is matched in its printed form. */
+  readonly match?: string | undefined;
+  readonly in?: readonly unknown[] | undefined;
+  readonly above?: number | string | undefined;
+  readonly below?: number | string | undefined;
+  /** Further expectations, all of which must also hold. */
+  readonly all?: readonly Expectation[] | undefined;
+}
+
+export interface ReplyDifference {
+  readonly field: string;
+  readonly expected: unknown;
+  readonly actual: unknown;
+}
+
+/** A textual description that replaces a value in a diff, such as "above 5". */
+export class Phrase {
+  readonly text: string;
+
+  constructor(text: string) {
+    this.text = text;
+  }
+}
+
+/** Substitutes variables in an expectation. @throws MissingVariableError */
+export function fillExpectation(expectation: Expectation, lookup: VariableLookup): Expectation {
+  const fill = (value: unknown) => fillValue(value, lookup);
+  const filled = Object.entries(expectation).map(([name, value]) => {
+    if (name === 'all') return [name, (value as Expectation[]).map((item) => fillExpectation(item, lookup))];
+    if (name === 'match') return [name, String(fillText(parseTemplate(String(value)), lookup, escapePattern))];
+    return [name, fill(value)];
+  });
+  return Object.fromEntries(filled) as Expectation;
+}
+
+/** Returns the first difference between a reply and its expectation, or null. A null expectation means success. */
+export function findDifference(expectation: Expectation | null, reply: Reply): ReplyDifference | null {
+  const { error } = expectation ?? {};
+  if (error !== undefined) {
+    const codes: readonly string[] = typeof error === 'string' ? [error] : error;
+    const expected = new Phrase(codes.map((code) => `error ${code}`).join(' or '));
+    if (reply.error === null)
+      return { field: '', expected, actual: new Phrase(`success: ${formatValue(reply.result)}`) };
+    if (!codes.includes(reply.error.code)) return { field: '', expected, actual: describeError(reply) };
+  } else if (reply.error !== null) {
+    return { field: '', expected: describeExpectation(expectation), actual: describeError(reply) };
+  }
+  return expectation === null ? checkHealth(reply) : checkConditions(expectation, reply);
+}
+
+/** @throws SyntaxError unless the text is a valid regular expression of the form `/.../flags` */
+export function parsePattern(text: string): RegExp {
+  const [, source, flags] = PATTERN.exec(text) ?? [];
+  if (source === undefined) throw new SyntaxError('expected a regular expression between slashes, such as /^job-/');
+  return new RegExp(source, flags);
+}
+
+export function isPattern(text: string): boolean {
+  return PATTERN.test(text);
+}
+
+const PATTERN = /^\/(.+)\/([imsu]*)$/s;
+
+/** `health` succeeds even if the cluster is unhealthy. The CLI treats that as a failure, and so does a batch. */
+function checkHealth(reply: Reply): ReplyDifference | null {
+  const { result } = reply;
+  if (!(result instanceof Object && 'healthy' in result && result.healthy === false)) return null;
+  return { field: 'result', expected: { healthy: true, problems: [] }, actual: result };
+}
+
+function checkConditions(expectation: Expectation, reply: Reply): ReplyDifference | null {
+  const { empty, field = 'result', all = [] } = expectation;
+  const isEmpty = reply.found === false || (Array.isArray(reply.result) && reply.result.length === 0);
+  if (empty !== undefined && empty !== isEmpty)
+    return { field: 'result', expected: new Phrase(empty ? 'nothing' : 'something'), actual: describeResult(reply) };
+  const actual = field === 'result' ? resultToJson(reply) : getReplyField(reply, field);
+  for (const name of OPERATORS) {
+    if (!Object.hasOwn(expectation, name)) continue;
+    const operand = expectation[name];
+    if (PREDICATES[name](actual, operand)) continue;
+    const expected = name === 'equals' ? operand : new Phrase(describeCondition(name, operand));
+    return { field, expected, actual: actual === undefined ? new Phrase('(no such field)') : actual };
+  }
+  for (const item of all) {
+    const difference = findDifference({ ...item, error: item.error ?? expectation.error }, reply);
+    if (difference !== null) return difference;
+  }
+  return null;
+}
+
+const OPERATORS = ['equals', 'not', 'match', 'in', 'above', 'below'] as const;
+
+const PREDICATES: { readonly [O in (typeof OPERATORS)[number]]: (actual: unknown, operand: unknown) => boolean } = {
+  equals: isEqual,
+  not: (actual, operand) => actual !== undefined && !isEqual(actual, operand),
+  // Null never matches. Otherwise `/^n/` would accept a missing leader, because "null" starts with n.
+  match: (actual, operand) =>
+    actual !== undefined &&
+    actual !== null &&
+    parsePattern(String(operand)).test(typeof actual === 'string' ? actual : formatValue(actual)),
+  in: (actual, operand) => (operand as readonly unknown[]).some((item) => isEqual(actual, item)),
+  above: (actual, operand) => isLessThan(coerceToNumber(operand), actual),
+  below: (actual, operand) => isLessThan(actual, coerceToNumber(operand)),
+};
+
+function isEqual(actual: unknown, operand: unknown): boolean {
+  if (typeof actual === 'number') return actual === coerceToNumber(operand);
+  if (typeof actual !== 'object' || typeof operand !== 'object' || actual === null || operand === null)
+    return isDeepStrictEqual(actual, operand);
+  const [entries, expectedEntries] = [Object.entries(actual), new Map(Object.entries(operand))];
+  return (
+    Array.isArray(actual) === Array.isArray(operand) &&
+    entries.length === expectedEntries.size &&
+    entries.every(([key, item]) => expectedEntries.has(key) && isEqual(item, expectedEntries.get(key)))
+  );
+}
+
+function isLessThan(lower: unknown, upper: unknown): boolean {
+  return typeof lower === 'number' && typeof upper === 'number' && lower < upper;
+}
+
+function describeCondition(name: (typeof OPERATORS)[number], operand: unknown): string {
+  if (name === 'match') return `match ${operand}`;
+  if (name === 'in') return `one of ${(operand as readonly unknown[]).map(formatValue).join(', ')}`;
+  return `${name} ${formatValue(operand)}`;
+}
+
+function describeExpectation(expectation: Expectation | null): unknown {
+  if (expectation === null) return new Phrase('success');
+  if (Object.hasOwn(expectation, 'equals') && expectation.field === undefined) return expectation.equals;
+  const parts = OPERATORS.filter((name) => Object.hasOwn(expectation, name)).map((name) =>
+    describeCondition(name, expectation[name]),
+  );
+  if (parts.length === 0) return new Phrase('success');
+  return new Phrase(`${expectation.field ?? 'result'} ${parts.join(', ')}`);
+}
+
+function describeError({ error }: Reply): Phrase {
+  return new Phrase(`error ${error?.code}: ${error?.message.replace(/\.$/, '')}. ${error?.hint}`);
+}
+
+function describeResult(reply: Reply): unknown {
+  return reply.found === false ? new Phrase('nothing') : resultToJson(reply);
+}
+
+/** Substitutes variables in every string of a value, and converts `hex:` strings to the JSON form of bytes. */
+function fillValue(value: unknown, lookup: VariableLookup): unknown {
+  if (typeof value === 'string') {
+    const filled = fillText(parseTemplate(value), lookup);
+    return typeof filled === 'string' ? decodeHexString(filled) : filled;
+  }
+  if (Array.isArray(value)) return value.map((item) => fillValue(item, lookup));
+  if (value === null || typeof value !== 'object') return value;
+  return Object.fromEntries(Object.entries(value).map(([key, child]) => [key, fillValue(child, lookup)]));
+}
+
+function decodeHexString(text: string): unknown {
+  if (!/^hex:(?:[0-9a-fA-F]{2})*$/.test(text)) return text;
+  const bytes = parseTypedValue(text);
+  return Buffer.isBuffer(bytes) ? { $bytes: bytes.toString('base64') } : text;
+}
+
+function escapePattern(text: string): string {
+  return text.replace(/[\\^$.*+?()[\]{}|/]/g, '\\$&');
+}

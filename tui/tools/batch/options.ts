@@ -1,0 +1,58 @@
+/** The subcommand `concord run` and its options. */
+import { Command, InvalidArgumentError } from 'commander';
+import { addGlobalOptions } from '../../config/global-options.js';
+import { standardError } from '../../line-mode/standard-streams.js';
+import { getValueWarnings } from '../../syntax/value.js';
+import { BATCH_LIMITS } from './limits.js';
+import { parseTypedValue, VARIABLE_NAME_PATTERN } from './template.js';
+
+export interface BatchOptions {
+  /** Variable values from `--set`, which override those in the batch file. */
+  readonly set: ReadonlyMap<string, unknown>;
+  /** If true, the batch files are validated but not run. */
+  readonly check: boolean;
+}
+
+export const BATCH_DEFAULTS: BatchOptions = { set: new Map(), check: false };
+
+export function createRunCommand(): Command {
+  const command = new Command('run')
+    .description('run the commands in batch files and check their replies')
+    .argument('<file...>', 'batch files: YAML, JSON, or plain text with one command per line')
+    .option('--set <name=value>', 'override a variable of the batch file (repeatable)', parseSetOption)
+    .option('--check', 'validate the files without running them, and report the line and column of each error')
+    .addHelpText('after', `\n${HELP}`);
+  return addGlobalOptions(command);
+}
+
+const HELP = [
+  'All files are validated first, and then run in order. Each file selects its',
+  'cluster with `temp` or `connect` (default: CONCORD_CONNECT, the node deployed',
+  'on this machine, or the local cluster); --temp and --connect override the file.',
+  'After one Ctrl-C, the `finally` steps still run; a second Ctrl-C skips them.',
+  'Exit codes: 0 all steps passed, 1 a step failed, 2 invalid file, 3 cluster',
+  'unreachable, 4 the outcome of a command is unknown, 130 interrupted.',
+  'configs/batches/tour.yaml demonstrates the features of the format.',
+].join('\n');
+
+function parseSetOption(
+  text: string,
+  previous: ReadonlyMap<string, unknown> | undefined,
+): ReadonlyMap<string, unknown> {
+  const separator = text.indexOf('=');
+  const name = text.slice(0, Math.max(0, separator));
+  if (!VARIABLE_NAME_PATTERN.test(name)) throw new InvalidArgumentError('Expected name=value.');
+  if ((previous?.size ?? 0) >= BATCH_LIMITS.variables_max)
+    throw new InvalidArgumentError(`A batch can have at most ${BATCH_LIMITS.variables_max} variables.`);
+  const valueText = text.slice(separator + 1);
+  for (const note of getValueWarnings({ form: 'bare', text: valueText })) void standardError().writeLine(note);
+  return new Map(previous).set(name, parseValue(valueText));
+}
+
+function parseValue(text: string): unknown {
+  try {
+    return parseTypedValue(text);
+  } catch (error) {
+    throw new InvalidArgumentError(`${(error as Error).message}.`);
+  }
+}

@@ -1,0 +1,48 @@
+/** Looks up reply fields by their path in the `--json` output, such as `result.id` or `error.details.leader`. */
+
+import type { Reply } from '../../commands/runtime/reply.js';
+import { findClosestName } from '../../syntax/closest-name.js';
+import { toJson } from '../../syntax/format-value.js';
+
+const ROOT_KEYS = ['command', 'ok', 'result', 'error', 'node', 'group', 'term', 'index', 'ms', 'found'];
+
+export function findFieldPathError(path: string): string | null {
+  const [root = '', ...rest] = path.split('.');
+  if (ROOT_KEYS.includes(root) && rest.every((segment) => segment !== '')) return null;
+  const suggestion = findClosestName(root, ROOT_KEYS) ?? (path === '' ? 'result' : `result.${path}`);
+  return `expected the path of a reply field, such as result.id, node or error.code; did you mean ${suggestion}?`;
+}
+
+/**
+ * Returns the value at `path`, or undefined. In a list, a path segment is an index, `length`, or the text in a row's
+ * first column, as in `result.s0.leader` for `groups` and `result.n1.state` for `nodes`.
+ */
+export function getReplyField(reply: Reply, path: string): unknown {
+  let value: unknown = replyToJson(reply);
+  for (const segment of path.split('.')) value = getChild(value, segment);
+  return value;
+}
+
+export function resultToJson(reply: Reply): unknown {
+  return toJson(reply.result);
+}
+
+function replyToJson({ parsed: _, ...fields }: Reply): unknown {
+  return toJson(fields);
+}
+
+/** An object never matches: it has no text, and converting one with the key `toString` would throw. */
+function isNamed(cell: unknown, name: string): boolean {
+  return !(cell instanceof Object) && String(cell) === name;
+}
+
+function getChild(value: unknown, segment: string): unknown {
+  if (Array.isArray(value)) {
+    if (segment === 'length') return value.length;
+    if (/^\d+$/.test(segment)) return value[Number(segment)];
+    return value.find((row) => row instanceof Object && isNamed(Object.values(row)[0], segment));
+  }
+  return value instanceof Object && Object.hasOwn(value, segment)
+    ? (value as Record<string, unknown>)[segment]
+    : undefined;
+}

@@ -1,0 +1,69 @@
+/** Runs a batch: the clients run concurrently, and each runs its steps in order. */
+import { setMaxListeners } from 'node:events';
+import type { CommandContext } from '../../connection/command-call.js';
+import { EXIT } from '../../line-mode/exit-code.js';
+import type { BatchClock } from './attempt.js';
+import { Barriers } from './barriers.js';
+import { type Batch, countSteps } from './batch.js';
+import { ClientRunner } from './client-runner.js';
+import { type BatchTotals, type StepResult, stepExitCode } from './step-result.js';
+
+export interface BatchEnvironment {
+  /** Returns the context for a client's commands. Each client has its own session. */
+  context(client: string): CommandContext;
+  /** Disconnects a client abruptly, without closing its session. */
+  vanish(client: string): void;
+  /** Called when a step ends. Returning false stops all steps except the `runFinally` steps. */
+  report(result: StepResult): boolean;
+  readonly clock: BatchClock;
+  /** Stops all steps except the `runFinally` steps. */
+  readonly interrupt: AbortSignal;
+  /** Stops the `runFinally` steps as well. */
+  readonly forceStop: AbortSignal;
+}
+
+/** Never rejects. */
+export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<BatchTotals> {
+  const { clock, interrupt } = env;
+  const started = clock.now();
+  const counts = { held: 0, missed: 0, stopped: 0, runs: 0, code: EXIT.ok as number };
+  const stop = new AbortController();
+  // Each in-flight command adds a listener (one per node for cluster status), which would trigger the leak warning.
+  for (const signal of [stop.signal, env.forceStop]) setMaxListeners(0, signal);
+  const barriers = new Barriers(batch.clients);
+  const stopAll = () => {
+    stop.abort();
+    barriers.breakAll('the batch was stopped');
+  };
+  interrupt.addEventListener('abort', stopAll, { once: true });
+  const report = (result: StepResult) => {
+    counts[result.outcome]++;
+    if (result.step.kind === 'run') counts.runs += result.runs;
+    counts.code = Math.max(counts.code, stepExitCode(result));
+    if (!env.report(result)) stopAll();
+  };
+  // If the batch was interrupted before it started, skip the `runFinally` steps too: there is nothing to clean up.
+  const clients = interrupt.aborted ? [] : batch.clients;
+  await Promise.all(
+    clients.map(async (client) => {
+      const clientRunner = new ClientRunner(client, { ...env, report, barriers, goesOn: batch.continueOnFailure });
+      await clientRunner.runSteps(stop.signal);
+      barriers.markFinished(client.name);
+      await clientRunner.runFinally(env.forceStop);
+    }),
+  );
+  interrupt.removeEventListener('abort', stopAll);
+  const { held, missed, stopped, runs, code } = counts;
+  const steps = countSteps(batch);
+  return {
+    clients: batch.clients.length,
+    steps,
+    held,
+    missed,
+    stopped,
+    skipped: steps - held - missed - stopped,
+    runs,
+    ms: clock.now() - started,
+    code: interrupt.aborted ? EXIT.interrupted : code,
+  };
+}

@@ -1,0 +1,216 @@
+/** The zod schema of a batch file. Rules that span several fields are checked by `compileBatch`. */
+import * as z from 'zod';
+import { CODES, isErrorCode } from '../../../protocol/errors.js';
+import { findClosestName } from '../../syntax/closest-name.js';
+import { isPattern, parsePattern } from './expectation.js';
+import { BATCH_LIMITS } from './limits.js';
+import { findFieldPathError } from './reply-fields.js';
+import { didYouMean } from './source.js';
+import { VARIABLE_NAME_PATTERN } from './template.js';
+
+export const BATCH_FORMAT_VERSION = 1;
+
+const NAME_RULE = 'expected a variable name of letters, digits and _ that does not start with a digit';
+const CLIENT_RULE = `expected a client name of 1 to ${BATCH_LIMITS.name_length_max} letters, digits, dots, underscores or hyphens`;
+const CODE_RULE = 'expected an error code such as NO_LEADER, or a list of error codes';
+const NUMBER_RULE = `expected a number, or a \${variable}`;
+const NODES_MAX = BATCH_LIMITS.temp_nodes_max;
+const TEMP_RULE = `expected true, or { nodes: N } with N from 1 to ${NODES_MAX}`;
+const STEP_RULE = 'expected a command, or a step with one of the keys run, do, barrier, sleep or vanish';
+const FAULTS_RULE = 'expected hold-writes, which makes a killed node lose its unsynced writes, as in a power failure';
+const DRILL_RULE = 'expected drill settings, such as { outage: 5s, durability: quorum }';
+const ADDRESS_RULE = 'expected node addresses, as host:port,host:port or as a list';
+
+const nonEmptyString = (rule: string) => z.string({ error: rule }).min(1, { error: rule });
+const clientName = nonEmptyString(CLIENT_RULE)
+  .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*$/, { error: CLIENT_RULE })
+  .max(BATCH_LIMITS.name_length_max, { error: CLIENT_RULE });
+const quantity = (rule: string) => z.union([z.number(), z.string().min(1)], { error: rule });
+const duration = quantity('expected a duration such as 200ms, 5s or 2m');
+const count = quantity(`expected an integer, or a \${variable}`);
+
+const code = z.string({ error: CODE_RULE }).superRefine((input, context) => {
+  if (isErrorCode(input)) return;
+  const codes = Object.keys(CODES).map((name) => name.toLowerCase());
+  const advice = didYouMean(input.toLowerCase(), codes, (name) => name.toUpperCase());
+  context.addIssue({ code: 'custom', message: `unknown error code ${input}${advice}` });
+});
+const field = z
+  .string({ error: 'expected the path of a reply field, such as result.id' })
+  .superRefine((path, context) => {
+    const problem = findFieldPathError(path);
+    if (problem !== null) context.addIssue({ code: 'custom', message: problem });
+  });
+const pattern = z.string({ error: 'expected a regular expression, such as /^job-/' }).superRefine((source, context) => {
+  try {
+    // Variables are substituted later, so validate the pattern with a letter in place of each.
+    parsePattern(source.replace(/\$\{\w+\}/g, 'x'));
+  } catch (error) {
+    context.addIssue({ code: 'custom', message: (error as Error).message });
+  }
+});
+const bound = z.union([z.number(), z.string().regex(/^\$\{\w+\}$/, { error: NUMBER_RULE })], { error: NUMBER_RULE });
+
+const conditions = {
+  field: field.optional(),
+  equals: z.unknown().optional(),
+  not: z.unknown().optional(),
+  match: pattern.optional(),
+  in: z
+    .array(z.unknown(), { error: 'expected a list of values' })
+    .min(1, { error: '`in` needs at least one value' })
+    .optional(),
+  above: bound.optional(),
+  below: bound.optional(),
+};
+
+const emptyFlag = z.boolean({ error: 'expected true or false' }).optional();
+const missingConditionError = '`field` needs a condition: equals, not, match, in, above or below';
+const hasCondition = (input: object) =>
+  !('field' in input) || Object.keys(input).some((key) => key !== 'field' && key in conditions);
+
+const condition = z
+  .strictObject({ ...conditions, empty: emptyFlag })
+  .refine(hasCondition, { error: missingConditionError });
+const expectation = z
+  .strictObject({
+    ...conditions,
+    empty: emptyFlag,
+    error: z.union([code, z.array(code, { error: CODE_RULE }).min(1)], { error: CODE_RULE }).optional(),
+    all: z
+      .array(condition, { error: 'expected a list of conditions' })
+      .min(1, { error: '`all` needs at least one condition' })
+      .optional(),
+  })
+  .refine(hasCondition, { error: missingConditionError });
+
+/** Schema of `expect`: a map holds conditions, a `/.../` string is a pattern, and any other value must be equal. */
+const expectSchema = z.unknown().transform((input, context) => {
+  if (typeof input === 'string' && isPattern(input)) return parseNested(expectation, { match: input }, context);
+  const isMap = input instanceof Object && !Array.isArray(input);
+  return parseNested(expectation, isMap ? input : { equals: input }, context);
+});
+
+const repeat = { repeat: count.optional(), pace: duration.optional() };
+
+/** Schema of a map by variable name. It yields a Map, because `z.record` silently drops the name `__proto__`. */
+function variableMap<T extends z.ZodType>(value: T, error: string) {
+  const toMap = (input: unknown) =>
+    input instanceof Object && Object.getPrototypeOf(input) === Object.prototype
+      ? new Map(Object.entries(input))
+      : input;
+  const name = z
+    .string()
+    .refine((input) => VARIABLE_NAME_PATTERN.test(input), { error: NAME_RULE, params: { isKey: true } });
+  return z.preprocess(toMap, z.map(name, value, { error }));
+}
+
+const runStep = z.strictObject({
+  run: nonEmptyString('expected a command as typed at the prompt, quoted if YAML requires it'),
+  expect: expectSchema.optional(),
+  capture: variableMap(
+    field,
+    'expected a map from variable names to reply fields, such as { id: result.id }',
+  ).optional(),
+  within: duration.optional(),
+  as: nonEmptyString('expected the name of a client').optional(),
+  ...repeat,
+});
+
+const doStep = z.strictObject({
+  get do() {
+    return steps;
+  },
+  as: nonEmptyString('expected the name of a client').optional(),
+  ...repeat,
+});
+
+const barrierStep = z.strictObject({ barrier: nonEmptyString('expected the name of a barrier') });
+const sleepStep = z.strictObject({ sleep: duration });
+const vanishStep = z.strictObject({ vanish: nonEmptyString('expected the name of a client') });
+
+export type RawStep =
+  | z.infer<typeof runStep>
+  | { do: RawStep[]; as?: string | undefined; repeat?: number | string | undefined; pace?: number | string | undefined }
+  | z.infer<typeof barrierStep>
+  | z.infer<typeof sleepStep>
+  | z.infer<typeof vanishStep>;
+
+const STEP_SCHEMAS = { run: runStep, do: doStep, barrier: barrierStep, sleep: sleepStep, vanish: vanishStep } as const;
+
+const step: z.ZodType<RawStep> = z.unknown().transform((input, context) => {
+  if (typeof input === 'string' && input !== '') return { run: input };
+  const keys = input instanceof Object && !Array.isArray(input) ? Object.keys(input) : [];
+  const kinds = Object.entries(STEP_SCHEMAS).filter(([name]) => keys.includes(name));
+  const [kind] = kinds;
+  if (kind !== undefined && kinds.length === 1) return parseNested(kind[1] as z.ZodType<RawStep>, input, context);
+  const looksUnquoted = keys.some((key) => key.includes('(') || key.includes('{'));
+  const suggestion = keys
+    .map((key) => findClosestName(key, Object.keys(STEP_SCHEMAS)))
+    .find((name) => name !== undefined);
+  const rule =
+    kinds.length > 1
+      ? `a step can have only one of the keys ${kinds.map(([name]) => name).join(' and ')}`
+      : `${STEP_RULE}${suggestion === undefined ? '' : `; did you mean ${suggestion}?`}`;
+  context.addIssue({
+    code: 'custom',
+    message: looksUnquoted ? `${rule}; put quotes around a command that contains ": "` : rule,
+  });
+  return z.NEVER;
+});
+
+const steps = z.array(step, { error: 'expected a list of steps' }).min(1, { error: 'expected at least one step' });
+
+const nodeCount = z.int({ error: TEMP_RULE }).min(1, { error: TEMP_RULE }).max(NODES_MAX, { error: TEMP_RULE });
+const client = z.strictObject({
+  name: clientName,
+  count: count.optional(),
+  ttl: duration.optional(),
+  steps: steps.optional(),
+  finally: steps.optional(),
+});
+
+export const batchSchema = z.strictObject({
+  version: z.literal(BATCH_FORMAT_VERSION),
+  name: nonEmptyString('expected a name for the batch')
+    .max(BATCH_LIMITS.name_length_max, {
+      error: `the batch name can have at most ${BATCH_LIMITS.name_length_max} characters`,
+    })
+    .optional(),
+  description: z.string({ error: 'expected a string' }).optional(),
+  connect: z
+    .union([nonEmptyString(ADDRESS_RULE), z.array(nonEmptyString(ADDRESS_RULE)).min(1)], { error: ADDRESS_RULE })
+    .optional(),
+  temp: z.union([z.boolean(), z.strictObject({ nodes: nodeCount })], { error: TEMP_RULE }).optional(),
+  faults: z.literal('hold-writes', { error: FAULTS_RULE }).optional(),
+  drill: z
+    .strictObject(
+      {
+        outage: duration.optional(),
+        size: count.optional(),
+        durability: z.enum(['memory', 'quorum'], { error: 'expected memory or quorum' }).optional(),
+      },
+      { error: DRILL_RULE },
+    )
+    .optional(),
+  vars: variableMap(z.unknown(), 'expected a map from variable names to values, such as { jobs: 5 }').optional(),
+  clients: z
+    .array(client, { error: 'expected a list of clients' })
+    .min(1, { error: 'expected at least one client' })
+    .optional(),
+  steps: steps.optional(),
+  finally: steps.optional(),
+});
+
+/** A batch file after schema validation and before compilation. */
+export type RawBatch = z.infer<typeof batchSchema>;
+export type RawClient = z.infer<typeof client>;
+export type RawRunStep = z.infer<typeof runStep>;
+
+/** Parses a value with a nested schema, and forwards that schema's issues to `context` with their paths. */
+function parseNested<T>(schema: z.ZodType<T>, input: unknown, context: z.RefinementCtx): T {
+  const result = schema.safeParse(input);
+  if (result.success) return result.data;
+  for (const issue of result.error.issues) context.addIssue({ ...issue } as Parameters<typeof context.addIssue>[0]);
+  return z.NEVER;
+}

@@ -1,0 +1,51 @@
+/** The results of a batch and its steps, from which the reports are built. */
+
+import { successReply } from '../../commands/runtime/execute.js';
+import type { Reply } from '../../commands/runtime/reply.js';
+import { EXIT, exitCodeOf } from '../../line-mode/exit-code.js';
+import type { LeafStep } from './batch.js';
+import type { Expectation, ReplyDifference } from './expectation.js';
+
+export interface StepResult {
+  readonly client: string;
+  readonly step: LeafStep;
+  /** 'held' means passed, 'missed' failed, and 'stopped' that the batch was aborted while the step ran. */
+  readonly outcome: 'held' | 'missed' | 'stopped';
+  /** The step's last reply. It is synthetic if the step runs no command. */
+  readonly reply: Reply;
+  /** The step's expectation, with its variables substituted. */
+  readonly expected: Expectation | null;
+  /** Why the step failed, if `difference` does not explain it. */
+  readonly reason: string | null;
+  readonly difference: ReplyDifference | null;
+  /** How many times the step ran, not counting retries under `within`. */
+  readonly runs: number;
+  readonly lastRunAttempts: number;
+  /** Total duration of all runs of the step, including retries. */
+  readonly ms: number;
+}
+
+export interface BatchTotals {
+  readonly clients: number;
+  /** Number of steps of all clients, not counting repetitions. */
+  readonly steps: number;
+  readonly held: number;
+  readonly missed: number;
+  readonly stopped: number;
+  /** Number of steps that did not run because of an earlier failure or an interruption. */
+  readonly skipped: number;
+  /** Number of commands that ran. */
+  readonly runs: number;
+  readonly ms: number;
+  readonly code: number;
+}
+
+export function stepExitCode({ outcome, reply, reason }: StepResult): number {
+  if (outcome !== 'missed') return EXIT.ok;
+  return reason !== null ? EXIT.failed : Math.max(EXIT.failed, exitCodeOf(reply));
+}
+
+/** Builds a successful reply for a step that runs no command, such as `sleep`. */
+export function createSyntheticReply(command: string, ms: number): Reply {
+  return successReply(command, { result: null, ms }, null);
+}

@@ -1,0 +1,136 @@
+/** Selects the cluster that a batch runs on, and opens a session for each client of the batch. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connect } from '../../../protocol/client/index.js';
+import type { Cluster } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import type { Env } from '../../../protocol/platform/env.js';
+import { faultModeOf, type GlobalOptions } from '../../config/global-options.js';
+import { ClusterHandle, Lazy } from '../../connection/cluster-handle.js';
+import type { CommandContext } from '../../connection/command-call.js';
+import { OwnLocks } from '../../connection/own-locks.js';
+import { TargetSelection } from '../../connection/selection.js';
+import type { Supervisor } from '../../supervisor/types.js';
+import type { BatchTarget } from './batch.js';
+import { createKillableEnv } from './killable-env.js';
+
+const STARTUP_TIMEOUT_MS = 30_000;
+const POLL_INTERVAL_MS = 20;
+
+/** Chooses the cluster for a batch. Command-line options take precedence over the batch file. */
+export function chooseTarget(target: BatchTarget, { temp, connect, config, data }: GlobalOptions): BatchTarget {
+  if (connect.length > 0) return { kind: 'connect', addresses: connect };
+  if (temp) return target.kind === 'temp' ? target : { kind: 'temp', nodes: 3 };
+  return config === null && data === null ? target : { kind: 'local' };
+}
+
+export function describeTarget(target: BatchTarget): string {
+  switch (target.kind) {
+    case 'temp':
+      return `a temporary cluster of ${target.nodes === 1 ? 'one node' : `${target.nodes} nodes`}`;
+    case 'connect':
+      return target.addresses.join(',');
+    case 'local':
+      return 'the local cluster';
+  }
+}
+
+interface BatchSession {
+  readonly context: CommandContext;
+  readonly cluster: Lazy<Cluster>;
+  cutNetwork(): void;
+}
+
+/** The sessions of a batch, each opened on first use. A shared handle finds the cluster and its supervisor. */
+export class BatchSessions {
+  readonly #handle: ClusterHandle;
+  readonly #options: GlobalOptions;
+  readonly #getTtl: (client: string) => number | null;
+  readonly #sessions = new Map<string, BatchSession>();
+  readonly #closing: Promise<void>[] = [];
+
+  /** `getTtl` returns the TTL of a client's session in ms, or null for the client library's default. */
+  constructor(target: BatchTarget, options: GlobalOptions, getTtl: (client: string) => number | null) {
+    this.#options = options;
+    this.#getTtl = getTtl;
+    const { cluster, clientId, login, config, data, follow, readonly, timeout } = options;
+    const faults = faultModeOf(options) ?? (target.kind === 'temp' ? target.faults : undefined);
+    this.#handle = new ClusterHandle({
+      connect: target.kind === 'connect' ? target.addresses : [],
+      temp: target.kind === 'temp',
+      ...(target.kind === 'temp' ? { nodes: target.nodes } : {}),
+      ...(faults === undefined ? {} : { faults }),
+      ...{ cluster, clientId, login, config, data, follow, readonly, timeout_ms: timeout },
+    });
+  }
+
+  /** Connects, and waits until a temporary cluster has all its nodes and leaders. @throws ConcordError */
+  async open(target: BatchTarget, signal: AbortSignal): Promise<void> {
+    // Await these in sequence: a supervisor error also fails the cluster connection, and must be raised only once.
+    const supervisor = await this.#handle.context.supervisor();
+    const cluster = await this.#handle.context.cluster();
+    if (target.kind === 'temp') await waitUntilReady(cluster, supervisor, signal);
+  }
+
+  context(client: string): CommandContext {
+    const existing = this.#sessions.get(client);
+    if (existing !== undefined) return existing.context;
+    const killable = createKillableEnv(this.#handle.loginEnv.env);
+    const cluster = new Lazy(() => this.#connect(client, killable.env));
+    const shared = this.#handle.context;
+    const context = { ...shared, view: new TargetSelection(), locks: new OwnLocks(), cluster: () => cluster.get() };
+    this.#sessions.set(client, { context, cluster, cutNetwork: killable.kill });
+    return context;
+  }
+
+  /** Disconnects a client abruptly, without closing its session. Its next command opens a new session. */
+  vanish(client: string): void {
+    const session = this.#sessions.get(client);
+    this.#sessions.delete(client);
+    if (session === undefined) return;
+    session.cutNetwork();
+    // Clean up the local client object in the background. To the cluster, the client is already dead.
+    this.#closing.push(closeSession(session));
+  }
+
+  /** Closes all sessions, which also stops the local nodes unless another process is attached to them. */
+  async close(): Promise<void> {
+    await Promise.all([...this.#closing, ...[...this.#sessions.values()].map(closeSession)]);
+    await this.#handle.close();
+  }
+
+  async #connect(client: string, env: Env): Promise<Cluster> {
+    const sharedClient = await this.#handle.context.cluster();
+    const { cluster, clientId, follow, timeout } = this.#options;
+    const nodes = sharedClient.members.map((member) => member.address);
+    const ttl_ms = this.#getTtl(client);
+    return connect({
+      nodes,
+      env,
+      clientId: clientId === '' ? client : `${clientId}-${client}`,
+      follow,
+      timeout_ms: timeout,
+      ...(cluster === '' ? {} : { cluster }),
+      ...(ttl_ms === null ? {} : { ttl_ms }),
+    });
+  }
+}
+
+async function closeSession({ cluster }: BatchSession): Promise<void> {
+  await cluster.value?.close();
+}
+
+async function waitUntilReady(cluster: Cluster, supervisor: Supervisor | null, signal: AbortSignal): Promise<void> {
+  const nodes = () => supervisor?.nodes ?? [];
+  const isReady = () =>
+    cluster.members.filter((member) => member.connected).length === nodes().length &&
+    cluster.groups.every((group) => cluster.leaderOf(group) !== '');
+  const deadline = performance.now() + STARTUP_TIMEOUT_MS;
+  while (!isReady() && !signal.aborted) {
+    const failed = nodes().find((node) => node.state === 'failed');
+    if (failed !== undefined || performance.now() > deadline) {
+      const reasons = nodes().map(({ id, state, reason }) => `${id} is ${state}${reason === '' ? '' : `: ${reason}`}`);
+      throw new ConcordError('START_FAILED', `the temporary cluster failed to start: ${reasons.join('; ')}`);
+    }
+    await sleep(POLL_INTERVAL_MS);
+  }
+}

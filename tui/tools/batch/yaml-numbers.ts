@@ -1,0 +1,51 @@
+/** Makes values in a YAML batch parse as at the prompt. YAML alone would read 72225e2 and 0150 as numbers. */
+import { type Document, isPair, isScalar, type Node, type Pair, visit } from 'yaml';
+import { isLossless, parseBareNumber } from '../../syntax/number.js';
+import { getValueWarnings } from '../../syntax/value.js';
+import type { SourceMessage } from '../../syntax/yaml-errors.js';
+
+/** Keys whose contents are user values at any depth. */
+const VALUE_KEYS: ReadonlySet<string> = new Set(['equals', 'not', 'in']);
+
+/** Converts values that only look like numbers to strings, in place. In a JSON file, numbers stay numbers. */
+export function normalizeNumbers(
+  document: Document,
+  isJson: boolean,
+): { readonly notes: readonly SourceMessage[]; readonly errors: readonly SourceMessage[] } {
+  const notes: SourceMessage[] = [];
+  const errors: SourceMessage[] = [];
+  visit(document, {
+    Scalar(key, scalar, path) {
+      const { source, value, range } = scalar;
+      if (key === 'key' || typeof value !== 'number' || source === undefined) return;
+      const offset = range?.[0] ?? 0;
+      const keys = pathToKeys(path);
+      if (!isJson && isValuePath(keys)) {
+        if (parseBareNumber(source) === undefined) scalar.value = source;
+        // Only variables get notes, because an expected value is only compared and never read back.
+        else if (keys[0] === 'vars')
+          for (const message of getValueWarnings({ form: 'bare', text: source })) notes.push({ offset, message });
+      } else if (Number.isInteger(value) && !Number.isSafeInteger(value) && !isLossless(source, value)) {
+        errors.push({
+          offset,
+          message: `the number ${source} would be rounded to ${value}: put it in quotes to use it as a string`,
+        });
+      }
+    },
+  });
+  return { notes, errors };
+}
+
+function pathToKeys(path: readonly (Document | Node | Pair)[]): string[] {
+  return path.flatMap((ancestor) => (isPair(ancestor) && isScalar(ancestor.key) ? [String(ancestor.key.value)] : []));
+}
+
+function isValuePath(keys: readonly string[]): boolean {
+  return keys[0] === 'vars' || keys.at(-1) === 'expect' || keys.some((key) => VALUE_KEYS.has(key));
+}
+
+/** Converts a numeric string back to a number, as for `repeat: ${jobs}` with 1e3. Other values are unchanged. */
+export function coerceToNumber(value: unknown): unknown {
+  const looksNumeric = typeof value === 'string' && /^[-+]?\.?\d/.test(value) && parseBareNumber(value) === undefined;
+  return looksNumeric && !Number.isNaN(Number(value)) ? Number(value) : value;
+}

@@ -1,0 +1,68 @@
+/** Measures servers in interleaved runs, so that background noise affects all equally, and takes the medians. */
+import { type ComparisonResult, type LoadResult, median, roundTo } from '../measurement/results.js';
+
+export interface Contender extends Pick<ComparisonResult, 'version' | 'command' | 'nodes' | 'durable'> {
+  readonly name: string;
+  /** Performs one run, with a result for each number of commands in flight. @throws ConcordError */
+  measure(onResult: (result: LoadResult) => void): Promise<void>;
+}
+
+/** Measures every contender once per round. If a run fails, `runs` keeps the earlier results. @throws ConcordError */
+export async function runInterleaved(
+  contenders: readonly Contender[],
+  rounds: number,
+  runs: ComparisonRuns,
+  onStart: (contender: Contender, round: number) => void,
+): Promise<void> {
+  for (let round = 1; round <= rounds; round++) {
+    for (const contender of contenders) {
+      onStart(contender, round);
+      await contender.measure((result) => runs.add(contender, result));
+    }
+  }
+}
+
+export class ComparisonRuns {
+  readonly #runs = new Map<number, Map<Contender, LoadResult[]>>();
+
+  /** Ignores a run that was interrupted. */
+  add(contender: Contender, result: LoadResult): void {
+    if (result.interrupted) return;
+    const atDepth = this.#runs.get(result.in_flight) ?? new Map<Contender, LoadResult[]>();
+    this.#runs.set(result.in_flight, atDepth);
+    atDepth.set(contender, [...(atDepth.get(contender) ?? []), result]);
+  }
+
+  /** Returns the medians, grouped by number of commands in flight, with the servers in run order. */
+  medians(): ComparisonResult[] {
+    return [...this.#runs.values()].flatMap((atDepth) =>
+      [...atDepth].map(([contender, runs]) => summarizeRuns(contender, runs)),
+    );
+  }
+}
+
+function summarizeRuns({ measure, name, ...contender }: Contender, runs: readonly LoadResult[]): ComparisonResult {
+  const [first] = runs as [LoadResult];
+  const medianOf = (key: 'seconds' | 'per_second' | 'p50_ms' | 'p99_ms' | 'client_core_share', digits = 3) =>
+    roundTo(median(runs.map((run) => run[key])), digits);
+  const others = runs.map(({ other_cores }) => other_cores).filter((cores) => cores !== null);
+  const error_codes: Record<string, number> = {};
+  for (const [code, count] of runs.flatMap((run) => Object.entries(run.error_codes)))
+    error_codes[code] = (error_codes[code] ?? 0) + count;
+  return {
+    ...{ bench: 'compare', server: name, ...contender },
+    ...{ in_flight: first.in_flight, clients: first.clients, size: first.size },
+    seconds: medianOf('seconds'),
+    per_second: medianOf('per_second', 0),
+    per_second_of: runs.map(({ per_second }) => per_second),
+    p50_ms: medianOf('p50_ms'),
+    p99_ms: medianOf('p99_ms'),
+    client_core_share: medianOf('client_core_share'),
+    other_cores: others.length === 0 ? null : roundTo(median(others), 2),
+    elections: runs.reduce((sum, { elections }) => sum + elections, 0),
+    errors: runs.reduce((sum, { errors }) => sum + errors, 0),
+    error_codes,
+    load_before: first.load_before,
+    load_after: runs.at(-1)?.load_after ?? first.load_after,
+  };
+}

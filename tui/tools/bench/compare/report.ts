@@ -1,0 +1,59 @@
+/** Formats the results of `bench compare` as human-readable tables of 80 columns. */
+import { formatTable } from '../../../format/table.js';
+import type { ServerDurability } from '../drivers/servers.js';
+import type { ComparisonResult } from '../measurement/results.js';
+import { formatErrorCounts, roundForDisplay } from '../measurement/results.js';
+
+const DURABILITY_LABELS: Readonly<Record<ServerDurability, string>> = {
+  majority: 'on the disks of a majority',
+  memory: 'in memory only',
+};
+/** If the load generator uses at least this share of a core, it may be the bottleneck. */
+const BOTTLENECK_CORE_SHARE = 0.9;
+
+/** Formats a table of measurements, a table of servers, and any warnings. `results` must not be empty. */
+export function formatComparison(results: readonly ComparisonResult[]): string {
+  const [{ size, seconds }] = results as [ComparisonResult];
+  const clients = Math.max(...results.map((result) => result.clients));
+  const runs = Math.max(...results.map(({ per_second_of }) => per_second_of.length));
+  return [
+    `values of ${size} B over ${clients} connections, ${runs === 1 ? 'one run' : `median of ${runs} interleaved runs`} of ${roundForDisplay(seconds)} s`,
+    formatTable(results.map(toSpeedRow)),
+    '',
+    formatTable([...new Map(results.map((result) => [result.server, toServerRow(result)])).values()]),
+    ...results.flatMap(formatWarnings),
+  ].join('\n');
+}
+
+function toSpeedRow(result: ComparisonResult): object {
+  return {
+    'in flight': result.in_flight,
+    server: result.server,
+    'a second': result.per_second,
+    'p50 ms': roundForDisplay(result.p50_ms),
+    'p99 ms': roundForDisplay(result.p99_ms),
+    'load core': result.client_core_share,
+    others: result.other_cores,
+    errors: result.errors,
+  };
+}
+
+function toServerRow({ server, version, command, nodes, durable }: ComparisonResult): object {
+  return { server, version, command, nodes, 'an answered write is': DURABILITY_LABELS[durable] };
+}
+
+function formatWarnings({
+  in_flight,
+  server,
+  errors,
+  error_codes,
+  elections,
+  client_core_share,
+}: ComparisonResult): string[] {
+  const note = (text: string) => `! ${server}, ${in_flight} in flight: ${text}`;
+  return [
+    ...(errors > 0 ? [note(`${errors} commands failed: ${formatErrorCounts(error_codes)}`)] : []),
+    ...(elections > 0 ? [note(`${elections} elections`)] : []),
+    ...(client_core_share >= BOTTLENECK_CORE_SHARE ? [note('the load generator may be the bottleneck')] : []),
+  ];
+}

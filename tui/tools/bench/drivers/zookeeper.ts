@@ -1,0 +1,120 @@
+/** Writes to ZooKeeper as its `zookeeper.jute` defines: big-endian, with length-prefixed frames, strings and bytes. */
+import { connect, type Socket } from 'node:net';
+import { text } from 'node:stream/consumers';
+import { parseAddress } from '../../../../protocol/platform/address.js';
+import { ZOOKEEPER_SESSION_TIMEOUT_MS } from './servers.js';
+import {
+  connectionError,
+  connectToServer,
+  findServerLeader,
+  OrderedRequests,
+  type ServerWriter,
+  writeCoalesced,
+  writeRejectedError,
+} from './writer.js';
+
+const NAME = 'ZooKeeper';
+const CREATE = 1;
+const SET_DATA = 5;
+const OK = 0;
+const NODE_EXISTS = -110;
+const PASSWORD_BYTES = 16;
+const OPEN_ACL = Buffer.concat([int32(1), int32(31), lengthPrefixed('world'), lengthPrefixed('anyone')]);
+const ANY_VERSION = int32(-1);
+const PERSISTENT = int32(0);
+/** Offset of the error code in a response, after the request ID and the transaction ID. */
+const ERROR_CODE_OFFSET = 12;
+
+/** Finds the leader by sending `srvr` to each node. @throws ConcordError UNREACHABLE */
+export function findZookeeperLeader(addresses: readonly string[]): Promise<string> {
+  return findServerLeader(NAME, addresses, async (address, signal) => {
+    const socket = connect({ ...parseAddress(address), signal });
+    socket.write('srvr');
+    return /^Mode: leader$/m.test(await text(socket));
+  });
+}
+
+/** Opens a session on a ZooKeeper node. @throws ConcordError UNREACHABLE */
+export async function connectZookeeper(address: string, size: number): Promise<ServerWriter> {
+  const writer = new ZookeeperWriter(await connectToServer(NAME, address), address, size);
+  await writer.open();
+  return writer;
+}
+
+class ZookeeperWriter implements ServerWriter {
+  readonly #socket: Socket;
+  readonly #address: string;
+  readonly #value: Buffer;
+  readonly #pending: OrderedRequests;
+  #isOpen = false;
+  #lastRequestId = 0;
+  #partialFrame: Buffer = Buffer.alloc(0);
+
+  constructor(socket: Socket, address: string, size: number) {
+    this.#socket = socket;
+    this.#address = address;
+    this.#value = lengthPrefixed('x'.repeat(size));
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
+    this.#pending = new OrderedRequests(socket, NAME, address);
+  }
+
+  /** Requests a new session, by sending zeros as the last seen transaction ID, the session ID and the password. */
+  open(): Promise<void> {
+    const zeroId = Buffer.alloc(8);
+    const password = lengthPrefixed('\0'.repeat(PASSWORD_BYTES));
+    return this.#send([int32(0), zeroId, int32(ZOOKEEPER_SESSION_TIMEOUT_MS), zeroId, password]);
+  }
+
+  createKey(key: string): Promise<void> {
+    return this.#request(CREATE, [lengthPrefixed(`/${key}`), lengthPrefixed(''), OPEN_ACL, PERSISTENT]);
+  }
+
+  write(key: string): Promise<void> {
+    return this.#request(SET_DATA, [lengthPrefixed(`/${key}`), this.#value, ANY_VERSION]);
+  }
+
+  close(): void {
+    this.#socket.destroy();
+  }
+
+  #request(type: number, fields: readonly Buffer[]): Promise<void> {
+    this.#lastRequestId = (this.#lastRequestId + 1) & 0x7fffffff;
+    return this.#send([int32(this.#lastRequestId), int32(type), ...fields]);
+  }
+
+  #send(fields: readonly Buffer[]): Promise<void> {
+    if (this.#socket.destroyed) return Promise.reject(connectionError(NAME, this.#address));
+    writeCoalesced(this.#socket, lengthPrefixed(Buffer.concat(fields)));
+    return this.#pending.add();
+  }
+
+  #onData(chunk: Buffer): void {
+    const all = this.#partialFrame.length === 0 ? chunk : Buffer.concat([this.#partialFrame, chunk]);
+    let offset = 0;
+    while (all.length >= offset + 4 && all.length >= offset + 4 + all.readInt32BE(offset)) {
+      const end = offset + 4 + all.readInt32BE(offset);
+      this.#onResponse(all.subarray(offset + 4, end));
+      offset = end;
+    }
+    this.#partialFrame = all.subarray(offset);
+  }
+
+  #onResponse(response: Buffer): void {
+    // The first response is the session handshake, which has no error code. A rejected session is just disconnected.
+    const code = this.#isOpen ? response.readInt32BE(ERROR_CODE_OFFSET) : OK;
+    this.#isOpen = true;
+    const isSuccess = code === OK || code === NODE_EXISTS;
+    this.#pending.settleNext(isSuccess ? null : writeRejectedError(NAME, `error ${code}`));
+  }
+}
+
+function int32(value: number): Buffer {
+  const buffer = Buffer.alloc(4);
+  buffer.writeInt32BE(value);
+  return buffer;
+}
+
+function lengthPrefixed(value: string | Buffer): Buffer {
+  const content = typeof value === 'string' ? Buffer.from(value) : value;
+  return Buffer.concat([int32(content.length), content]);
+}

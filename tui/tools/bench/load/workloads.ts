@@ -1,0 +1,61 @@
+/** Creates the workloads of `bench queue`, `bench read` and `bench lock`. */
+import type { Cluster } from '../../../../protocol/client/types.js';
+import type { LoadKind, Workload } from '../measurement/workload.js';
+import { BenchQueues } from './bench-queues.js';
+import { LockWorkload } from './lock-load.js';
+
+/** The queues are drained at half of a queue's capacity, in messages or in bytes. */
+const MESSAGES_MAX = 500_000;
+const BYTES_MAX = 512 << 20;
+export const READ_BENCH_QUEUE_LENGTH = 100;
+
+export interface LoadParameters {
+  /** Size of each message, in bytes. */
+  readonly size: number;
+  /** Number of locks that the clients compete for; 0 for no contention. */
+  readonly names: number;
+  readonly queues: number;
+}
+
+export function messagesBeforeDrain(size: number): number {
+  return Math.min(MESSAGES_MAX, Math.ceil(BYTES_MAX / Math.max(1, size)));
+}
+
+export function createWorkload(
+  kind: LoadKind,
+  clients: readonly Cluster[],
+  { size, names, queues }: LoadParameters,
+): Workload {
+  switch (kind) {
+    case 'lock':
+      return new LockWorkload(clients, names);
+    case 'queue':
+      return createEnqueueLoad(new BenchQueues(clients, queues, size), size);
+    case 'read':
+      return createSizeReadLoad(new BenchQueues(clients, 1, size), clients);
+  }
+}
+
+function createEnqueueLoad(queues: BenchQueues, size: number): Workload {
+  return {
+    group: queues.group,
+    calls_max: messagesBeforeDrain(size),
+    createCalls: () => queues.enqueues,
+    prepare: () => queues.assertEmpty(),
+    recordFailures: (calls) => queues.recordFailures(calls),
+    check: () => queues.check(),
+    drain: () => queues.drain(),
+    cleanUp: () => queues.drain(),
+  };
+}
+
+function createSizeReadLoad(queues: BenchQueues, clients: readonly Cluster[]): Workload {
+  const calls = clients.map((client) => client.queue()).map((queue) => () => queue.size());
+  return {
+    group: queues.group,
+    createCalls: () => calls,
+    prepare: () => queues.assertEmpty().then(() => queues.fill(READ_BENCH_QUEUE_LENGTH)),
+    check: () => queues.check(),
+    cleanUp: () => queues.drain(),
+  };
+}

@@ -1,0 +1,185 @@
+/** `concord dashboard`: a read-only view of all nodes' activity, for a second monitor or for watching a drill. */
+import { once } from 'node:events';
+import { join } from 'node:path';
+import type { Cluster } from '../../../protocol/client/types.js';
+import type { MetricRow } from '../../../protocol/schema/metrics.js';
+import { formatCountOrDash, formatSize } from '../../format/format.js';
+import { summarizeHealth } from '../../screen/state/health-summary.js';
+import { reduceScreen } from '../../screen/state/reducer.js';
+import { initialScreenState, type ScreenState } from '../../screen/state/screen-state.js';
+import { clusterTitle, isLive, sortedNodes } from '../../screen/state/selectors.js';
+import { ReducerStore, type ScreenClock } from '../../screen/state/store.js';
+import { describeNode } from '../../screen/view/node-display.js';
+import { createTheme } from '../../screen/view/theme.js';
+import type { LocalNode, Supervisor } from '../../supervisor/types.js';
+import type { ChartBar } from './canvas.js';
+import { DashboardCanvas, type DashboardFrame, type DashboardTable } from './canvas.js';
+import { tailLog } from './log-tail.js';
+import { LogView } from './log-view.js';
+import { CommitRates, MeanLatencies } from './series.js';
+
+export interface DashboardOptions {
+  readonly title: string;
+  readonly ascii: boolean;
+  readonly cluster: Cluster;
+  /** The supervisor of the local nodes, whose logs are shown; null if the cluster is not local. */
+  readonly supervisor: Supervisor | null;
+  readonly clock: ScreenClock;
+  /** Calls `listener` when a signal asks the process to exit. Returns a function that unsubscribes. */
+  onInterrupt(listener: () => void): () => void;
+}
+
+const METRICS_TIMEOUT_MS = 900;
+/** Limits the frame rate, because each frame sends 20 kB to the terminal. */
+const DRAW_INTERVAL_MS = 500;
+const SAMPLE_INTERVAL_MS = 1000;
+
+/** Shows the dashboard until `q`, Ctrl-C or a signal, and then restores the terminal. */
+export async function runDashboard(options: DashboardOptions, output: NodeJS.WriteStream): Promise<void> {
+  const { clock, cluster } = options;
+  const store = new ReducerStore(initialScreenState(options.title, true, clock.now()), reduceScreen, clock);
+  const commits = new CommitRates();
+  const latencies = new MeanLatencies();
+  const logs = new LogView();
+  const exit = new AbortController();
+  const theme = createTheme({ ascii: options.ascii, colour: true });
+  let messagesByShard: readonly ChartBar[] = [];
+
+  const canvas = new DashboardCanvas(output, options.ascii, (key) => {
+    if (key === 'q' || key === 'C-c') exit.abort();
+    if (key === 'l') logs.cycleLevel();
+    if (key === 'n') logs.cycleNode(sortedNodes(store.get()).map(({ id }) => id));
+    draw();
+  });
+  const draw = () => {
+    if (!exit.signal.aborted)
+      canvas.show(
+        buildFrame(store.get(), theme, { commits: commits.series, latencies: latencies.series, messagesByShard, logs }),
+      );
+  };
+  const followed = new Set<string>();
+  const followLogs = (nodes: readonly LocalNode[]) => {
+    for (const { id, data } of nodes) {
+      if (followed.has(id)) continue;
+      followed.add(id);
+      const onSkipped = (bytes: number) =>
+        logs.add({
+          node: id,
+          level: 40,
+          time: new Date(clock.wall()).toISOString(),
+          text: `skipped ${formatSize(bytes)} of this node's log: it grows too fast to display`,
+        });
+      void tailLog(join(data, 'node.log'), id, exit.signal, (line) => logs.add(line), onSkipped);
+    }
+  };
+  const onProcesses = (nodes: readonly LocalNode[]) => {
+    store.dispatch({ kind: 'processes', nodes }, 'soon');
+    followLogs(nodes);
+  };
+  onProcesses(options.supervisor?.nodes ?? []);
+  const unsubscribers = [
+    cluster.observe((news) => store.dispatch({ kind: 'observation', news }, 'soon')),
+    options.supervisor?.watch(onProcesses),
+    options.onInterrupt(() => exit.abort()),
+  ];
+  const sample = async () => {
+    store.dispatch({ kind: 'tick' });
+    commits.addSample(store.get());
+    const metrics = await fetchMetrics(cluster, store.get());
+    latencies.addSample(
+      new Map(
+        [...metrics].map(([id, rows]) => [id, rows?.filter(([name]) => name.includes('command_seconds')) ?? null]),
+      ),
+    );
+    messagesByShard = countMessages([...metrics.values()].flatMap((rows) => rows ?? []));
+  };
+  const timers = [setInterval(() => void sample(), SAMPLE_INTERVAL_MS), setInterval(draw, DRAW_INTERVAL_MS)];
+  draw();
+  try {
+    await once(exit.signal, 'abort');
+  } finally {
+    for (const timer of timers) clearInterval(timer);
+    for (const unsubscribe of unsubscribers) unsubscribe?.();
+    store.close();
+    canvas.close();
+  }
+}
+
+/** Fetches the metrics of each node. The value is null for a node that does not respond in time. */
+async function fetchMetrics(cluster: Cluster, state: ScreenState): Promise<Map<string, readonly MetricRow[] | null>> {
+  const requests = sortedNodes(state).map(async (node) => {
+    if (!isLive(state, node)) return [node.id, null] as const;
+    const query = (pattern: string) =>
+      cluster.admin('metrics', { pattern }, { node: node.id, timeout_ms: METRICS_TIMEOUT_MS });
+    try {
+      const responses = await Promise.all([query('command_seconds_*'), query('queue_messages')]);
+      return [node.id, responses.flatMap(({ value }) => value as MetricRow[])] as const;
+    } catch {
+      return [node.id, null] as const;
+    }
+  });
+  return new Map(await Promise.all(requests));
+}
+
+const BARS_MAX = 4;
+
+/** Counts the messages of the fullest shards, including in-flight messages and dead letters. All replicas agree. */
+function countMessages(rows: readonly MetricRow[]): ChartBar[] {
+  const shards = new Map<string, number>();
+  for (const [name, { group = '' }, value] of rows)
+    if (name.endsWith('queue_messages')) shards.set(group, Math.max(value, shards.get(group) ?? 0));
+  return [...shards]
+    .filter(([, value]) => value > 0)
+    .sort(([, a], [, b]) => b - a)
+    .slice(0, BARS_MAX);
+}
+
+function countCacheLinesByState(state: ScreenState): ChartBar[] {
+  const caches = sortedNodes(state).flatMap((node) => (isLive(state, node) ? (node.told.cache ?? []) : []));
+  const sumOf = (name: 'modified' | 'exclusive' | 'shared' | 'invalid') =>
+    caches.reduce((sum, cache) => sum + cache[name], 0);
+  return [
+    ['M', sumOf('modified')],
+    ['E', sumOf('exclusive')],
+    ['S', sumOf('shared')],
+    ['I', sumOf('invalid')],
+  ];
+}
+
+const NODE_COLUMNS = [
+  ['NODE', 6, 'left'],
+  ['ROLE', 12, 'left'],
+  ['TERM', 5, 'right'],
+  ['COMMIT', 9, 'right'],
+  ['LAG', 6, 'right'],
+  ['LEADS', 7, 'right'],
+  ['', 30, 'left'],
+] as const;
+
+export function buildFrame(
+  state: ScreenState,
+  theme: ReturnType<typeof createTheme>,
+  data: Pick<DashboardFrame, 'commits' | 'latencies' | 'messagesByShard'> & { logs: LogView },
+): DashboardFrame {
+  const nodes = sortedNodes(state).map((node) => describeNode(state, node, theme));
+  const rows = nodes.map((node) => [
+    node.id,
+    `${node.glyph} ${node.label}`,
+    formatCountOrDash(node.term),
+    formatCountOrDash(node.commit),
+    formatCountOrDash(node.lag),
+    node.ledCount === null ? '-' : `${node.ledCount}/${node.replicaCount}`,
+    node.faults || node.description,
+  ]);
+  const table: DashboardTable = { columns: NODE_COLUMNS, rows };
+  const { label, texts } = summarizeHealth(state);
+  return {
+    title: `concord ${clusterTitle(state)}   ${label}${texts[0]}`,
+    commits: data.commits,
+    latencies: data.latencies,
+    nodes: table,
+    messagesByShard: data.messagesByShard,
+    cacheLinesByState: countCacheLinesByState(state),
+    logs: { label: `${data.logs.label}   l level  n node  q quit`, lines: data.logs.lines() },
+  };
+}

@@ -1,0 +1,94 @@
+/** The `doctor` checks for certificate files, CA rotation and users' secrets. Pure. */
+import { findLockedOutUsers, joinNames } from '../../../protocol/tls/authorities.js';
+import {
+  type AuthorityStatus,
+  describeAuthority,
+  shortId,
+  trustedAuthorities,
+  usersNeedingSecret,
+} from '../../health/certificate-authorities.js';
+import { formatList } from '../../syntax/names.js';
+import { type DoctorFinding, warningFinding } from './findings.js';
+
+export interface AuthorityReport {
+  readonly findings: readonly DoctorFinding[];
+  /** The progress of a CA rotation that has no problems. */
+  readonly notes: readonly string[];
+}
+
+export function buildAuthorityReport(status: AuthorityStatus): AuthorityReport {
+  const reloadFindings = status.nodes.flatMap(({ id, refusal }) => {
+    const remedy =
+      'fix the certificate files: the node reloads them every minute, and a restart would fail until they are fixed';
+    return refusal === null ? [] : [warningFinding(`${id} keeps its previous certificate: ${refusal}`, remedy)];
+  });
+  const { findings, notes } = status.next === null ? checkSteadyState(status) : checkRotation(status, status.next);
+  return { findings: [...reloadFindings, ...checkLockouts(status), ...findings], notes };
+}
+
+function checkLockouts({ nodes, users }: AuthorityStatus): DoctorFinding[] {
+  const affected = nodes.map(({ id, served }) => ({ id, names: findLockedOutUsers(served, users) }));
+  const names = [...new Set(affected.flatMap(({ names }) => names))];
+  if (names.length === 0) return [];
+  const ids = formatList(affected.filter(({ names }) => names.length > 0).map(({ id }) => id));
+  return [
+    warningFinding(
+      `the login secrets of ${joinNames(names)} are for another CA than the certificate of ${ids}, so these users cannot connect there`,
+      'run `concord user NAME secret` for each user, or `concord user NAME remove` if the user is no longer needed, or restore the previous certificate',
+    ),
+  ];
+}
+
+function checkRotation(status: AuthorityStatus, next: string): AuthorityReport {
+  const name = describeAuthority(status, next);
+  const untrusting = status.nodes.filter(({ trusted }) => !trusted.some(({ id }) => id === next)).map(({ id }) => id);
+  const usersWithoutSecret = usersNeedingSecret(next, status);
+  const isRenewal = status.nodes.some(({ renewal }) => renewal === next);
+  const findings: DoctorFinding[] = [];
+  if (untrusting.length > 0) {
+    const remedy = isRenewal
+      ? 'run `concord certs renew` again'
+      : 'add the new CA to the `ca` file of those nodes before any node gets a certificate signed by it';
+    findings.push(warningFinding(`the new CA ${name} is not trusted by ${formatList(untrusting)}`, remedy));
+  }
+  if (usersWithoutSecret.length > 0)
+    findings.push(
+      warningFinding(
+        `the new CA is ${name}, but these users have no login secret for it yet: ${joinNames(usersWithoutSecret)}`,
+        'run `concord user NAME secret` for each user, and give their clients the new secret in addition to the current one',
+      ),
+    );
+  const pendingNodes = formatList(status.nodes.filter(({ served }) => !served.includes(next)).map(({ id }) => id));
+  const step = isRenewal ? 'run `concord certs renew --yes`' : `install certificates signed by it on ${pendingNodes}`;
+  const note = `all users have a secret for the new CA ${name}; once their clients have the new secrets, ${step}`;
+  return { findings, notes: findings.length === 0 ? [note] : [] };
+}
+
+function checkSteadyState(status: AuthorityStatus): AuthorityReport {
+  const { nodes, users, current } = status;
+  if (nodes.some(({ root }) => root !== current)) {
+    const issuers = nodes.map(({ id, root }) => `${id} ${describeAuthority(status, root)}`).join(', ');
+    const remedy = 'install a certificate signed by the new CA on the remaining nodes';
+    return { findings: [warningFinding(`nodes have certificates from different CAs: ${issuers}`, remedy)], notes: [] };
+  }
+  const name = describeAuthority(status, current);
+  const served = nodes.flatMap((node) => node.served);
+  // A secret that pins an intermediate or cross-signed certificate works only while that stays in the chain.
+  const indirectUsers = users
+    .filter(
+      ([, ids]) => ids.every((id) => id !== null && id !== current) && ids.some((id) => served.includes(id ?? '')),
+    )
+    .map(([user]) => user);
+  if (indirectUsers.length > 0) {
+    const problem = `the login secrets of ${joinNames(indirectUsers)} pin an intermediate or cross-signed certificate instead of the root CA ${name}, so they stop working if that certificate leaves the chain`;
+    return {
+      findings: [
+        warningFinding(problem, 'run `concord user NAME secret` for each user before the certificate chain changes'),
+      ],
+      notes: [],
+    };
+  }
+  const otherCas = trustedAuthorities(status).filter(({ id }) => id !== current);
+  const note = `all nodes have a certificate from the CA ${name}; the \`ca\` file also trusts ${joinNames(otherCas.map(({ id }) => shortId(id)))}`;
+  return { findings: [], notes: otherCas.length > 0 ? [note] : [] };
+}

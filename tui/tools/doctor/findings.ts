@@ -1,0 +1,178 @@
+/** Derives the problems of a machine or cluster, and their remedies, from collected facts. Pure. */
+
+import { formatLatency, formatSize } from '../../format/format.js';
+import type { ClusterStatus } from '../../health/cluster-status.js';
+import { findProblems, RENEW_ADVICE } from '../../health/problems.js';
+
+/** An `error` means that something does not work. A `warning` means that it works but needs attention. */
+export interface DoctorFinding {
+  readonly severity: 'warning' | 'error';
+  readonly what: string;
+  readonly mend: string;
+}
+
+export interface DiskFacts {
+  readonly directory: string;
+  readonly free: number;
+  readonly total: number;
+  /** The data on a `memory` file system is lost when the machine stops. */
+  readonly kind: 'local' | 'network' | 'memory';
+  /** Measured fsync latencies. Empty if the current user cannot write to the directory. */
+  readonly syncs_ms: readonly number[];
+}
+
+export interface NodeFacts {
+  readonly id: string;
+  readonly isResponding: boolean;
+  /** Why the node could not listen on its ports. Checked only if the node does not respond. */
+  readonly portErrors: readonly string[];
+  readonly openFileLimit: number | null;
+}
+
+export interface MachineFacts {
+  readonly configPath: string;
+  /** Why a node cannot start with this configuration, or '' if it is valid. */
+  readonly configError: string;
+  readonly nodes: readonly NodeFacts[];
+  /** The settings that apply to each node on the machine. */
+  readonly settings: {
+    readonly memory_budget: number;
+    readonly log_budget: number;
+    readonly connections: number;
+  };
+  /** Null if the file system of the data directory cannot be inspected. */
+  readonly disk: DiskFacts | null;
+  /** Memory available to all nodes on the machine, in bytes. */
+  readonly memory: number;
+  readonly isClockSynced: boolean | null;
+  /** In ms since the Unix epoch, or null if there is no certificate. */
+  readonly certificateExpiresAt: number | null;
+}
+
+/** A higher median fsync latency is reported, because every command waits for an fsync. */
+const MEDIAN_SYNC_MS_MAX = 20;
+/** The p99 fsync latency threshold, which matches the monitoring alert. */
+const P99_SYNC_SECONDS_MAX = 0.1;
+const NODE_OVERHEAD_BYTES = 100 * 2 ** 20;
+/** File descriptors that a node needs besides established connections: files and pending handshakes. */
+const RESERVED_DESCRIPTORS = 384;
+const NTP_REMEDY = 'run `timedatectl set-ntp true`, or install chrony';
+const WEEK_MS = 7 * 86_400_000;
+
+/** `now` is in ms since the Unix epoch. */
+export function diagnoseMachine(facts: MachineFacts, now: number): DoctorFinding[] {
+  const { configPath, configError, nodes, disk, isClockSynced } = facts;
+  return [
+    ...(configError === ''
+      ? []
+      : [errorFinding(configError, `fix ${configPath}: the node cannot start with this configuration`)]),
+    ...nodes.flatMap(({ id, portErrors }) =>
+      portErrors.map((reason) =>
+        errorFinding(
+          reason,
+          `unless the process on that port is ${id} itself, free the port or set another address in ${configPath}`,
+        ),
+      ),
+    ),
+    ...(disk === null ? [] : checkDisk(disk, facts.settings.log_budget * Math.max(1, nodes.length))),
+    ...checkMemory(facts),
+    ...nodes.flatMap((node) => checkOpenFileLimit(node, facts.settings.connections)),
+    ...(isClockSynced === false
+      ? [warningFinding('the clock of this machine is not synchronized by NTP', NTP_REMEDY)]
+      : []),
+    ...checkCertificateExpiry(facts, now),
+  ];
+}
+
+function checkDisk({ directory, free, total, kind, syncs_ms }: DiskFacts, required: number): DoctorFinding[] {
+  const medianSync_ms = [...syncs_ms].sort((a, b) => a - b)[Math.floor(syncs_ms.length / 2)];
+  const moveRemedy = 'move the data directory to a local disk';
+  const findings: DoctorFinding[] = [];
+  const warn = (what: string, mend: string) => findings.push(warningFinding(what, mend));
+  if (free < required)
+    warn(
+      `low disk space for ${directory}: ${formatSize(free)} of ${formatSize(total)} free, but the Raft logs alone can take ${formatSize(required)}`,
+      'free or add disk space, or lower log_budget; do not delete anything inside the data directory',
+    );
+  if (kind === 'network') warn(`${directory} is on a network file system`, moveRemedy);
+  if (kind === 'memory')
+    warn(`${directory} is on an in-memory file system: its data is lost when this machine stops`, moveRemedy);
+  if (medianSync_ms === undefined)
+    warn(`disk latency was not measured: this user cannot write to ${directory}`, 'run `sudo concord doctor`');
+  else if (medianSync_ms > MEDIAN_SYNC_MS_MAX)
+    warn(
+      `slow disk: the median fsync takes ${formatLatency(medianSync_ms)}, and every command waits for an fsync`,
+      'check what else writes to this disk, or move the data directory to a local SSD',
+    );
+  return findings;
+}
+
+function checkMemory({ configPath, nodes, settings, memory }: MachineFacts): DoctorFinding[] {
+  const required = nodes.length * (settings.memory_budget + NODE_OVERHEAD_BYTES);
+  if (required <= memory) return [];
+  const what = `with the current memory_budget, the nodes on this machine can use ${formatSize(required)} of memory, but it has only ${formatSize(memory)}`;
+  return [warningFinding(what, `lower memory_budget in ${configPath}`)];
+}
+
+function checkOpenFileLimit({ id, openFileLimit }: NodeFacts, connections: number): DoctorFinding[] {
+  if (openFileLimit === null || openFileLimit >= connections + RESERVED_DESCRIPTORS) return [];
+  const what = `the open file limit of ${id} is ${openFileLimit}, which is too low for ${connections} connections`;
+  const required = connections + RESERVED_DESCRIPTORS;
+  return [
+    warningFinding(
+      what,
+      `set LimitNOFILE=65536 in the node's systemd unit, or run \`ulimit -n ${required}\` before you start the node`,
+    ),
+  ];
+}
+
+/** Checks expiry only if no local node responds, because a running node reports its own certificate. */
+function checkCertificateExpiry(
+  { nodes, certificateExpiresAt: expiresAt }: MachineFacts,
+  now: number,
+): DoctorFinding[] {
+  if (expiresAt === null || expiresAt - now > WEEK_MS || nodes.some(({ isResponding }) => isResponding)) return [];
+  const day = new Date(expiresAt).toISOString().slice(0, 10);
+  return expiresAt <= now
+    ? [errorFinding(`the certificate expired on ${day}: new connections fail`, RENEW_ADVICE)]
+    : [warningFinding(`the certificate expires on ${day}`, RENEW_ADVICE)];
+}
+
+export function diagnoseCluster(status: ClusterStatus, p99SyncSeconds: ReadonlyMap<string, number>): DoctorFinding[] {
+  return [
+    ...findProblems(status).map(({ description, cause, remedy, isOutage }) =>
+      (isOutage ? errorFinding : warningFinding)(
+        cause === undefined ? description : `${description}: ${cause}`,
+        remedy,
+      ),
+    ),
+    ...checkVersions(status),
+    ...[...p99SyncSeconds]
+      .filter(([, seconds]) => seconds > P99_SYNC_SECONDS_MAX)
+      .map(([id, seconds]) =>
+        warningFinding(
+          `slow disk on ${id}: p99 fsync latency is at least ${formatLatency(seconds * 1000)}`,
+          "check what else writes to the node's disk, or move its data directory to a local SSD",
+        ),
+      ),
+  ];
+}
+
+function checkVersions({ members }: ClusterStatus): DoctorFinding[] {
+  const versions = new Map<string, string[]>();
+  for (const { id, state } of members)
+    if (state !== null) versions.set(state.version, [...(versions.get(state.version) ?? []), id]);
+  if (versions.size < 2) return [];
+  const versionList = [...versions].map(([version, ids]) => `${ids.join(' ')} ${version}`).join(', ');
+  return [
+    warningFinding(`members run different versions: ${versionList}`, 'finish the rolling upgrade, one node at a time'),
+  ];
+}
+
+export function errorFinding(what: string, mend: string): DoctorFinding {
+  return { severity: 'error', what, mend };
+}
+
+export function warningFinding(what: string, mend: string): DoctorFinding {
+  return { severity: 'warning', what, mend };
+}

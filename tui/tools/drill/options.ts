@@ -1,0 +1,30 @@
+/** The subcommand `concord drill` and its options. */
+import { Command } from 'commander';
+import { addGlobalOptions } from '../../config/global-options.js';
+
+export interface DrillOptions {
+  /** Path of the file for the results as JUnit XML; null writes no such file. */
+  readonly junit: string | null;
+  readonly recordings: string;
+}
+
+export const DRILL_DEFAULTS: DrillOptions = { junit: null, recordings: '.' };
+
+export function createDrillCommand(): Command {
+  const command = new Command('drill')
+    .description('inject faults into a cluster under load, and check its guarantees')
+    .argument('<file...>', 'batch files that describe the faults: YAML or JSON')
+    .option('--junit <file>', 'write the results to this file as JUnit XML')
+    .option('--recordings <folder>', 'directory for the recordings of the drills (default: the current directory)')
+    .addHelpText('after', `\n${HELP}`);
+  return addGlobalOptions(command);
+}
+
+const HELP = [
+  'While each batch file runs, two clients produce and consume messages, compete for',
+  'a lock, write a key and read it from every node. The report shows the longest',
+  'outage, the failed and retried requests, and any violated guarantee.',
+  '`concord replay` opens the recording of a drill at its first failure.',
+  'Exit codes: 0 all drills passed, 1 a drill failed, 2 invalid file, 3 cluster',
+  'unreachable, 130 interrupted. See configs/drills/ for examples.',
+].join('\n');

@@ -1,0 +1,150 @@
+/** Formats the result of a drill as text, JSON and JUnit XML. It performs no I/O. */
+
+import { renderJson } from '../../line-mode/render.js';
+import { formatElapsed } from '../batch/attempt.js';
+import { formatCountOf } from '../batch/report-text.js';
+import { createSyntheticReply, type StepResult } from '../batch/step-result.js';
+import { type DrillFindings, isUpheld } from './checker.js';
+
+export interface DrillResult extends DrillFindings {
+  readonly drill: string;
+  readonly file: string;
+  readonly ms: number;
+  /** The longest outage with which the drill still passes. */
+  readonly allowed_ms: number;
+  readonly steps: number;
+  /** Descriptions of the drill's failed steps. */
+  readonly missed: readonly string[];
+  /** When each failed step ended, relative to the start of the drill's steps. */
+  readonly missed_ms: readonly number[];
+}
+
+/** An outage, violation or failed step of a drill. `at_ms` is relative to the start of the drill's steps. */
+export interface DrillFailure {
+  readonly at_ms: number;
+  readonly text: string;
+}
+
+/** Returns all failures of a drill in chronological order. */
+export function listFailures({ outages, allowed_ms, promises, missed, missed_ms }: DrillResult): DrillFailure[] {
+  const longOutages = outages.filter(({ ms }) => ms > allowed_ms);
+  return [
+    ...longOutages.map(({ verb, ms, from_ms }) => ({
+      at_ms: from_ms,
+      text: `no ${verb} request succeeded for the next ${formatElapsed(ms)}`,
+    })),
+    ...promises.flatMap(({ broken, broken_ms }) => broken.map((text, i) => ({ at_ms: broken_ms[i] ?? 0, text }))),
+    ...missed.map((text, i) => ({ at_ms: missed_ms[i] ?? 0, text: `step failed: ${text}` })),
+  ].sort((a, b) => a.at_ms - b.at_ms);
+}
+
+interface DrillCheck {
+  readonly name: string;
+  readonly passed: boolean;
+  readonly detail: string;
+}
+
+export function hasPassed(result: DrillResult): boolean {
+  return listChecks(result).every(({ passed }) => passed);
+}
+
+/** `recording` is the path of the drill's recording, or '' if there is none. */
+export function formatDrillText(result: DrillResult, recording = ''): string {
+  const { drill, ms, calls, failed, retried, errors } = result;
+  const codes = Object.entries(errors).map(([code, count]) => `${code} ${count}`);
+  const failureSummary = failed === 0 ? '' : `, ${failed} failed (${codes.join(', ')}), ${retried} retried`;
+  const checks = listChecks(result).map(({ name, passed, detail }) => [name, `${passed ? 'ok  ' : 'FAIL'} ${detail}`]);
+  const [first] = listFailures(result);
+  const firstFailure = first === undefined ? '' : `, at ${(first.at_ms / 1000).toFixed(1)} s: ${first.text}`;
+  const replay = recording === '' ? [] : [['recording', `     concord replay ${recording}${firstFailure}`]];
+  const rows = [['background requests', `     ${calls}${failureSummary}`], ...checks, ...replay];
+  const width = Math.max(...rows.map(([name = '']) => name.length));
+  const lines = rows.map(([name = '', detail]) => `  ${name.padEnd(width)}  ${detail}`);
+  return [`${drill}: ${hasPassed(result) ? 'passed' : 'FAILED'}, ${formatElapsed(ms)}`, ...lines].join('\n');
+}
+
+export function formatDrillJson(result: DrillResult): string {
+  const passed = hasPassed(result);
+  const report = {
+    ...result,
+    promises: result.promises.map((guarantee) => ({ ...guarantee, kept: isUpheld(guarantee) })),
+  };
+  return renderJson({
+    ...createSyntheticReply(`drill ${result.file}`, result.ms),
+    ok: passed,
+    result: { passed, ...report },
+  });
+}
+
+export function describeFailedStep({ reply, reason, step, expected }: StepResult): string {
+  const actual = reply.error === null ? JSON.stringify(reply.result) : `${reply.error.code} ${reply.error.message}`;
+  const expectation = expected === null ? '' : `, expected ${JSON.stringify(expected)}`;
+  return `line ${step.location.line}: ${reply.command}: ${reason ?? `${actual}${expectation}`}`;
+}
+
+export interface DrillError {
+  readonly drill: string;
+  readonly file: string;
+  readonly error: string;
+}
+
+/** Formats drills as JUnit XML, with a test suite for each drill and a test case for each of its checks. */
+export function formatJunit(drills: readonly (DrillResult | DrillError)[]): string {
+  const suites = drills.map((drill) => {
+    const name = quoteAttribute(drill.drill);
+    if ('error' in drill) {
+      const errorElement = `<error message=${quoteAttribute(drill.error)}/>`;
+      return `  <testsuite name=${name} tests="1" failures="0" errors="1" time="0">\n    <testcase classname=${name} name="played">${errorElement}</testcase>\n  </testsuite>`;
+    }
+    const checks = listChecks(drill);
+    const cases = checks.map(({ name: check, passed, detail }) => {
+      const start = `    <testcase classname=${name} name=${quoteAttribute(check)} time="0"`;
+      return passed ? `${start}/>` : `${start}><failure message=${quoteAttribute(detail)}/></testcase>`;
+    });
+    const failures = checks.filter(({ passed }) => !passed).length;
+    const time = (drill.ms / 1000).toFixed(3);
+    const openingTag = `  <testsuite name=${name} tests="${checks.length}" failures="${failures}" errors="0" time="${time}">`;
+    return [openingTag, ...cases, '  </testsuite>'].join('\n');
+  });
+  return ['<?xml version="1.0" encoding="UTF-8"?>', '<testsuites name="drills">', ...suites, '</testsuites>', ''].join(
+    '\n',
+  );
+}
+
+function listChecks({ outages, allowed_ms, promises, steps, missed }: DrillResult): DrillCheck[] {
+  const [longest] = outages;
+  const descriptions = outages.map(({ verb, ms, from_ms }, i) => {
+    const from = i === 0 ? ` starting at ${(from_ms / 1000).toFixed(1)} s` : '';
+    return `${verb} ${formatElapsed(ms)}${from}`;
+  });
+  return [
+    {
+      name: 'longest time without service',
+      passed: longest !== undefined && longest.ms <= allowed_ms,
+      detail: `${descriptions.join(', ')}; ${formatElapsed(allowed_ms)} allowed`,
+    },
+    ...promises.map((guarantee) => ({
+      name: guarantee.promise,
+      passed: isUpheld(guarantee),
+      detail:
+        guarantee.broken.length > 0
+          ? guarantee.broken.join('; ')
+          : guarantee.checked === 0
+            ? 'not checked: no request succeeded'
+            : `${guarantee.checked} responses checked`,
+    })),
+    {
+      name: 'timeline',
+      passed: missed.length === 0,
+      detail: missed.length === 0 ? formatCountOf(steps, 'step') : missed.join('; '),
+    },
+  ];
+}
+
+/** Quotes and escapes an XML attribute value, replacing characters that XML does not allow. */
+function quoteAttribute(text: string): string {
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: XML has no way to write them.
+  const clean = text.replace(/[\u0000-\u0008\u000b\u000c\u000e-\u001f\ufffe\uffff]|\p{Surrogate}/gu, '\uFFFD');
+  const escaped = clean.replace(/[&<>"\n\r\t]/g, (character) => `&#${character.charCodeAt(0)};`);
+  return `"${escaped}"`;
+}

@@ -1,0 +1,88 @@
+/** The subcommand `concord with-lock` and its options. */
+import { Command, InvalidArgumentError, Option } from 'commander';
+import { type LockMode, WAIT_MS } from '../../../protocol/client/index.js';
+import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
+import { addGlobalOptions } from '../../config/global-options.js';
+import { DURATION_MS_MAX } from '../../syntax/limits.js';
+import { LOCK_MODE_HELP } from '../../syntax/locks.js';
+import { parseDuration, parseWaitTime } from '../../syntax/value.js';
+
+const NOTE_LENGTH_MAX = LOCK_SERVICE.limits.note_length_max.value;
+
+/** The options that are specific to `with-lock`. All times are in ms. */
+export interface WithLockOptions {
+  readonly mode: LockMode;
+  /** How long to wait for the lock; 0 fails immediately if it is held. */
+  readonly wait: number;
+  /** The lock is lost after this time; 0 holds it until the program exits. */
+  readonly hold: number;
+  /** How long the lock stays unavailable to other sessions after this process has died. */
+  readonly delay: number;
+  readonly note: string;
+  /** Time between SIGTERM and SIGKILL if the lock is lost. */
+  readonly killAfter: number;
+}
+
+export const WITH_LOCK_DEFAULTS: WithLockOptions = {
+  mode: 'x',
+  wait: WAIT_MS,
+  hold: 0,
+  delay: 0,
+  note: '',
+  killAfter: 10_000,
+};
+
+export function createWithLockCommand(): Command {
+  const mode = new Option('--mode <mode>', 'lock mode: x exclusive, u update or s shared (default: x)');
+  const command = new Command('with-lock')
+    .description('run a program while holding a lock')
+    .usage('[options] <lock> -- <program...>')
+    .argument('<lock>', 'the name of the lock')
+    .argument('<program...>', 'the program to run and its arguments, after --')
+    .addOption(mode.choices(Object.keys(LOCK_MODE_HELP)))
+    .option(
+      '--wait <time>',
+      'how long to wait for the lock; 0 fails immediately if it is held (default: 30s)',
+      parseWait,
+    )
+    .option(
+      '--hold <time>',
+      'maximum time to hold the lock, even if the program is still running (default: no limit)',
+      duration,
+    )
+    .option('--delay <time>', 'how long the lock stays unavailable to others if with-lock dies (default: 0)', duration)
+    .option('--note <text>', 'text to show with the holder in `concord lock`', parseNote)
+    .option('--kill-after <time>', 'time between SIGTERM and SIGKILL if the lock is lost (default: 10s)', parseWait)
+    .addHelpText('after', `\n${HELP}`);
+  return addGlobalOptions(command);
+}
+
+const HELP = [
+  'The program receives CONCORD_FENCE (lock:token), CONCORD_LOCK and CONCORD_TOKEN',
+  'in its environment. Pass CONCORD_FENCE to the resource that the lock protects:',
+  'only fencing stops a holder that has lost the lock and not yet noticed.',
+  '',
+  'Signals are forwarded to the program and its descendants. The lock is released',
+  'when the program exits. If the lock is lost, these processes get SIGTERM, and',
+  'SIGKILL after --kill-after. If with-lock is killed or stays stopped, a watchdog',
+  'process terminates them, and sends SIGKILL before the lock can expire.',
+  '',
+  "Exit codes: the program's own, or 128+n if signal n ended it; 1 with LOCK_LOST",
+  'on stderr if the lock was lost; 126 if the program cannot be run; 127 if it is',
+  'not found. If the program was not started: 1 lock not acquired, 2 usage error,',
+  '3 cluster unreachable, 130 interrupted.',
+].join('\n');
+
+const parseWait = (text: string) => duration(text, parseWaitTime(text));
+
+function duration(text: string, ms = parseDuration(text)): number {
+  if (ms === undefined || ms > DURATION_MS_MAX)
+    throw new InvalidArgumentError('Expected a duration such as 200ms, 5s or 2m.');
+  return ms;
+}
+
+function parseNote(text: string): string {
+  if (text.length > NOTE_LENGTH_MAX)
+    throw new InvalidArgumentError(`A note can have at most ${NOTE_LENGTH_MAX} characters.`);
+  return text;
+}

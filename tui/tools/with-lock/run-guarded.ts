@@ -1,0 +1,117 @@
+/** Runs a program while a lock is held. If the lock is lost, terminates the program and all its descendants. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { constants } from 'node:os';
+import type { Lock } from '../../../protocol/client/types.js';
+import { ignoringSighup } from '../../platform/nohup.js';
+import { identifyProcess, ProcessTree } from './process-tree.js';
+import { Watchdog } from './watchdog.js';
+
+export interface GuardOptions {
+  readonly environment: NodeJS.ProcessEnv;
+  /** Time between SIGTERM and SIGKILL if the lock is lost. */
+  readonly killAfter_ms: number;
+  /** Remaining time for which the lock cannot go to another holder if this process dies now. Default: no limit. */
+  safeFor_ms?(): number;
+  readonly outlivesTerminal: boolean;
+  /** Calls `listener` with each signal to forward to the program. Returns a function that unsubscribes. */
+  onSignal(listener: (signal: NodeJS.Signals) => void): () => void;
+}
+
+export interface ProgramExit {
+  /** The program's exit code, 128 + n if signal n terminated it, or 126 or 127 if it never ran. */
+  readonly code: number;
+  /** Why the program never ran, or why the watchdog terminated it; otherwise null. */
+  readonly failure: string | null;
+}
+
+/** The conventional exit codes of shells. */
+const EXIT_CANNOT_RUN = 126;
+const EXIT_NOT_FOUND = 127;
+const EXIT_SIGNAL_BASE = 128;
+
+export type GuardingLock = Pick<Lock, 'name' | 'token' | 'fence' | 'signal'>;
+
+/** The environment variable whose unique value marks a program's processes: one value per nested `with-lock`. */
+const MARKER_VARIABLE = 'CONCORD_WITH_LOCK';
+
+const TERMINATION_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set(['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM']);
+
+/**
+ * Runs the program on this process's standard streams. Processes that it leaves behind keep running, unless a signal or
+ * the loss of the lock ended the program: then they are terminated first. Never rejects or releases the lock.
+ */
+export async function runGuarded(
+  lock: GuardingLock,
+  program: readonly string[],
+  options: GuardOptions,
+): Promise<ProgramExit> {
+  const [file = '', ...args] = options.outlivesTerminal ? ignoringSighup(program) : program;
+  const { name, token, fence } = lock;
+  const marker = randomUUID();
+  const markers = `${options.environment[MARKER_VARIABLE] ?? ''} ${marker}`.trim();
+  const lockVariables = {
+    CONCORD_LOCK: name,
+    CONCORD_TOKEN: String(token),
+    CONCORD_FENCE: fence,
+    [MARKER_VARIABLE]: markers,
+  };
+  let tree: ProcessTree | undefined;
+  let isExitRequested = false;
+  // Listen before spawning: the program must never run while a signal could terminate or stop only this process.
+  const stopForwarding = options.onSignal((signal) => {
+    isExitRequested ||= TERMINATION_SIGNALS.has(signal);
+    tree?.signal(signal);
+  });
+  const terminate = () => tree?.terminate(options.killAfter_ms);
+  let watchdogFailure: string | null = null;
+  // Start the watchdog first, so that the program never runs without it.
+  const watchdog = new Watchdog({
+    mark: marker,
+    killAfter_ms: options.killAfter_ms,
+    safeFor_ms: () => (lock.signal.aborted ? 0 : (options.safeFor_ms?.() ?? Number.POSITIVE_INFINITY)),
+    onFailure(message) {
+      watchdogFailure ??= message;
+      void terminate();
+    },
+  });
+  try {
+    const child = spawn(file, args, { stdio: 'inherit', env: { ...options.environment, ...lockVariables } });
+    const exited = waitForExit(child, file);
+    if (child.pid !== undefined) {
+      const root = identifyProcess(child.pid);
+      watchdog.watch(root);
+      tree = new ProcessTree(root, marker);
+    }
+    if (lock.signal.aborted || watchdogFailure !== null) void terminate();
+    else lock.signal.addEventListener('abort', terminate, { once: true });
+    const { code, failure, bySignal } = await exited;
+    tree?.onRootExit();
+    if (bySignal || isExitRequested || lock.signal.aborted || watchdogFailure !== null) await terminate();
+    return { code, failure: failure ?? watchdogFailure };
+  } catch (error) {
+    return toSpawnFailure(file, error as NodeJS.ErrnoException);
+  } finally {
+    lock.signal.removeEventListener('abort', terminate);
+    watchdog.dismiss();
+    stopForwarding();
+  }
+}
+
+function waitForExit(child: ChildProcess, file: string): Promise<ProgramExit & { readonly bySignal: boolean }> {
+  return new Promise((resolve) => {
+    child.once('error', (error) => resolve({ ...toSpawnFailure(file, error), bySignal: false }));
+    child.once('exit', (code, signal) => {
+      resolve({ code: code ?? signalExitCode(signal), failure: null, bySignal: signal !== null });
+    });
+  });
+}
+
+function toSpawnFailure(file: string, error: NodeJS.ErrnoException): ProgramExit {
+  if (error.code === 'ENOENT') return { code: EXIT_NOT_FOUND, failure: `program not found: ${file}` };
+  return { code: EXIT_CANNOT_RUN, failure: `cannot run ${file}: ${error.message}` };
+}
+
+function signalExitCode(signal: NodeJS.Signals | null): number {
+  return EXIT_SIGNAL_BASE + (signal === null ? 0 : constants.signals[signal]);
+}

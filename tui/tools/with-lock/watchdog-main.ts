@@ -1,0 +1,55 @@
+/** Entry point of the watchdog process, which terminates the program if `with-lock` dies or stays suspended. */
+import { machineUptimeMs } from '../../../protocol/platform/clock.js';
+import { ProcessTree } from './process-tree.js';
+import { ignoreSignals } from './signals.js';
+import type { WatchdogReport } from './watchdog.js';
+
+const TICK_MS = 100;
+/**
+ * After this many ticks without a report, `with-lock` counts as stopped. While it reports, it handles the loss of the
+ * lock itself. Ticks are counted instead of time, because a system sleep pauses both processes.
+ */
+const SILENT_TICKS_MAX = 7;
+/** A stopped `with-lock` may still continue, so its program gets SIGTERM only this long before SIGKILL. */
+const STOPPED_GRACE_MS = 1000;
+/** Time to find and kill the processes before the lock can expire. */
+const KILL_MARGIN_MS = 2 * TICK_MS;
+
+let report: WatchdogReport | undefined;
+let partialLine = '';
+let silentTicks = 0;
+let isTerminating = false;
+
+function remainingTime({ safeUntil_ms }: WatchdogReport): number {
+  return safeUntil_ms === null ? Number.POSITIVE_INFINITY : safeUntil_ms - KILL_MARGIN_MS - machineUptimeMs();
+}
+
+async function terminateProgram(): Promise<void> {
+  if (isTerminating) return;
+  isTerminating = true;
+  if (report !== undefined) {
+    const grace_ms = Math.max(0, Math.min(report.killAfter_ms, remainingTime(report)));
+    await new ProcessTree(report.root, report.mark).terminate(grace_ms);
+  }
+  process.exit(0);
+}
+
+// `pkill -f with-lock` and `killall node` must not kill the watchdog together with `with-lock`.
+process.title = 'lock-watchdog';
+ignoreSignals();
+process.stdout.on('error', () => {});
+process.stdin.setEncoding('utf8');
+process.stdin.on('data', (text: string) => {
+  const lines = (partialLine + text).split('\n');
+  partialLine = lines.pop() ?? '';
+  const last = lines.at(-1);
+  if (last !== undefined) report = JSON.parse(last) as WatchdogReport;
+  silentTicks = 0;
+});
+process.stdin.on('end', terminateProgram).on('error', terminateProgram);
+setInterval(() => {
+  if (isTerminating || report === undefined || ++silentTicks < SILENT_TICKS_MAX) return;
+  if (remainingTime(report) > Math.min(report.killAfter_ms, STOPPED_GRACE_MS)) return;
+  process.stdout.write('ending\n');
+  void terminateProgram();
+}, TICK_MS);
