@@ -16,7 +16,7 @@ const PROGRAMS = [
   'node/storage/store-worker.ts',
   'node/storage/store-probe.ts',
   // Tests start this program many times.
-  'test/terminal/fixture-screen.ts',
+  'test/support/tui/fixture-screen.ts',
 ];
 
 const NODE = {

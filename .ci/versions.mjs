@@ -6,17 +6,17 @@ import { readFileSync } from 'node:fs';
 
 const VERSIONS = [20, 22, 24];
 const files = [
-  'dist/test/unit/codec.test.js',
-  'dist/test/unit/connection-tcp.test.js',
-  'dist/test/unit/files.test.js',
-  'dist/test/unit/held-files.test.js',
-  'dist/test/unit/metrics-process.test.js',
-  'dist/test/unit/node-config.test.js',
-  'dist/test/unit/packed-rows.test.js',
-  'dist/test/unit/state-store.test.js',
-  'dist/test/unit/table.test.js',
-  'dist/test/unit/tcp.test.js',
-  'dist/test/integration/keeper-orders.test.js',
+  'dist/test/unit/protocol/encoding/codec.test.js',
+  'dist/test/unit/protocol/wire/connection-tcp.test.js',
+  'dist/test/unit/node/environment/files.test.js',
+  'dist/test/unit/node/faults/volatile-files.test.js',
+  'dist/test/unit/node/monitoring/metrics-process.test.js',
+  'dist/test/unit/node/config/node-config.test.js',
+  'dist/test/unit/node/environment/packed-rows.test.js',
+  'dist/test/unit/node/storage/state-store.test.js',
+  'dist/test/unit/node/engine/tables/table.test.js',
+  'dist/test/unit/protocol/platform/real-env.test.js',
+  'dist/test/integration/supervisor-commands.test.js',
   'dist/test/integration/line-mode.test.js',
   'dist/test/integration/with-lock.test.js',
 ];

@@ -1,7 +1,7 @@
 /** Runs the queries of the Grafana dashboard against Prometheus, as Grafana would. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { projectRoot } from '../mutations/source.js';
+import { projectRoot } from '../mutations/project-files.js';
 import type { Prometheus } from './prometheus.js';
 
 interface Panel {

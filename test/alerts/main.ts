@@ -9,11 +9,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { TestCluster } from '../integration/cluster.js';
-import { until } from '../integration/until.js';
-import { projectRoot } from '../mutations/source.js';
+import { projectRoot } from '../mutations/project-files.js';
 import { hasNodeCaughtUp } from '../soak/ready.js';
-import { BasicLoad } from '../upgrade/programs.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { until } from '../support/until.js';
+import { BasicLoad } from '../upgrade/basic-load.js';
 import { checkDashboardQueries } from './dashboard.js';
 import { type ActiveAlerts, Prometheus } from './prometheus.js';
 

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { until } from '../integration/until.js';
+import { until } from '../support/until.js';
 
 /** The names of the firing and pending alerts, without duplicates. */
 export interface ActiveAlerts {

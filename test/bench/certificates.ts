@@ -4,8 +4,8 @@
  */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { CertifiedCluster } from '../integration/certified-cluster.js';
-import { TestCluster } from '../integration/cluster.js';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import { TestCluster } from '../support/processes/cluster.js';
 
 const CLI_PATH = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const ROUNDS = 3;

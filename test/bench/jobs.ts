@@ -4,7 +4,7 @@
  * acknowledged. The queue configurations are interleaved.
  */
 import { encode } from '../../protocol/encoding/codec.js';
-import { ANN, createQueueShard, PRODUCER } from '../unit/work-shard.js';
+import { ANN, createQueueShard, PRODUCER } from '../support/services/queue-shard-fixture.js';
 
 const JOB_COUNT = 20_000;
 const ROUNDS = 7;

@@ -8,7 +8,7 @@ import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { parseAddress } from '../../protocol/platform/address.js';
-import { CertifiedCluster } from '../integration/certified-cluster.js';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 
 const SECONDS = 6;
 const FLOOD_IN_FLIGHT = 800;

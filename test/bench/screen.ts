@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { readProcessCpu } from '../../tui/tools/bench/measurement/proc.js';
-import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
+import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 const TUI_PATH = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const SECONDS = Number(process.argv[2] ?? 10);

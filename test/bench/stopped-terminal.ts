@@ -2,7 +2,7 @@
  * Suspends the TUI process of a cluster under load, and prints the cluster's throughput with the TUI running and
  * suspended. The first argument is the length of the suspension in seconds (default: 30).
  */
-import { measureStoppedTui, median } from '../integration/stopped-terminal.js';
+import { measureStoppedTui, median } from '../support/processes/stopped-tui.js';
 
 const seconds = Number(process.argv[2] ?? 30);
 const { running, stopped } = await measureStoppedTui(seconds * 1000);

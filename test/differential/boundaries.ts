@@ -4,8 +4,8 @@
  */
 import type { Field } from '../../protocol/encoding/fields.js';
 import type { DeclaredOperation } from '../../protocol/schema/operations.js';
-import type { ReplicaPair } from './pair.js';
-import { shapeOf } from './values.js';
+import type { ReplicaPair } from './replica-pair.js';
+import { shapeOf } from './value-generator.js';
 import type { DifferentialWorkload } from './workload.js';
 
 /** The indexes that lead to a number in a nested argument. In a list, the path uses the first item. */

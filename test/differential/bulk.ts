@@ -8,9 +8,9 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { DeclaredOperation } from '../../protocol/schema/operations.js';
 import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';
 import type { ClientRequest } from './clients.js';
-import type { RandomChoices } from './dice.js';
-import type { ReplicaPair } from './pair.js';
-import { shapeOf } from './values.js';
+import type { RandomChoices } from './random-choices.js';
+import type { ReplicaPair } from './replica-pair.js';
+import { shapeOf } from './value-generator.js';
 import type { DifferentialWorkload } from './workload.js';
 
 /** The limit that a bulk run tries to exceed: rows per response, bytes per frame, or items per encoded value. */

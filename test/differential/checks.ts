@@ -7,7 +7,7 @@ import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { type DeclaredOperation, ERROR_RESULT } from '../../protocol/schema/operations.js';
-import type { Row } from './store.js';
+import type { Row } from './row-store.js';
 
 /** An upper bound on the size of a reply message excluding its result, in bytes. */
 const REPLY_HEADER_BYTES = 64;

@@ -14,7 +14,7 @@ import {
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { encodeEnvelope } from '../../protocol/wire/envelope.js';
 import { checkDeclaredResult, checkDeliverable, formatValue } from './checks.js';
-import type { ReplicaPair } from './pair.js';
+import type { ReplicaPair } from './replica-pair.js';
 
 export interface ClientRequest {
   readonly declared: DeclaredOperation;

@@ -20,8 +20,8 @@ import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { QueueService } from '../../node/services/queues/queues.js';
 import { RESOURCE_KINDS } from '../../protocol/schema/primitives/permissions.js';
 import type { SimulatedClients } from './clients.js';
-import type { RandomChoices } from './dice.js';
-import type { ReplicaPair } from './pair.js';
+import type { RandomChoices } from './random-choices.js';
+import type { ReplicaPair } from './replica-pair.js';
 
 export const NODES = ['n1', 'n2', 'n3'] as const;
 

@@ -5,7 +5,7 @@ import { LOCK_LIMITS } from '../../node/services/locks/model.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
 import { SEMAPHORE_LIMITS } from '../../node/services/semaphores/semaphores.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
-import type { RandomChoices } from './dice.js';
+import type { RandomChoices } from './random-choices.js';
 
 /** Lowers a random subset of the state machines' limits enough for a short run to reach them. */
 export function pickLowLimits(random: RandomChoices): MachineLimits {

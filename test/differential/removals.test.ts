@@ -5,8 +5,8 @@ import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 import { declarationOf } from './clients.js';
-import { RandomChoices } from './dice.js';
-import { ReplicaPair } from './pair.js';
+import { RandomChoices } from './random-choices.js';
+import { ReplicaPair } from './replica-pair.js';
 import { ALL_OPERATIONS } from './run.js';
 import { DifferentialWorkload } from './workload.js';
 

@@ -16,7 +16,7 @@ import {
 import type { TableHashes } from '../../node/state-machine/digest.js';
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
-import { type Row, RowStore } from './store.js';
+import { type Row, RowStore } from './row-store.js';
 
 type LoggedEntry = readonly [entry: Buffer, position: LogPosition];
 

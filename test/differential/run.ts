@@ -7,9 +7,9 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { sendBoundaries } from './boundaries.js';
 import { BulkLoader, canGrow, type TargetLimit } from './bulk.js';
 import { declarationOf } from './clients.js';
-import { RandomChoices } from './dice.js';
 import { pickLowLimits } from './limits.js';
-import { ReplicaPair } from './pair.js';
+import { RandomChoices } from './random-choices.js';
+import { ReplicaPair } from './replica-pair.js';
 import { DifferentialWorkload, type WorkloadMix } from './workload.js';
 
 export const ALL_OPERATIONS: readonly DeclaredOperation[] = Object.keys(OPERATIONS).map((name) =>

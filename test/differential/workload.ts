@@ -5,10 +5,10 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';
 import { formatValue } from './checks.js';
 import { type ClientRequest, type ClientSession, declarationOf, type Exchange, SimulatedClients } from './clients.js';
-import type { RandomChoices } from './dice.js';
 import { HousekeepingGenerator, NODES } from './housekeeping.js';
-import type { ReplicaPair } from './pair.js';
-import { collectHints, type GeneratorOptions, type Hint, numberLabelsOf, ValueGenerator } from './values.js';
+import type { RandomChoices } from './random-choices.js';
+import type { ReplicaPair } from './replica-pair.js';
+import { collectHints, type GeneratorOptions, type Hint, numberLabelsOf, ValueGenerator } from './value-generator.js';
 
 /**
  * The operations and probabilities of one run. Mixes differ widely, because a feature that is always used hides the

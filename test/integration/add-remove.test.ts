@@ -10,8 +10,8 @@ import type { CommandContext } from '../../tui/connection/command-call.js';
 import { OwnLocks } from '../../tui/connection/own-locks.js';
 import { TargetSelection } from '../../tui/connection/selection.js';
 import type { Supervisor } from '../../tui/supervisor/types.js';
-import { type LocalCluster, useLocalCluster, waitForStates } from './local-cluster.js';
-import { until } from './until.js';
+import { type LocalCluster, useLocalCluster, waitForStates } from '../support/processes/local-cluster.js';
+import { until } from '../support/until.js';
 
 const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));
 

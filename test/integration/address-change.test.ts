@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { connect } from '../../protocol/client/index.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { writeCertificateFlags } from './certified-cluster.js';
-import { RealNode } from './real-node.js';
-import { until } from './until.js';
+import { writeCertificateFlags } from '../support/processes/certified-cluster.js';
+import { RealNode } from '../support/processes/real-node.js';
+import { until } from '../support/until.js';
 
 describe('node addresses @long', () => {
   let directory = '';

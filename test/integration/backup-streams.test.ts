@@ -12,13 +12,13 @@ import {
   readBackupRecords,
 } from '../../protocol/backup/backup-format.js';
 import type { Cluster } from '../../protocol/client/index.js';
-import { projectRoot } from '../mutations/source.js';
-import { PseudoTerminal } from '../terminal/pseudo-terminal.js';
-import { useClusters, useSharedCluster } from './cluster.js';
-import { expectRejection } from './local-cluster.js';
-import { queuesByShard, withRestoredNode } from './restored-node.js';
-import { runBash } from './shell.js';
-import { until } from './until.js';
+import { projectRoot } from '../mutations/project-files.js';
+import { useClusters, useSharedCluster } from '../support/processes/cluster.js';
+import { expectRejection } from '../support/processes/local-cluster.js';
+import { queuesByShard, withRestoredNode } from '../support/processes/restored-node.js';
+import { runBash } from '../support/processes/shell.js';
+import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
+import { until } from '../support/until.js';
 
 async function lastBackupTime(client: Cluster, node: string): Promise<number> {
   const { value } = await client.admin('metrics', { pattern: 'concord_last_backup_time_seconds' }, { node });

@@ -5,10 +5,10 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { type Cluster, type ConcordError, connect } from '../../protocol/client/index.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { useClusters } from './cluster.js';
-import { ChildProgram } from './program.js';
-import { RealNode } from './real-node.js';
-import { until } from './until.js';
+import { useClusters } from '../support/processes/cluster.js';
+import { ChildProgram } from '../support/processes/program.js';
+import { RealNode } from '../support/processes/real-node.js';
+import { until } from '../support/until.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 

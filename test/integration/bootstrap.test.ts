@@ -6,12 +6,12 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { hello } from '../unit/greetings.js';
-import { type TestCluster, useClusters, useSharedCluster } from './cluster.js';
-import { frameMessage, sendUntilClosed } from './raw-client.js';
-import { RealNode } from './real-node.js';
-import { EnqueueTraffic } from './traffic.js';
-import { until } from './until.js';
+import { type TestCluster, useClusters, useSharedCluster } from '../support/processes/cluster.js';
+import { frameMessage, sendUntilClosed } from '../support/processes/raw-client.js';
+import { RealNode } from '../support/processes/real-node.js';
+import { EnqueueTraffic } from '../support/processes/traffic.js';
+import { hello } from '../support/protocol/handshake-messages.js';
+import { until } from '../support/until.js';
 
 const SECTOR_BYTES = 512;
 

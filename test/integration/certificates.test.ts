@@ -6,10 +6,10 @@ import { expect } from 'chai';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
-import { TestCertificateAuthority } from '../authority.js';
-import { TestCluster } from './cluster.js';
-import { expectRejection } from './local-cluster.js';
-import { until } from './until.js';
+import { TestCertificateAuthority } from '../support/certificate-authority.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { expectRejection } from '../support/processes/local-cluster.js';
+import { until } from '../support/until.js';
 
 describe('nodes with certificates', () => {
   // The CA that signs the certificates of the nodes and clients.

@@ -3,9 +3,9 @@
  * runs longer.
  */
 import { expect } from 'chai';
-import { CATCH_UP_DEFAULTS, runCatchUp } from '../soak/away.js';
-import { MIB } from '../soak/figures.js';
-import { POWER_FAILURE_DEFAULTS, runPowerFailures } from '../soak/power.js';
+import { CATCH_UP_DEFAULTS, runCatchUp } from '../soak/follower-catch-up.js';
+import { MIB } from '../soak/measurements.js';
+import { POWER_FAILURE_DEFAULTS, runPowerFailures } from '../soak/power-failures.js';
 
 const NO_OUTPUT = () => {};
 

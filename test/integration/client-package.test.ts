@@ -18,8 +18,8 @@ import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { build } from 'esbuild';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
-import { projectRoot } from '../mutations/source.js';
-import { ChildProgram } from './program.js';
+import { projectRoot } from '../mutations/project-files.js';
+import { ChildProgram } from '../support/processes/program.js';
 
 /** Makes `require` reject ES modules, as Jest and Node.js 22.2 do. */
 const WITHOUT_REQUIRE_OF_MODULES = process.features.require_module ? ['--no-experimental-require-module'] : [];

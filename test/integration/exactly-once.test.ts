@@ -1,8 +1,8 @@
 /** Tests that no acknowledged message is lost, duplicated or reordered when real nodes fail under continuous load. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { type TestCluster, useClusters } from './cluster.js';
-import { EnqueueTraffic } from './traffic.js';
+import { type TestCluster, useClusters } from '../support/processes/cluster.js';
+import { EnqueueTraffic } from '../support/processes/traffic.js';
 
 /** Number of acknowledged enqueues required before and after each fault, so that the test is meaningful. */
 const ACKS_PER_PHASE = 300;

@@ -5,9 +5,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { decodeRecording } from '../../tui/screen/recording/recording-file.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
-import { projectRoot } from '../mutations/source.js';
-import { readCodeColumns } from '../unit/page.js';
-import { ChildProgram } from './program.js';
+import { projectRoot } from '../mutations/project-files.js';
+import { readCodeColumns } from '../support/docs/doc-pages.js';
+import { ChildProgram } from '../support/processes/program.js';
 
 const [EXAMPLE, CLI_PROGRAM, DRILLS] = ['protocol/client/example.mjs', 'dist/tui/main.js', 'configs/drills'].map(
   (path) => join(projectRoot(), path),

@@ -6,9 +6,9 @@ import type { Cluster, Fault, NodeState } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { executeLine } from '../../tui/commands/runtime/execute.js';
 import { ClusterHandle } from '../../tui/connection/cluster-handle.js';
-import { type TestCluster, useClusters, useSharedCluster } from './cluster.js';
-import { EnqueueTraffic } from './traffic.js';
-import { until } from './until.js';
+import { type TestCluster, useClusters, useSharedCluster } from '../support/processes/cluster.js';
+import { EnqueueTraffic } from '../support/processes/traffic.js';
+import { until } from '../support/until.js';
 
 /** Number of acknowledged enqueues required during each fault. */
 const ACKS_PER_FAULT = 200;

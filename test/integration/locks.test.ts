@@ -3,7 +3,7 @@
  */
 import { expect } from 'chai';
 import { runLockSoak, TTL_MS } from '../soak/locks.js';
-import { runStuckHolders } from '../soak/stuck.js';
+import { runStuckHolders } from '../soak/stuck-holders.js';
 
 describe('locks on real processes', function () {
   this.timeout(120_000);

@@ -7,7 +7,7 @@ import { expect } from 'chai';
 import { listMembers } from '../../protocol/client/admin/listings.js';
 import { connect } from '../../protocol/client/index.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { ChildProgram } from './program.js';
+import { ChildProgram } from '../support/processes/program.js';
 
 const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));

@@ -8,10 +8,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
-import { projectRoot } from '../mutations/source.js';
-import { CertifiedCluster } from './certified-cluster.js';
-import { ChildProgram } from './program.js';
-import { until } from './until.js';
+import { projectRoot } from '../mutations/project-files.js';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import { ChildProgram } from '../support/processes/program.js';
+import { until } from '../support/until.js';
 
 const GUIDES = 'protocol/client/docs';
 /** example.test.ts runs the migration guide, and the API reference has signatures instead of programs. */

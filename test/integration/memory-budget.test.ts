@@ -3,9 +3,9 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';
-import { MIB } from '../soak/figures.js';
-import { PeakUsage } from '../soak/memory.js';
-import { TestCluster } from './cluster.js';
+import { MIB } from '../soak/measurements.js';
+import { PeakUsage } from '../soak/peak-usage.js';
+import { TestCluster } from '../support/processes/cluster.js';
 
 const BUDGET_BYTES = 16 * MIB;
 /** A node needs about 100 MB in addition to its budget, and 100 MB more while it writes or replays its log. */

@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { useClusters } from './cluster.js';
-import { ChildProgram } from './program.js';
+import { useClusters } from '../support/processes/cluster.js';
+import { ChildProgram } from '../support/processes/program.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 

@@ -4,7 +4,7 @@ import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, wri
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
-import { projectRoot } from '../mutations/source.js';
+import { projectRoot } from '../mutations/project-files.js';
 
 const ROOT = projectRoot();
 const DIRECTORIES = ['.github', 'configs', 'node', 'protocol', 'test', 'tui'];

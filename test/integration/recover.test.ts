@@ -10,12 +10,12 @@ import { type Identity, readIdentity, writeIdentity } from '../../node/storage/i
 import { SECTOR_BYTES } from '../../node/storage/log-format.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';
-import { alterRow } from '../stored-rows.js';
-import { type TestCluster, useClusters } from './cluster.js';
-import { expectRejection } from './local-cluster.js';
-import { queuesByShard, withRestoredNode } from './restored-node.js';
-import { runBash } from './shell.js';
-import { until } from './until.js';
+import { type TestCluster, useClusters } from '../support/processes/cluster.js';
+import { expectRejection } from '../support/processes/local-cluster.js';
+import { queuesByShard, withRestoredNode } from '../support/processes/restored-node.js';
+import { runBash } from '../support/processes/shell.js';
+import { alterRow } from '../support/storage/stored-rows.js';
+import { until } from '../support/until.js';
 
 const peekBodies = async (client: Cluster, queue: string) =>
   (await client.queue(queue).peek({ n: 100 })).map(({ body }) => body);

@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster, Damage, NodeState } from '../../protocol/client/index.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { type TestCluster, useClusters } from './cluster.js';
-import { RealNode } from './real-node.js';
-import { until } from './until.js';
+import { type TestCluster, useClusters } from '../support/processes/cluster.js';
+import { RealNode } from '../support/processes/real-node.js';
+import { until } from '../support/until.js';
 
 /** Flags for small log and memory budgets, so that checkpoints and log compaction happen early. */
 const SMALL_BUDGET_FLAGS = ['--segment-bytes', '262144', '--log-budget', '1048576', '--memory-budget', '1048576'];

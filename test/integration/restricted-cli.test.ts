@@ -2,9 +2,9 @@
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { CertifiedCluster } from './certified-cluster.js';
-import { expectRejection } from './local-cluster.js';
-import { until } from './until.js';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import { expectRejection } from '../support/processes/local-cluster.js';
+import { until } from '../support/until.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 

@@ -10,9 +10,9 @@ import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import { expect } from 'chai';
 import { readProcFile } from '../../tui/platform/procfs.js';
-import { CertifiedCluster } from './certified-cluster.js';
-import { expectRejection } from './local-cluster.js';
-import { until } from './until.js';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import { expectRejection } from '../support/processes/local-cluster.js';
+import { until } from '../support/until.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 

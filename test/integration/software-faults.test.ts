@@ -5,10 +5,10 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { realFileSystem } from '../../node/environment/real-file-system.js';
 import { createLmdbStores } from '../../node/storage/lmdb-store.js';
-import { alterLastByte, alterRow } from '../stored-rows.js';
-import { type TestCluster, useClusters } from './cluster.js';
-import { ChildProgram } from './program.js';
-import { until } from './until.js';
+import { type TestCluster, useClusters } from '../support/processes/cluster.js';
+import { ChildProgram } from '../support/processes/program.js';
+import { alterLastByte, alterRow } from '../support/storage/stored-rows.js';
+import { until } from '../support/until.js';
 
 const CLI = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 

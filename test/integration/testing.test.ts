@@ -6,9 +6,9 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { JobNews } from '../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
-import { projectRoot } from '../mutations/source.js';
-import { ChildProgram } from './program.js';
-import { until } from './until.js';
+import { projectRoot } from '../mutations/project-files.js';
+import { ChildProgram } from '../support/processes/program.js';
+import { until } from '../support/until.js';
 
 const TESTING_MODULE = fileURLToPath(new URL('../../tui/testing.js', import.meta.url));
 

@@ -3,7 +3,7 @@
  */
 import { expect } from 'chai';
 import type { CallOptions, Cluster, NodeState } from '../../protocol/client/index.js';
-import { useSharedCluster } from './cluster.js';
+import { useSharedCluster } from '../support/processes/cluster.js';
 
 /** The injected delay, in ms. Far longer than any other step, even on a busy machine. */
 const SLOW_MS = 400;

@@ -17,7 +17,7 @@ import { undoQuarantine } from '../../node/startup/undo-quarantine.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { isUnknownCommand } from '../../protocol/errors.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { projectRoot } from '../mutations/source.js';
+import { projectRoot } from '../mutations/project-files.js';
 
 const FIXTURES = join(projectRoot(), 'test/unstartable');
 const CLUSTER = 'fixture';

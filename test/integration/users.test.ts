@@ -10,13 +10,13 @@ import { METRIC_PREFIX } from '../../protocol/schema/metrics.js';
 import { SecretNetwork } from '../../protocol/tls/secret-network.js';
 import { dial } from '../../protocol/wire/connection.js';
 import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
-import { LOGIN_METRICS } from '../unit/process-metrics.js';
-import { networkKnowing } from '../unit/trusting-network.js';
-import { CertifiedCluster } from './certified-cluster.js';
-import type { TestCluster } from './cluster.js';
-import { expectRejection } from './local-cluster.js';
-import { blockEventLoop } from './program.js';
-import { until } from './until.js';
+import { LOGIN_METRICS } from '../support/node/process-metrics.js';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import type { TestCluster } from '../support/processes/cluster.js';
+import { expectRejection } from '../support/processes/local-cluster.js';
+import { blockEventLoop } from '../support/processes/program.js';
+import { networkKnowing } from '../support/protocol/trusting-network.js';
+import { until } from '../support/until.js';
 
 /** Builds a client's hello message with the given secret. */
 function createHello(secret: string): MessageOf<'hello'> {

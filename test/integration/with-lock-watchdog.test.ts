@@ -4,9 +4,9 @@ import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { readProcFile } from '../../tui/platform/procfs.js';
-import { until } from './until.js';
+import { until } from '../support/until.js';
 
-const STUB = fileURLToPath(new URL('./stub-with-lock.js', import.meta.url));
+const STUB = fileURLToPath(new URL('../support/processes/stub-with-lock.js', import.meta.url));
 /**
  * Script that prints its process IDs and starts two hard-to-kill descendants: one ignores SIGTERM and has an empty
  * environment, the other is orphaned in another session.

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
-import { until } from './until.js';
+import { until } from '../support/until.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 

@@ -5,12 +5,12 @@
 import { createHash } from 'node:crypto';
 import { cpus } from 'node:os';
 import { Command, InvalidArgumentError } from 'commander';
-import { buildMutant, type MutantBuild } from './copy.js';
-import { MUTATIONS } from './mistakes.js';
+import { MUTATIONS } from './all-mutations.js';
+import { buildMutant, type MutantBuild } from './mutant-build.js';
 import type { DirectedTest, Mutation, SourceEdit } from './mutation.js';
-import { type DetectionResult, runDirectedTest, runSeeds } from './play.js';
-import { projectRoot } from './source.js';
-import { formatHeader, formatResultRow, formatSummary, type MutationResult } from './table.js';
+import { projectRoot } from './project-files.js';
+import { formatHeader, formatResultRow, formatSummary, type MutationResult } from './report.js';
+import { type DetectionResult, runDirectedTest, runSeeds } from './runner.js';
 
 /**
  * Seeds to run on the unmutated source, so that a harness that always fails is not mistaken for one that finds bugs.

@@ -8,7 +8,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const CLIENT = fileURLToPath(new URL('./client.py', import.meta.url));
 const build = resolve(fileURLToPath(new URL('../..', import.meta.url)), process.argv[2] ?? 'dist');
-const { TestCluster } = await import(pathToFileURL(resolve(build, 'test/integration/cluster.js')).href);
+const { TestCluster } = await import(pathToFileURL(resolve(build, 'test/support/processes/cluster.js')).href);
 
 const python = spawnSync('python3', ['--version'], { encoding: 'utf8' });
 if (python.status !== 0) {
@@ -53,7 +53,7 @@ function runWith(env, addresses) {
 /** Against nodes with a certificate, as a user who may use queues. */
 async function loggedIn() {
   const { CertifiedCluster } = await import(
-    pathToFileURL(resolve(build, 'test/integration/certified-cluster.js')).href
+    pathToFileURL(resolve(build, 'test/support/processes/certified-cluster.js')).href
   );
   const certified = await CertifiedCluster.make();
   try {

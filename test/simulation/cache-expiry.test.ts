@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { Cache, Cluster } from '../../protocol/client/types.js';
 import { collectKeys, passUntil, startCaches } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
-import { makeLeader } from './words.js';
+import { makeLeader } from './scenario-helpers.js';
 
 /** Tolerance for expiry times, which message delays make uncertain by a few milliseconds. */
 const MARGIN_MS = 30;

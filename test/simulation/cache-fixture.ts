@@ -1,7 +1,7 @@
 /** A simulated cluster of three nodes whose caches are ready, for the cache scenarios. */
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import { STEP_TIMEOUT_MS, startCluster } from './words.js';
+import { STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
 export interface CacheFixture {
   readonly cluster: SimulatedCluster;

@@ -8,7 +8,7 @@ import type { ArgumentOf } from '../../protocol/schema/operations.js';
 import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import { collectKeys, startCaches } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
-import { expectFailure, RawClient } from './words.js';
+import { expectFailure, RawClient } from './scenario-helpers.js';
 
 describe('cache limits', () => {
   let cluster: SimulatedCluster;

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { Cache, Cluster } from '../../protocol/client/types.js';
 import { startCaches } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
-import { expectFailure } from './words.js';
+import { expectFailure } from './scenario-helpers.js';
 
 describe('cache.update', () => {
   let cluster: SimulatedCluster;

@@ -8,15 +8,15 @@ import { withDecodedValue } from '../../protocol/coherence/wire.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LINE_OWNERSHIP, TAKE_MODE } from '../../protocol/schema/services/cache.js';
-import { CallChecker } from './calls.js';
+import { type CacheLoss, findCacheLosses, LOST_VERSIONS } from './cache-losses.js';
+import { CallChecker } from './call-checker.js';
 import type { SimulatedCluster } from './cluster.js';
 import { checkLinearizable } from './history/check.js';
 import { type HistoryOperation, type HistoryPoint, HistoryRecorder, UNKNOWN_ENDING } from './history/history.js';
-import { type VersionedKeyInput, type VersionedValue, versionedKeyModel } from './history/versions.js';
-import { type CacheLoss, findCacheLosses, LOST_VERSIONS } from './losses.js';
-import { InvariantViolation } from './promise.js';
-import type { Dice, SeedConfig } from './swarm.js';
-import type { ClientWorkload } from './workload.js';
+import { type VersionedKeyInput, type VersionedValue, versionedKeyModel } from './history/versioned-key.js';
+import { InvariantViolation } from './invariant-violation.js';
+import type { Dice, SeedConfig } from './seed-config.js';
+import type { ClientWorkload } from './workload-runner.js';
 
 /** Range of the random timeout of a call, in ms. */
 const TIMEOUT_MS_MIN = 300;

@@ -5,7 +5,14 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import { drainQueue, EnqueueLoad, makeLeader, STEP_TIMEOUT_MS, startCluster, waitForConvergence } from './words.js';
+import {
+  drainQueue,
+  EnqueueLoad,
+  makeLeader,
+  STEP_TIMEOUT_MS,
+  startCluster,
+  waitForConvergence,
+} from './scenario-helpers.js';
 
 /** Limits low enough that most of the Raft log is only on disk. */
 const SETTINGS = { log_cache_bytes_max: 4096, append_bytes_in_flight_max: 16_384, append_bytes_max: 8192 };

@@ -13,7 +13,7 @@ import {
   startCluster,
   waitForConvergence,
   waitForLeader,
-} from './words.js';
+} from './scenario-helpers.js';
 
 /** Key prefix of the message rows in a Raft group's stored state. */
 const MESSAGE_KEY_PREFIX = 'messages\0';

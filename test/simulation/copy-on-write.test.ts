@@ -2,8 +2,15 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import type { DiskOperation } from './faults.js';
-import { drainQueue, EnqueueLoad, expectFailure, startCluster, waitForConvergence, waitForLeader } from './words.js';
+import type { DiskOperation } from './disk-faults.js';
+import {
+  drainQueue,
+  EnqueueLoad,
+  expectFailure,
+  startCluster,
+  waitForConvergence,
+  waitForLeader,
+} from './scenario-helpers.js';
 
 describe('a full copy-on-write disk', () => {
   let cluster: SimulatedCluster;

@@ -4,7 +4,7 @@ import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import type { SimulatedCluster } from './cluster.js';
-import { startCluster } from './words.js';
+import { startCluster } from './scenario-helpers.js';
 
 const CAPACITY = 1100;
 

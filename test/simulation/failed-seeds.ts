@@ -1,4 +1,4 @@
-import type { WorkloadName } from './swarm.js';
+import type { WorkloadName } from './seed-config.js';
 
 /**
  * Seeds that once violated an invariant, with the bug that each found. `work` is the workload, if it was forced. Any

@@ -9,7 +9,7 @@ import { type ArgumentOf, OPERATIONS } from '../../protocol/schema/operations.js
 import { FILE_SERVICE, HASH_BYTES } from '../../protocol/schema/services/files.js';
 import type { Message, MessageOf } from '../../protocol/wire/messages.js';
 import type { SimulatedCluster } from './cluster.js';
-import { RawClient } from './words.js';
+import { RawClient } from './scenario-helpers.js';
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 const DEADLINE_MS = 10_000;

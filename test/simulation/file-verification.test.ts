@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { ArgumentOf } from '../../protocol/schema/operations.js';
 import { FileClient, pseudoRandomBytes, sha256 } from './file-client.js';
-import { startCluster } from './words.js';
+import { startCluster } from './scenario-helpers.js';
 
 const THREE_CHUNK_BYTES = 1_200_000;
 

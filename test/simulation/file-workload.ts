@@ -4,15 +4,15 @@
  */
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { CallChecker } from './calls.js';
+import { AppendChecker } from './append-checker.js';
+import { CallChecker } from './call-checker.js';
 import type { SimulatedCluster } from './cluster.js';
-import { AppendChecker } from './growing-file.js';
 import { checkLinearizable } from './history/check.js';
 import { HistoryRecorder } from './history/history.js';
 import { type RegisterInput, type RegisterOutput, type RegisterValue, registerModel } from './history/register.js';
-import { InvariantViolation } from './promise.js';
-import type { Dice, SeedConfig } from './swarm.js';
-import type { ClientWorkload } from './workload.js';
+import { InvariantViolation } from './invariant-violation.js';
+import type { Dice, SeedConfig } from './seed-config.js';
+import type { ClientWorkload } from './workload-runner.js';
 
 const PATHS = ['a', 'docs/b', 'docs/c d'] as const;
 const APPEND_PATH = 'log';

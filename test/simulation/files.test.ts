@@ -6,7 +6,15 @@ import { LIMITS } from '../../protocol/limits.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import type { SimulatedCluster } from './cluster.js';
 import { FileClient, pseudoRandomBytes, sha256, splitIntoChunks } from './file-client.js';
-import { EnqueueLoad, leaderOf, makeLeader, membersOf, SMALL_BUDGETS, STEP_TIMEOUT_MS, startCluster } from './words.js';
+import {
+  EnqueueLoad,
+  leaderOf,
+  makeLeader,
+  membersOf,
+  SMALL_BUDGETS,
+  STEP_TIMEOUT_MS,
+  startCluster,
+} from './scenario-helpers.js';
 
 const MULTI_CHUNK_BYTES = 1_200_000;
 

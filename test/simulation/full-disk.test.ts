@@ -15,7 +15,7 @@ import {
   startCluster,
   waitForConvergence,
   waitForLeader,
-} from './words.js';
+} from './scenario-helpers.js';
 
 /** The minimum segment size. A quarter of a segment is the second disk space reserve. */
 const SEGMENT_BYTES = 64 << 10;

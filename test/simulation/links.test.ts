@@ -1,8 +1,8 @@
 /** Tests blackholed links, long partitions, slow links and address changes. All times are simulated. */
 import { expect } from 'chai';
 import type { SimulatedCluster } from './cluster.js';
-import { findPlacementProblem } from './whereabouts.js';
-import { makeLeader, membersOf, STEP_TIMEOUT_MS, startCluster } from './words.js';
+import { findPlacementProblem } from './placement-checks.js';
+import { makeLeader, membersOf, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
 /** Service must resume within this time after the network recovers, in ms. */
 const RESUME_MS = 3000;

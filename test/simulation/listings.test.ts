@@ -9,7 +9,7 @@ import { type Permission, parsePermissions } from '../../protocol/schema/primiti
 import { packPermissions } from '../../protocol/schema/services/users.js';
 import { generateSecret, hashSecret } from '../../protocol/secrets/secret.js';
 import { SimulatedCluster } from './cluster.js';
-import { makeLeader, waitForConvergence, waitForLeader } from './words.js';
+import { makeLeader, waitForConvergence, waitForLeader } from './scenario-helpers.js';
 
 const SECRET = `ann@sim/${'x'.repeat(43)}`;
 const CA_FINGERPRINT = Buffer.alloc(16, 7);

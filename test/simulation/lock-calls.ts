@@ -3,12 +3,12 @@
  * until it ends.
  */
 import type { Cluster, Lock, LockContext, LockMode } from '../../protocol/client/types.js';
-import { CallChecker, type CallResult } from './calls.js';
+import { CallChecker, type CallResult } from './call-checker.js';
+import { ClientHold, ClientHolds } from './client-holds.js';
 import type { SimulatedCluster } from './cluster.js';
 import type { HistoryPoint } from './history/history.js';
-import { ClientHold, ClientHolds } from './lock-beliefs.js';
-import { LockHistories, PERMITS, SEMAPHORE } from './lock-records.js';
-import { InvariantViolation } from './promise.js';
+import { InvariantViolation } from './invariant-violation.js';
+import { LockHistories, PERMITS, SEMAPHORE } from './lock-histories.js';
 import { FASTEST_CLOCK_RATE } from './time.js';
 
 /** Timeouts and other settings of one lock or semaphore request. */

@@ -1,14 +1,14 @@
 /** Workload that uses locks and semaphores in all the ways that the client library supports. */
 import type { Cluster, LockMode } from '../../protocol/client/types.js';
-import type { CallResult } from './calls.js';
+import type { CallResult } from './call-checker.js';
+import type { ClientHold } from './client-holds.js';
 import type { SimulatedCluster } from './cluster.js';
-import { FENCED, FencedResources } from './fenced-work.js';
-import type { ClientHold } from './lock-beliefs.js';
+import { FENCED, FencedResources } from './fenced-resources.js';
+import { InvariantViolation } from './invariant-violation.js';
 import { LockCalls, type LockOwner, type LockRequestSettings } from './lock-calls.js';
-import { NESTED_MAX, PERMITS, SEMAPHORE } from './lock-records.js';
-import { InvariantViolation } from './promise.js';
-import type { Dice, NamedLock, SeedConfig } from './swarm.js';
-import type { ClientWorkload } from './workload.js';
+import { NESTED_MAX, PERMITS, SEMAPHORE } from './lock-histories.js';
+import type { Dice, NamedLock, SeedConfig } from './seed-config.js';
+import type { ClientWorkload } from './workload-runner.js';
 
 /** Range of the random timeout of a call, in ms. The time that the call waits for a lock is additional. */
 const TIMEOUT_MS_MIN = 300;

@@ -9,8 +9,8 @@ import { type CheckpointMetadata, decodeCheckpointMetadata } from '../../node/st
 import type { Identity } from '../../node/storage/identity.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
 import type { Random } from '../../protocol/platform/env.js';
-import { ALLOWED_ERRORS } from './fair.js';
-import type { SimulatedDisk } from './files.js';
+import { ALLOWED_ERRORS } from './allowed-errors.js';
+import type { SimulatedDisk } from './disk.js';
 import type { SimulatedNetwork } from './network.js';
 import { asOlderRelease } from './older-release.js';
 import type { SimulatedStateStores } from './state-stores.js';

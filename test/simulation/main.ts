@@ -4,12 +4,12 @@
  */
 import { availableParallelism } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { readRecordedTotals, recordRun } from './ledger.js';
-import { recordSeed } from './onlooker.js';
-import { runSeeds } from './pool.js';
-import { runSeed, SeedFailure } from './scenario.js';
-import { WORKLOAD_NAMES, type WorkloadName } from './swarm.js';
+import { readRecordedTotals, recordRun } from './run-history.js';
+import { WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
+import { runSeeds } from './seed-pool.js';
+import { runSeed, SeedFailure } from './seed-run.js';
 import { formatTotals, SeedTally } from './tally.js';
+import { recordSeed } from './tui-recorder.js';
 
 interface SimulateOptions {
   readonly first: number;

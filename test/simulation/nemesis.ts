@@ -1,7 +1,7 @@
 /** Starts and ends a seed's faults at random times, and restarts nodes that exit unless they cannot safely return. */
-import { CLUSTER_FAULTS } from './mischief.js';
+import { CLUSTER_FAULTS } from './cluster-faults.js';
+import { type FaultContext, noCleanup } from './fault-context.js';
 import { Operator } from './operator.js';
-import { type FaultContext, noCleanup } from './stage.js';
 
 /** Range of the duration of a fault, in ms. Most faults are short. */
 const FAULT_DURATION_MS_MIN = 20;

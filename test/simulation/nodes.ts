@@ -20,16 +20,16 @@ import type { Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { shardGroupNames } from '../../protocol/schema/shards.js';
 import { decodeMessage } from '../../protocol/wire/message-codec.js';
-import { ALLOWED_ERRORS } from './fair.js';
-import { SimulatedDisk } from './files.js';
-import { RaftChecker } from './judge.js';
+import { ALLOWED_ERRORS } from './allowed-errors.js';
+import { SimulatedDisk } from './disk.js';
+import { SimulatedEnvironment } from './environment.js';
+import { InvariantViolation } from './invariant-violation.js';
 import { type MachineStorage, SimulatedMachine } from './machine.js';
 import { isRejectedByOlderRelease } from './older-release.js';
-import { InvariantViolation } from './promise.js';
+import { RaftChecker } from './raft-checker.js';
 import { SimulatedStateStores } from './state-stores.js';
-import type { StoreContent } from './store-state.js';
+import type { StoreContent } from './store-content.js';
 import type { ProcessClock, SimulatedProcess } from './time.js';
-import { SimulatedEnvironment } from './world.js';
 
 /** The settings of a simulated cluster. */
 export interface SimulationOptions {

@@ -1,9 +1,9 @@
 /** The operator of a simulated cluster, who sends membership and replication commands with a long timeout. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
+import { ALLOWED_ERRORS } from './allowed-errors.js';
 import type { SimulatedCluster } from './cluster.js';
-import { ALLOWED_ERRORS } from './fair.js';
-import { InvariantViolation } from './promise.js';
+import { InvariantViolation } from './invariant-violation.js';
 
 /** Timeout for connecting and for each request, in ms. */
 const OPERATOR_TIMEOUT_MS = 30_000;

@@ -13,7 +13,7 @@ import {
   startClusterUnderLoad,
   waitForConvergence,
   waitForLeader,
-} from './words.js';
+} from './scenario-helpers.js';
 
 describe('paused nodes', () => {
   let cluster: SimulatedCluster;

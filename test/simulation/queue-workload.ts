@@ -4,16 +4,16 @@
 import { decodeEntry } from '../../node/engine/log-entries.js';
 import type { Cluster, OperationOptions } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
-import { CallChecker, type CallResult } from './calls.js';
+import { CallChecker, type CallResult } from './call-checker.js';
 import type { SimulatedCluster } from './cluster.js';
 import { checkLinearizable } from './history/check.js';
 import { type HistoryOperation, HistoryRecorder } from './history/history.js';
 import { redeliveringQueueModel } from './history/queue.js';
 import type { QueueInput, QueueOutput } from './history/queue-facts.js';
-import { InvariantViolation } from './promise.js';
-import type { CommittedEntry } from './shadow.js';
-import type { Dice, SeedConfig } from './swarm.js';
-import type { ClientWorkload } from './workload.js';
+import { InvariantViolation } from './invariant-violation.js';
+import type { CommittedEntry } from './log-replay.js';
+import type { Dice, SeedConfig } from './seed-config.js';
+import type { ClientWorkload } from './workload-runner.js';
 
 /** Range of the random timeout of a call, in ms. */
 const TIMEOUT_MS_MIN = 300;

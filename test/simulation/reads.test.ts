@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { SimulatedCluster } from './cluster.js';
-import { EnqueueLoad, leaderOf, makeLeader, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './words.js';
+import { EnqueueLoad, leaderOf, makeLeader, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './scenario-helpers.js';
 
 describe('linearizable reads', () => {
   let cluster: SimulatedCluster;

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { Cluster, JobNews, Queue, Task } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import { startCluster } from './words.js';
+import { startCluster } from './scenario-helpers.js';
 
 const HOUR_MS = 3_600_000;
 const QUIET_WORKER = { signals: false, onFailure() {} };

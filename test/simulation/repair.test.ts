@@ -15,7 +15,7 @@ import {
   STEP_TIMEOUT_MS,
   startCluster,
   waitForConvergence,
-} from './words.js';
+} from './scenario-helpers.js';
 
 /** Size of a log segment's header. */
 const HEADER_BYTES = 512;

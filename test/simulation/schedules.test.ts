@@ -5,11 +5,11 @@ import type { Cluster, Queue } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { SimulatedCluster } from './cluster.js';
-import { replayCommands } from './features/answers.js';
-import { CronRunChecker } from './features/schedule-runs.js';
-import { Dice } from './swarm.js';
+import { replayCommands } from './features/command-replay.js';
+import { CronRunChecker } from './features/cron-run-check.js';
+import { expectFailure, startCluster, waitForLeader } from './scenario-helpers.js';
+import { Dice } from './seed-config.js';
 import { seededRandom } from './time.js';
-import { expectFailure, startCluster, waitForLeader } from './words.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;

@@ -2,9 +2,9 @@
 import { availableParallelism } from 'node:os';
 import { expect } from 'chai';
 import { FAILED_SEEDS } from './failed-seeds.js';
-import { runSeeds, type SeedOutcome } from './pool.js';
-import { generateSeedConfig, runSeed } from './scenario.js';
-import { type FeatureName, WORKLOAD_NAMES, type WorkloadName } from './swarm.js';
+import { type FeatureName, WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
+import { runSeeds, type SeedOutcome } from './seed-pool.js';
+import { generateSeedConfig, runSeed } from './seed-run.js';
 
 /** Timeout for all seeds on a busy machine, in ms. */
 const TEST_TIMEOUT_MS = 900_000;

@@ -9,7 +9,7 @@ import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { encodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { Message } from '../../protocol/wire/messages.js';
 import type { SimulatedCluster } from './cluster.js';
-import { leaderOf, makeLeader, RawClient, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './words.js';
+import { leaderOf, makeLeader, RawClient, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './scenario-helpers.js';
 
 const TTL_MS = 2000;
 

@@ -7,7 +7,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { decodeMessage } from '../../protocol/wire/message-codec.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { SimulatedCluster } from './cluster.js';
-import { blockLinks, linksBetween } from './stage.js';
+import { blockLinks, linksBetween } from './fault-context.js';
 import {
   drainQueue,
   EnqueueLoad,
@@ -18,7 +18,7 @@ import {
   startCluster,
   waitForConvergence,
   waitForLeader,
-} from './words.js';
+} from './scenario-helpers.js';
 
 /** Message body that is large enough for the snapshot to have several chunks. */
 const BODY = 'x'.repeat(4000);

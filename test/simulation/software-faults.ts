@@ -4,10 +4,10 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { ComparisonResult, GroupState } from '../../protocol/schema/node-state.js';
 import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
-import { alterRow } from '../stored-rows.js';
+import { alterRow } from '../support/storage/stored-rows.js';
 import type { SimulatedCluster } from './cluster.js';
 import type { SimulationOptions } from './nodes.js';
-import { makeLeader, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './words.js';
+import { makeLeader, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './scenario-helpers.js';
 
 export class SoftwareFaults {
   readonly cluster: SimulatedCluster;

@@ -14,7 +14,7 @@ import type {
 } from '../../node/environment/state-store.js';
 import { addChecksum, rowKey } from '../../node/storage/store-format.js';
 import type { Random, Scheduler } from '../../protocol/platform/env.js';
-import { type DiskFaults, SimulatedFileError } from './faults.js';
+import { type DiskFaults, SimulatedFileError } from './disk-faults.js';
 import {
   applyChanges,
   bytesOf,
@@ -23,7 +23,7 @@ import {
   type SealedRow,
   type StoreContent,
   unsealValue,
-} from './store-state.js';
+} from './store-content.js';
 
 /** Runs a completion callback in the calling process: immediately, later if it is paused, or never if it has died. */
 export type DeliverCallback = (task: () => void) => void;

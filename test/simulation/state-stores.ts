@@ -8,7 +8,7 @@
 import type { Callback } from '../../node/environment/environment.js';
 import type { StateStore, StateStoreProvider, StoredMetadata } from '../../node/environment/state-store.js';
 import type { Random, Scheduler } from '../../protocol/platform/env.js';
-import type { DiskFaults } from './faults.js';
+import type { DiskFaults } from './disk-faults.js';
 import {
   type DeliverCallback,
   runAfterRandomDelay,
@@ -16,7 +16,7 @@ import {
   type StoreFile,
   type StoreHost,
 } from './state-store.js';
-import { EMPTY_CONTENT, type StoreContent, unsealValue } from './store-state.js';
+import { EMPTY_CONTENT, type StoreContent, unsealValue } from './store-content.js';
 
 /** File name of a state store. Disk faults select the store by this path. */
 const STATE_STORE_FILE = 'data.mdb';

@@ -1,5 +1,5 @@
 /** Sums the results of seeds, and formats the totals. */
-import type { SeedOutcome } from './pool.js';
+import type { SeedOutcome } from './seed-pool.js';
 
 const MS_PER_HOUR = 3_600_000;
 

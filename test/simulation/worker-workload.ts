@@ -5,15 +5,15 @@
 import type { Node } from '../../node/server/node.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { routeQueue } from '../../protocol/schema/routing.js';
-import { CallChecker } from './calls.js';
+import { CallChecker } from './call-checker.js';
 import type { SimulatedCluster } from './cluster.js';
-import { InvariantViolation } from './promise.js';
+import { InvariantViolation } from './invariant-violation.js';
+import { checkJobHistory } from './job-checker.js';
+import { ALL_QUEUES, JOB_QUEUES, JobClient, type JobClientEnvironment } from './job-client.js';
+import { JobJournal } from './job-journal.js';
 import { findExpiredSessions } from './queue-workload.js';
-import type { Dice, SeedConfig } from './swarm.js';
-import { ALL_QUEUES, JOB_QUEUES, JobClient, type JobClientEnvironment } from './work-client.js';
-import { checkJobHistory } from './work-judge.js';
-import { JobJournal } from './work-record.js';
-import type { ClientWorkload } from './workload.js';
+import type { Dice, SeedConfig } from './seed-config.js';
+import type { ClientWorkload } from './workload-runner.js';
 
 const LONG_TIMEOUT_MS = 400_000;
 /**

@@ -1,7 +1,7 @@
 /** A worker thread of the seed pool, which runs the seeds that it receives one at a time. */
 import { parentPort, workerData } from 'node:worker_threads';
-import type { SeedOutcome } from './pool.js';
-import { runSeed, SeedFailure } from './scenario.js';
+import type { SeedOutcome } from './seed-pool.js';
+import { runSeed, SeedFailure } from './seed-run.js';
 
 // Disable stack traces, because a run creates thousands of expected errors. To see them, rerun a failed seed alone.
 Error.stackTraceLimit = 0;

@@ -4,8 +4,8 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import { EARLY_MS_MAX } from './date-watch.js';
-import { makeLeader, startCluster, waitForLeader } from './words.js';
+import { makeLeader, startCluster, waitForLeader } from './scenario-helpers.js';
+import { EARLY_MS_MAX } from './wall-time-checker.js';
 
 const HOUR_MS = 3_600_000;
 /** Longer than a starting node waits for its peers' clocks, and longer than the interval between two clock readings. */

@@ -3,9 +3,9 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import type { SimulationOptions } from './nodes.js';
-import { generateSeedConfig, runSeed } from './scenario.js';
-import { findPlacementProblem } from './whereabouts.js';
-import { drainQueue, EnqueueLoad, expectFailure, STEP_TIMEOUT_MS, startCluster } from './words.js';
+import { findPlacementProblem } from './placement-checks.js';
+import { drainQueue, EnqueueLoad, expectFailure, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
+import { generateSeedConfig, runSeed } from './seed-run.js';
 
 const FIVE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
 /** Zone assignment in which one zone has a majority of the members. */

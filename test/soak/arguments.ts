@@ -1,7 +1,7 @@
 /** Parsers for the command-line options of the soak tests. */
 import { InvalidArgumentError } from 'commander';
 import { parseDuration } from '../../tui/syntax/value.js';
-import { MIB } from './figures.js';
+import { MIB } from './measurements.js';
 
 /** @throws InvalidArgumentError unless `text` is an integer of at least 1 */
 export function parsePositiveInteger(text: string): number {

@@ -3,11 +3,11 @@
  * priorities, compared with a cluster whose queue is empty.
  */
 import type { Cluster } from '../../protocol/client/index.js';
-import { TestCluster } from '../integration/cluster.js';
-import { formatCount, formatSeconds, MIB } from './figures.js';
-import type { CriterionResult } from './finding.js';
-import { PeakUsage } from './memory.js';
-import { evaluateMemory, evaluateRate } from './million.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { evaluateMemory, evaluateRate } from './large-queue.js';
+import { formatCount, formatSeconds, MIB } from './measurements.js';
+import { PeakUsage } from './peak-usage.js';
+import type { CriterionResult } from './soak-report.js';
 
 export interface BacklogConfig {
   readonly messages: number;

@@ -11,11 +11,11 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { TestCluster } from '../integration/cluster.js';
-import { ChildProgram } from '../integration/program.js';
-import { RealNode } from '../integration/real-node.js';
-import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './figures.js';
-import type { CriterionResult } from './finding.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { ChildProgram } from '../support/processes/program.js';
+import { RealNode } from '../support/processes/real-node.js';
+import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './measurements.js';
+import type { CriterionResult } from './soak-report.js';
 
 export interface BackupSoakConfig {
   /** The total size of the files. The messages have the same total size. */

@@ -7,13 +7,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, NearCache } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP, routeOperation } from '../../protocol/schema/routing.js';
-import { TestCluster } from '../integration/cluster.js';
 import { checkLinearizable } from '../simulation/history/check.js';
 import { HistoryRecorder } from '../simulation/history/history.js';
 import { type RegisterInput, type RegisterOutput, registerModel } from '../simulation/history/register.js';
-import { SoakRandom } from './dice.js';
-import { formatCount, formatSeconds } from './figures.js';
-import type { CriterionResult } from './finding.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { formatCount, formatSeconds } from './measurements.js';
+import { SoakRandom } from './soak-random.js';
+import type { CriterionResult } from './soak-report.js';
 
 export interface CacheSoakConfig {
   /** The number of faults of each kind. */

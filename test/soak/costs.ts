@@ -5,10 +5,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { readProcessCpu, readRssAnon } from '../../tui/tools/bench/measurement/proc.js';
-import { TestCluster } from '../integration/cluster.js';
-import { until } from '../integration/until.js';
-import { formatCount, MIB, percentile, runConcurrently } from './figures.js';
-import { diskUsageOf } from './memory.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { until } from '../support/until.js';
+import { formatCount, MIB, percentile, runConcurrently } from './measurements.js';
+import { diskUsageOf } from './peak-usage.js';
 import { hasNodeCaughtUp } from './ready.js';
 
 export interface CostsConfig {

@@ -1,10 +1,10 @@
 /** Soak test `disk`: measures peak disk use while the cluster executes millions of small commands. */
-import { TestCluster } from '../integration/cluster.js';
-import { MessageBodies } from './bodies.js';
-import { formatCount, formatMib, MIB } from './figures.js';
-import type { CriterionResult } from './finding.js';
-import { PeakUsage } from './memory.js';
-import { MessageStream } from './stream.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { formatCount, formatMib, MIB } from './measurements.js';
+import { MessageBodies } from './message-bodies.js';
+import { MessageStream } from './message-stream.js';
+import { PeakUsage } from './peak-usage.js';
+import type { CriterionResult } from './soak-report.js';
 
 export interface DiskSoakConfig {
   readonly commands: number;

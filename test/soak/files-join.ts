@@ -6,15 +6,15 @@ import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
-import { TestCluster } from '../integration/cluster.js';
-import { until } from '../integration/until.js';
-import { MessageBodies } from './bodies.js';
-import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './figures.js';
-import type { CriterionResult } from './finding.js';
-import { PeakUsage } from './memory.js';
-import { readFileHash } from './puts.js';
-import { type PhaseLatencies, SteadyLoad } from './steady.js';
-import { MessageStream } from './stream.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { until } from '../support/until.js';
+import { readFileHash } from './interrupted-puts.js';
+import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './measurements.js';
+import { MessageBodies } from './message-bodies.js';
+import { MessageStream } from './message-stream.js';
+import { PeakUsage } from './peak-usage.js';
+import type { CriterionResult } from './soak-report.js';
+import { type PhaseLatencies, SteadyLoad } from './steady-load.js';
 
 export interface FilesJoinConfig {
   /** The total size of the files that are stored before the node joins. */

@@ -4,13 +4,13 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import { Dice } from '../simulation/swarm.js';
+import { JobClient } from '../simulation/job-client.js';
+import type { JobJournalLine } from '../simulation/job-journal.js';
+import { Dice } from '../simulation/seed-config.js';
 import { seededRandom } from '../simulation/time.js';
-import { JobClient } from '../simulation/work-client.js';
-import type { JobJournalLine } from '../simulation/work-record.js';
+import { createJobEnvironment } from './job-environment.js';
 import { Journal } from './journal.js';
 import type { MessageFromWorker, MessageToWorker, WorkerProcessConfig } from './lock-worker.js';
-import { createJobEnvironment } from './work-world.js';
 
 /** The timeout for the first connection is long, because nodes may be down for a while. */
 const CONNECT_TIMEOUT_MS = 60_000;

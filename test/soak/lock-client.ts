@@ -5,9 +5,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AcquireOptions, Cluster, Lock, LockContext, LockMode } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { CounterReply, CounterRequest } from './cell.js';
-import type { SoakRandom } from './dice.js';
+import type { CounterReply, CounterRequest } from './external-counter.js';
 import { type Journal, now, type RequestRecord } from './journal.js';
+import type { SoakRandom } from './soak-random.js';
 
 /** How often a working holder checks its handle to see whether it still holds the lock. */
 const HANDLE_CHECK_INTERVAL_MS = 15;

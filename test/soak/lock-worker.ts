@@ -4,10 +4,10 @@
  * parent exits.
  */
 import { connect } from '../../protocol/client/index.js';
-import type { CounterReply, CounterRequest } from './cell.js';
-import { SoakRandom } from './dice.js';
+import type { CounterReply, CounterRequest } from './external-counter.js';
 import { Journal } from './journal.js';
 import { SoakLockClient } from './lock-client.js';
+import { SoakRandom } from './soak-random.js';
 
 /** The timeout for the first connection is long, because nodes may be down for a while. */
 const CONNECT_TIMEOUT_MS = 60_000;

@@ -7,12 +7,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
-import { TestCluster } from '../integration/cluster.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { type FaultCounts, SoakFaultInjector } from './fault-injector.js';
 import { now, readJournal } from './journal.js';
-import { checkLockHistory, formatExcerpt, type LockViolation } from './judge.js';
-import { type FaultCounts, SoakFaultInjector } from './nemesis.js';
-import { type LockHistory, mergeJournals } from './story.js';
-import { WorkerProcesses } from './workers.js';
+import { checkLockHistory, formatExcerpt, type LockViolation } from './lock-checker.js';
+import { type LockHistory, mergeJournals } from './lock-history.js';
+import { WorkerProcesses } from './worker-processes.js';
 
 /** The TTL of the clients' sessions. */
 export const TTL_MS = 2000;

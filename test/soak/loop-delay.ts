@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import type { MetricRow } from '../../protocol/schema/metrics.js';
-import { percentile } from './figures.js';
 import { type DelaySamples, SAMPLE_INTERVAL_MS } from './loop-probe.js';
+import { percentile } from './measurements.js';
 
 const PROBE_URL = new URL('./loop-probe.js', import.meta.url);
 const METRICS_POLL_INTERVAL_MS = 50;

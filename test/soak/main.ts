@@ -4,11 +4,11 @@
  */
 import { Command } from 'commander';
 import { parseDurationOption, parsePositiveInteger } from './arguments.js';
-import { formatLockSoakResult } from './describe.js';
-import { SoakRandom } from './dice.js';
+import { formatLockSoakResult } from './lock-report.js';
+import { runLockScale } from './lock-scale.js';
 import { runLockSoak, TTL_MS } from './locks.js';
-import { runLockScale } from './scale.js';
-import { formatStuckHoldersResult, GRANT_DELAY_MS_MAX, runStuckHolders } from './stuck.js';
+import { SoakRandom } from './soak-random.js';
+import { formatStuckHoldersResult, GRANT_DELAY_MS_MAX, runStuckHolders } from './stuck-holders.js';
 
 const program = new Command('soak').description('Run long lock tests on a real cluster.');
 

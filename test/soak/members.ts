@@ -6,13 +6,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { SHARDS_DEFAULT } from '../../protocol/schema/shards.js';
-import { TestCluster } from '../integration/cluster.js';
-import { until } from '../integration/until.js';
-import { MessageBodies } from './bodies.js';
-import { formatCount, formatSeconds } from './figures.js';
-import type { CriterionResult } from './finding.js';
-import { SteadyLoad } from './steady.js';
-import { MessageStream } from './stream.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { until } from '../support/until.js';
+import { formatCount, formatSeconds } from './measurements.js';
+import { MessageBodies } from './message-bodies.js';
+import { MessageStream } from './message-stream.js';
+import type { CriterionResult } from './soak-report.js';
+import { SteadyLoad } from './steady-load.js';
 
 export interface MembershipSoakConfig {
   /** The total rate over all queues. */

@@ -4,8 +4,8 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Queue } from '../../protocol/client/types.js';
-import { TestCluster } from '../integration/cluster.js';
-import type { CriterionResult } from './finding.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import type { CriterionResult } from './soak-report.js';
 
 export interface ScheduleSoakConfig {
   readonly schedules: number;

@@ -5,33 +5,43 @@
  */
 import { Command, Option } from 'commander';
 import { parseMebibytes, parsePositiveInteger } from './arguments.js';
-import { CATCH_UP_DEFAULTS, type CatchUpConfig, evaluateCatchUp, runCatchUp } from './away.js';
 import { BACKLOG_DEFAULTS, type BacklogConfig, runBacklog } from './backlog.js';
 import { BACKUP_DEFAULTS, type BackupSoakConfig, runBackup } from './backup.js';
 import { CACHE_SOAK_DEFAULTS, type CacheSoakConfig, evaluateCacheSoak, runCacheSoak } from './caches.js';
 import { COSTS_DEFAULTS, type CostsConfig, RESOURCE_KINDS, runCosts } from './costs.js';
 import { DISK_SOAK_DEFAULTS, type DiskSoakConfig, runDiskSoak } from './disk.js';
-import { MIB } from './figures.js';
 import { evaluateFilesJoin, FILES_JOIN_DEFAULTS, type FilesJoinConfig, runFilesJoin } from './files-join.js';
-import { type CriterionResult, createProgressReporter, formatResultTable } from './finding.js';
-import { CLIENT_CHURN_DEFAULTS, type ClientChurnConfig, evaluateClientChurn, runClientChurn } from './guests.js';
+import { CATCH_UP_DEFAULTS, type CatchUpConfig, evaluateCatchUp, runCatchUp } from './follower-catch-up.js';
+import {
+  evaluateInterruptedPuts,
+  INTERRUPTED_PUTS_DEFAULTS,
+  type InterruptedPutsConfig,
+  runInterruptedPuts,
+} from './interrupted-puts.js';
 import { evaluateJobSoak, JOB_FAULTS, type JobFault, runJobSoak } from './jobs.js';
+import { LARGE_QUEUE_DEFAULTS, type LargeQueueConfig, runLargeQueueSoak } from './large-queue.js';
+import { MIB } from './measurements.js';
 import {
   evaluateMembershipSoak,
   MEMBERSHIP_SOAK_DEFAULTS,
   type MembershipSoakConfig,
   runMembershipSoak,
 } from './members.js';
-import { LARGE_QUEUE_DEFAULTS, type LargeQueueConfig, runLargeQueueSoak } from './million.js';
-import { evaluatePowerFailures, POWER_FAILURE_DEFAULTS, type PowerFailureConfig, runPowerFailures } from './power.js';
 import {
-  evaluateInterruptedPuts,
-  INTERRUPTED_PUTS_DEFAULTS,
-  type InterruptedPutsConfig,
-  runInterruptedPuts,
-} from './puts.js';
-import { ROLLING_RESTART_DEFAULTS, type RollingRestartConfig, runRollingRestart } from './restarts.js';
+  evaluatePowerFailures,
+  POWER_FAILURE_DEFAULTS,
+  type PowerFailureConfig,
+  runPowerFailures,
+} from './power-failures.js';
+import { ROLLING_RESTART_DEFAULTS, type RollingRestartConfig, runRollingRestart } from './rolling-restart.js';
 import { runScheduleSoak, SCHEDULE_SOAK_DEFAULTS, type ScheduleSoakConfig } from './schedules.js';
+import {
+  CLIENT_CHURN_DEFAULTS,
+  type ClientChurnConfig,
+  evaluateClientChurn,
+  runClientChurn,
+} from './short-lived-clients.js';
+import { type CriterionResult, createProgressReporter, formatResultTable } from './soak-report.js';
 
 const program = new Command('soak').description(
   'Run long tests of a real cluster whose state exceeds its memory and log budgets.',

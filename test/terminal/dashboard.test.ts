@@ -4,9 +4,9 @@
  */
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { PseudoTerminal, type PseudoTerminalOptions } from './pseudo-terminal.js';
+import { PseudoTerminal, type PseudoTerminalOptions } from '../support/tui/pseudo-terminal.js';
 
-const FIXTURE = fileURLToPath(new URL('./fixture-dashboard.js', import.meta.url));
+const FIXTURE = fileURLToPath(new URL('../support/tui/fixture-dashboard.js', import.meta.url));
 
 describe('the dashboard in a terminal', () => {
   let terminals: PseudoTerminal[] = [];

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { PseudoTerminal } from './pseudo-terminal.js';
+import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const CONTROL_D = '\u0004';

@@ -12,10 +12,10 @@ import { getReplyField } from '../../tui/tools/batch/reply-fields.js';
 import { buildFrame } from '../../tui/tools/dashboard/dashboard.js';
 import { LogView } from '../../tui/tools/dashboard/log-view.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
-import { TuiRecorder } from '../simulation/onlooker.js';
-import { waitForLeader } from '../simulation/words.js';
-import { RenderedScreen } from './picture.js';
-import { okReply } from './screen-world.js';
+import { waitForLeader } from '../simulation/scenario-helpers.js';
+import { TuiRecorder } from '../simulation/tui-recorder.js';
+import { okReply } from '../support/tui/fake-cluster.js';
+import { RenderedScreen } from '../support/tui/rendered-screen.js';
 
 const NAMES = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'valueOf'];
 const NODES = ['constructor', 'toString', 'valueOf'];

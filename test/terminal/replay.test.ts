@@ -11,10 +11,10 @@ import type { TimedAction } from '../../tui/screen/recording/action-codec.js';
 import { buildRecording } from '../../tui/screen/recording/recording.js';
 import { encodeRecording } from '../../tui/screen/recording/recording-file.js';
 import { createEvent } from '../../tui/screen/state/screen-state.js';
-import { healthyScreen } from '../unit/watched-screen.js';
-import { expectGolden } from './picture.js';
-import { PseudoTerminal } from './pseudo-terminal.js';
-import { downEvent, groupState, leaderState, okReply, statusEvent } from './screen-world.js';
+import { downEvent, groupState, leaderState, okReply, statusEvent } from '../support/tui/fake-cluster.js';
+import { healthyScreen } from '../support/tui/headless-screen.js';
+import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
+import { expectGolden } from '../support/tui/rendered-screen.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const ESC = '\u001b';

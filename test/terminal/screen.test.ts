@@ -6,7 +6,18 @@ import type { CacheLine } from '../../protocol/schema/node-state.js';
 import type { PanelName } from '../../tui/screen/state/screen-state.js';
 import { cursorPosition } from '../../tui/screen/view/console-rows.js';
 import { createTheme } from '../../tui/screen/view/theme.js';
-import { expectGolden, RenderedScreen, type RenderedScreenOptions } from './picture.js';
+import {
+  downEvent,
+  errorReply,
+  groupState,
+  healthyEvents,
+  leaderState,
+  localNode,
+  okReply,
+  statusEvent,
+  upEvent,
+} from '../support/tui/fake-cluster.js';
+import { expectGolden, RenderedScreen, type RenderedScreenOptions } from '../support/tui/rendered-screen.js';
 import {
   cacheScene,
   ESC,
@@ -20,18 +31,7 @@ import {
   SCREEN_SIZES,
   sessionScene,
   traceScene,
-} from './scenes.js';
-import {
-  downEvent,
-  errorReply,
-  groupState,
-  healthyEvents,
-  leaderState,
-  localNode,
-  okReply,
-  statusEvent,
-  upEvent,
-} from './screen-world.js';
+} from '../support/tui/scenes.js';
 
 describe('TUI rendering', () => {
   let open: RenderedScreen[] = [];

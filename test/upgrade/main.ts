@@ -9,12 +9,12 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { TestCluster } from '../integration/cluster.js';
-import { until } from '../integration/until.js';
-import { projectRoot } from '../mutations/source.js';
+import { projectRoot } from '../mutations/project-files.js';
 import { hasNodeCaughtUp } from '../soak/ready.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { until } from '../support/until.js';
+import { BasicLoad } from './basic-load.js';
 import { JobLoad } from './job-load.js';
-import { BasicLoad } from './programs.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
 /** The timeout is generous, to tolerate a busy machine. */

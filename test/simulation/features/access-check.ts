@@ -4,7 +4,7 @@
  * apply.
  */
 import type { Permission } from '../../../protocol/schema/primitives/permissions.js';
-import { InvariantViolation } from '../promise.js';
+import { InvariantViolation } from '../invariant-violation.js';
 
 /** A user's permissions, starting at one log index of the coordination group. */
 export interface PermissionGrant {

@@ -1,7 +1,7 @@
 /**
  * Checks that a restored shard contains a prefix of its writes, including all that were acknowledged before the backup.
  */
-import { InvariantViolation } from '../promise.js';
+import { InvariantViolation } from '../invariant-violation.js';
 
 /**
  * Checks one restored shard. `logged` lists the shard's writes in log order, `acknowledged` the writes to any shard

@@ -1,5 +1,5 @@
 /** Checks batched enqueues: each call has its own outcome, and a client's calls take effect in call order. */
-import { InvariantViolation } from '../promise.js';
+import { InvariantViolation } from '../invariant-violation.js';
 
 /** One recorded call of `enqueue`. */
 export interface EnqueueCall {

@@ -1,8 +1,8 @@
 /** Workload that issues bursts of enqueues, which the client library batches, to a queue that is often nearly full. */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/encoding/codec.js';
-import type { CallChecker } from '../calls.js';
-import type { ClientWorkload } from '../workload.js';
+import type { CallChecker } from '../call-checker.js';
+import type { ClientWorkload } from '../workload-runner.js';
 import { checkEnqueues, type EnqueueCall } from './batch-check.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 

@@ -2,10 +2,10 @@
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
-import { CallChecker } from '../calls.js';
+import { CallChecker } from '../call-checker.js';
 import type { SimulatedCluster } from '../cluster.js';
-import type { Dice, SeedConfig } from '../swarm.js';
-import { type CompletedCommand, type ReplayVisitor, replayCommands } from './answers.js';
+import type { Dice, SeedConfig } from '../seed-config.js';
+import { type CompletedCommand, type ReplayVisitor, replayCommands } from './command-replay.js';
 
 /** Timeout of a call that must outlast every fault, ms. */
 export const LONG_TIMEOUT_MS = 400_000;

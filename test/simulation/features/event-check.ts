@@ -5,9 +5,9 @@
 
 import type { JobNews, JobReport } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/encoding/codec.js';
-import { EARLY_MS_MAX } from '../date-watch.js';
-import { InvariantViolation } from '../promise.js';
-import type { CompletedCommand, LogPoint } from './answers.js';
+import { InvariantViolation } from '../invariant-violation.js';
+import { EARLY_MS_MAX } from '../wall-time-checker.js';
+import type { CompletedCommand, LogPoint } from './command-replay.js';
 import { extractCompletions } from './group-check.js';
 import type { AffectedJobs } from './removal-check.js';
 

@@ -1,7 +1,7 @@
 /** Checks message groups: a job is delivered only after all earlier jobs of its group have ended. */
 import { ACK_STATUS } from '../../../protocol/schema/services/queues.js';
-import { InvariantViolation } from '../promise.js';
-import type { CompletedCommand } from './answers.js';
+import { InvariantViolation } from '../invariant-violation.js';
+import type { CompletedCommand } from './command-replay.js';
 
 /**
  * Checks the delivery order within message groups. `commands` are those of one queue, in which only `reject`

@@ -8,9 +8,9 @@ import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../../protocol/schema/operations.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
 import type { SimulatedCluster } from '../cluster.js';
-import { EARLY_MS_MAX } from '../date-watch.js';
-import { InvariantViolation } from '../promise.js';
-import { leaderOf } from '../words.js';
+import { InvariantViolation } from '../invariant-violation.js';
+import { leaderOf } from '../scenario-helpers.js';
+import { EARLY_MS_MAX } from '../wall-time-checker.js';
 
 const CLIENT = 'idler';
 /** Session TTL of the paused client, in ms. Long enough to outlast all checks without a keepalive. */

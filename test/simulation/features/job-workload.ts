@@ -5,9 +5,9 @@
 import type { Cluster, JobNews, Message, Task } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { MESSAGE_STATES } from '../../../protocol/schema/services/queues.js';
-import type { CallChecker } from '../calls.js';
-import { InvariantViolation } from '../promise.js';
-import type { ClientWorkload } from '../workload.js';
+import type { CallChecker } from '../call-checker.js';
+import { InvariantViolation } from '../invariant-violation.js';
+import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 import { type EventSubscription, ExpectedJobEvents, type ResultLookup } from './event-check.js';
 import { checkMessageGroups } from './group-check.js';

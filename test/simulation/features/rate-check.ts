@@ -4,8 +4,8 @@
  * bound holds.
  */
 import { RULES_V4 } from '../../../node/engine/rules.js';
-import { InvariantViolation } from '../promise.js';
-import type { CompletedCommand } from './answers.js';
+import { InvariantViolation } from '../invariant-violation.js';
+import type { CompletedCommand } from './command-replay.js';
 
 const SECOND_MS = 1000;
 const BURST_MS = 100;

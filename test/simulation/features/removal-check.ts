@@ -4,8 +4,8 @@
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { OPERATIONS, type ResultOf } from '../../../protocol/schema/operations.js';
-import { InvariantViolation } from '../promise.js';
-import type { CompletedCommand, LogPoint, ReplayVisitor } from './answers.js';
+import { InvariantViolation } from '../invariant-violation.js';
+import type { CompletedCommand, LogPoint, ReplayVisitor } from './command-replay.js';
 import { extractCompletions } from './group-check.js';
 
 /** Maps a command to the IDs of the jobs that it removed, purged or redrove, in ascending order. */

@@ -1,7 +1,8 @@
 /** Checks the runs of one schedule, entry by entry: each due run is produced once, and at most a second early. */
-import { EARLY_MS_MAX } from '../date-watch.js';
-import { InvariantViolation } from '../promise.js';
-import type { LogPoint } from './answers.js';
+
+import { InvariantViolation } from '../invariant-violation.js';
+import { EARLY_MS_MAX } from '../wall-time-checker.js';
+import type { LogPoint } from './command-replay.js';
 
 /** A scheduled run that is later than this counts as missed, in ms. */
 export const MISSED_MS = 60_000;

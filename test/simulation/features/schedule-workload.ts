@@ -5,15 +5,15 @@ import { RULES_V4 } from '../../../node/engine/rules.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS } from '../../../protocol/schema/operations.js';
-import type { CallChecker } from '../calls.js';
-import { EARLY_MS_MAX } from '../date-watch.js';
-import { SKEW_MS_MAX } from '../mischief-dates.js';
-import { InvariantViolation } from '../promise.js';
-import type { SeedConfig } from '../swarm.js';
-import type { ClientWorkload } from '../workload.js';
+import type { CallChecker } from '../call-checker.js';
+import { SKEW_MS_MAX } from '../clock-faults.js';
+import { InvariantViolation } from '../invariant-violation.js';
+import type { SeedConfig } from '../seed-config.js';
+import { EARLY_MS_MAX } from '../wall-time-checker.js';
+import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
+import { CronRunChecker } from './cron-run-check.js';
 import { ScheduleChecker, type ScheduleTiming } from './schedule-check.js';
-import { CronRunChecker } from './schedule-runs.js';
 
 /** Queues with one schedule each and no consumer, so that a queue's size is its number of runs. */
 const SCHEDULED_QUEUES = ['hourglass', 'calendar', 'pulse'] as const;

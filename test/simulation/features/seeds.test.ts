@@ -1,7 +1,7 @@
 /** Runs a few seeds of each feature workload. Together, they must exercise every guarantee of that workload. */
 import { expect } from 'chai';
-import { generateSeedConfig, runSeed } from '../scenario.js';
-import { FEATURE_NAMES, type FeatureName } from '../swarm.js';
+import { FEATURE_NAMES, type FeatureName } from '../seed-config.js';
+import { generateSeedConfig, runSeed } from '../seed-run.js';
 
 /** Timeout for the seeds of one workload on a busy machine, in ms. */
 const TEST_TIMEOUT_MS = 300_000;

@@ -10,9 +10,9 @@ import type { Permission } from '../../../protocol/schema/primitives/permissions
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { packPermissions, unpackPermissions } from '../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../protocol/secrets/secret.js';
-import type { CallChecker } from '../calls.js';
-import { InvariantViolation } from '../promise.js';
-import type { ClientWorkload } from '../workload.js';
+import type { CallChecker } from '../call-checker.js';
+import { InvariantViolation } from '../invariant-violation.js';
+import type { ClientWorkload } from '../workload-runner.js';
 import { type AccessAttempt, checkAccessAttempt, type PermissionGrant } from './access-check.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 

@@ -1,0 +1,153 @@
+/**
+ * Two replicas of one Raft group that get the same entries. One only replays them; the other is repeatedly rebuilt from
+ * its stored rows.
+ */
+
+import { RULES_V3 } from '../../node/engine/rules.js';
+import type { Outcome } from '../../node/engine/service.js';
+import { createRowTransform, initialRows, RESTORE_JUMP } from '../../node/startup/new-cluster.js';
+import type { MachineLimits } from '../../node/state-machine/create-machines.js';
+import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
+import type { DeclaredOperation } from '../../protocol/schema/operations.js';
+import { checkEqual, checkReadsEqual, checkRowsEqual, derivedStateOf, formatOutcome, formatValue } from './checks.js';
+import { TestReplica } from './replica.js';
+import type { Row } from './row-store.js';
+
+/** The row format version that the previous release can read. */
+const PREVIOUS_ROWS_VERSION = 4;
+const TRACE_LINES = 25;
+
+export class ReplicaPair {
+  readonly group: string;
+  /** The log position of the last entry. The workload advances `time` and `version`. */
+  index = 0;
+  time = 0;
+  version = RULES_V3;
+  readonly #limits: MachineLimits;
+  #replayed: TestReplica;
+  /** The replica that restarts from its stored rows. Undefined during `withoutComparing`. */
+  #rebuilt: TestReplica | undefined;
+  /** The most recent events, as functions, so that they are formatted only if a check fails. */
+  readonly #trace: (() => string)[] = [];
+
+  constructor(group: string, limits: MachineLimits) {
+    this.group = group;
+    this.#limits = limits;
+    this.#replayed = new TestReplica(group, limits);
+    this.#rebuilt = new TestReplica(group, limits);
+  }
+
+  /** The state machine of the replica that only replays. The workload can read it, as a leader or a client would. */
+  get machine(): GroupMachine {
+    return this.#replayed.machine;
+  }
+
+  get trace(): string[] {
+    return this.#trace.slice(-TRACE_LINES).map((line) => line());
+  }
+
+  /** Total size of the rows, in bytes. */
+  get bytes(): number {
+    return this.#replayed.rows().reduce((sum, [key, value]) => sum + key.length + value.length, 0);
+  }
+
+  apply(entry: Buffer, describe: () => string): ApplyResult {
+    const position = { index: ++this.index, term: 1, time: this.time, version: this.version };
+    let applied: ApplyResult | undefined;
+    this.#recordEvent(
+      () => `${position.index} t=${position.time} v${position.version} ${describe()} -> ${formatApplied(applied)}`,
+    );
+    applied = this.#replayed.apply(entry, position);
+    if (this.#rebuilt !== undefined)
+      checkEqual('a response', applied, this.#rebuilt.apply(entry, position), formatApplied);
+    return applied;
+  }
+
+  read(
+    { name: operationName, operation }: DeclaredOperation,
+    name: string,
+    body: Buffer,
+    describe: () => string,
+  ): Outcome {
+    this.#recordEvent(() => `read ${describe()}`);
+    const outcome = this.machine.read(operation.number, body, name, this.time);
+    const rebuiltOutcome = this.#rebuilt?.machine.read(operation.number, body, name, this.time);
+    if (rebuiltOutcome !== undefined) checkReadsEqual(operationName, outcome, rebuiltOutcome);
+    return outcome;
+  }
+
+  /** Writes one slice of a checkpoint, so that later entries change rows while the checkpoint is in progress. */
+  writeSlice(bytes: number): void {
+    if (this.#rebuilt?.writeSlice(bytes)) this.#recordEvent(() => 'checkpoint committed');
+  }
+
+  evict(): void {
+    this.#recordEvent(() => 'bodies evicted');
+    this.#rebuilt?.evict();
+  }
+
+  /** Restarts the rebuilt replica. If `isCheckpointed`, it writes a checkpoint first and has no entries to replay. */
+  restart(isCheckpointed: boolean): void {
+    this.#recordEvent(() => (isCheckpointed ? 'checkpoint and restart' : 'crash and restart'));
+    if (isCheckpointed) this.#rebuilt?.checkpoint();
+    this.#rebuilt?.restart();
+  }
+
+  compare(): void {
+    if (this.#rebuilt === undefined) return;
+    const { machine } = this.#rebuilt;
+    checkRowsEqual(this.#replayed.rows(), this.#rebuilt.rows());
+    checkEqual('derived state', derivedStateOf(this.machine), derivedStateOf(machine));
+    if (machine.rules.version <= RULES_V3 && machine.rowsVersion > PREVIOUS_ROWS_VERSION)
+      throw new Error(`rows of version ${machine.rowsVersion} were written before the rules version was upgraded`);
+  }
+
+  /** Digests must match although the stores have different histories, or a cluster would rebuild a healthy replica. */
+  compareDigests(): void {
+    checkEqual('digests', this.#replayed.digest(), this.#rebuilt?.digest());
+  }
+
+  /** Runs `fill` on the replaying replica only, which is faster, and then builds the other replica from its rows. */
+  withoutComparing<T>(fill: () => T): T {
+    this.#rebuilt = undefined;
+    const result = fill();
+    this.#recordEvent(() => 'rebuilt from logical rows');
+    this.#rebuilt = new TestReplica(this.group, this.#limits, this.#replayed.rows(), this.machine.time);
+    return result;
+  }
+
+  /** Replaces both replicas with those of a new cluster that is restored from a backup of the current state. */
+  restoreBackup(): void {
+    this.#recordEvent(() => 'backup restored');
+    this.index += RESTORE_JUMP;
+    const cluster = { cluster: 'restored', node: 'n1', address: 'host:1', incarnation: 'a', lowestToken: this.index };
+    const change = createRowTransform(cluster, this.index);
+    const rows: Row[] = [...initialRows(this.group, cluster)];
+    for (const [key, value] of this.#replayed.rows()) {
+      const row = change(key, value);
+      if (row !== null) rows.push(row);
+    }
+    const { time } = this.machine;
+    this.#replayed = new TestReplica(this.group, this.#limits, rows, time);
+    this.#rebuilt = new TestReplica(this.group, this.#limits, rows, time);
+  }
+
+  #recordEvent(line: () => string): void {
+    if (this.#trace.push(line) > 4 * TRACE_LINES) this.#trace.splice(0, 3 * TRACE_LINES);
+  }
+}
+
+function formatApplied(applied: ApplyResult | undefined): string {
+  if (applied === undefined) return 'exception';
+  const { outcome, settled, ended, notices } = applied;
+  return [
+    formatOutcome(outcome),
+    ...settled
+      .slice(0, 4)
+      .map((completion) => `settles ${completion.session}.${completion.lane}: ${formatOutcome(completion.outcome)}`),
+    ended.length > 0 ? `ends ${formatValue(ended)}` : '',
+    notices.length > 0 ? `notifies ${formatValue(notices)}` : '',
+  ]
+    .filter((part) => part !== '')
+    .join('; ');
+}

@@ -1,0 +1,139 @@
+/** Tests the library's guarantees for applications that block the event loop, are paused, are bundled, or exit. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { type BuildOptions, build } from 'esbuild';
+import type { Cluster } from '../../protocol/client/index.js';
+import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { ChildProgram, createPrelude, LIBRARY_PATH } from '../support/processes/program.js';
+
+/** Session TTL, in ms. It allows for a busy machine that delays a thread by half a second. */
+const TTL_MS = 3000;
+
+describe('an application process that uses the library', () => {
+  let cluster: TestCluster;
+  let client: Cluster;
+  before(async () => {
+    cluster = await startTestCluster({ nodes: 1 });
+    client = await cluster.connect({ timeout_ms: 30_000 });
+  });
+  after(() => cluster?.close());
+
+  const connectOptions = () => `{ nodes: ${JSON.stringify(cluster.addresses)}, ttl_ms: ${TTL_MS}, timeout_ms: 30_000 }`;
+
+  it('keeps its locks while its event loop is blocked, also when it is bundled into one file', async () => {
+    const sourceFor = (lock: string) => `
+      (async () => {
+        const cluster = await connect(${connectOptions()});
+        const lock = await cluster.lock('${lock}').acquire();
+        compute(${2 * TTL_MS});
+        console.log(lock.signal.aborted, lock.state);
+        await lock.release();
+        await cluster.close();
+      })();`;
+    const runBundled = async (name: string, options: BuildOptions) => {
+      const [source, outfile] = [join(cluster.folder, `${name}.mjs`), join(cluster.folder, `bundled-${name}`)];
+      writeFileSync(source, `${createPrelude(LIBRARY_PATH)}${sourceFor(name)}`);
+      await build({
+        entryPoints: [source],
+        outfile,
+        bundle: true,
+        platform: 'node',
+        minify: true,
+        keepNames: true,
+        ...options,
+      });
+      return new ChildProgram(outfile);
+    };
+    const programs = [
+      ChildProgram.fromSource(sourceFor('plain')),
+      await runBundled('module.mjs', { format: 'esm' }),
+      await runBundled('common.cjs', { format: 'cjs' }),
+    ];
+    // The programs exit on their own, because the keepalive thread does not keep a process alive.
+    expect(await Promise.all(programs.map(({ ended }) => ended))).to.deep.equal([0, 0, 0]);
+    const expected = { lines: ['false held'], complaints: '' };
+    expect(programs.map(({ lines, stderr }) => ({ lines, complaints: stderr }))).to.deep.equal([
+      expected,
+      expected,
+      expected,
+    ]);
+  });
+
+  it('warns once and keeps working if the keepalive thread cannot be started', async () => {
+    const program = new ChildProgram(
+      '--input-type=module',
+      '--eval',
+      `import { syncBuiltinESMExports } from 'node:module';
+      import threads from 'node:worker_threads';
+      threads.Worker = class { constructor() { throw new Error('not here'); } };
+      syncBuiltinESMExports();
+      const { connect } = await import(${JSON.stringify(LIBRARY_PATH)});
+      for (const name of ['a', 'b']) {
+        const cluster = await connect(${connectOptions()});
+        await cluster.withLock(name, (lock) => console.log(lock.state));
+        await cluster.close();
+      }`,
+    );
+    expect(await program.ended).to.equal(0);
+    expect(program.lines).to.deep.equal(['held', 'held']);
+    expect(program.stderr.match(/the keepalive thread is unavailable, .*not here/g)).to.have.length(1);
+  });
+
+  it('keeps a dequeued message while its event loop is blocked, but not one that was redelivered while the process was paused', async () => {
+    const jobs = client.queue('dequeued');
+    await jobs.enqueue('first');
+    const busy = ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
+      console.log('got', (await cluster.queue('dequeued').dequeue()).body);
+      compute(${2 * TTL_MS});
+      await cluster.close();`);
+    await busy.waitForOutput('got first');
+    const paused = ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
+      await cluster.queue('dequeued').size();
+      const message = cluster.queue('dequeued').dequeue({ wait_ms: 60_000 });
+      setTimeout(() => console.log('waits'), 200);
+      await message.then(({ body }) => console.log('got', body), ({ code, details }) => console.log(code, details.message.body));
+      await cluster.close();`);
+    await paused.waitForOutput('waits');
+    paused.process.kill('SIGSTOP');
+    await jobs.enqueue('second');
+    expect((await jobs.dequeue({ wait_ms: 20_000 }))?.body).to.equal('second');
+    paused.process.kill('SIGCONT');
+    await Promise.all([paused.ended, busy.ended]);
+    expect(paused.lines).to.deep.equal(['waits', 'SESSION_EXPIRED second']);
+    expect(await jobs.dequeue()).to.equal(undefined);
+  });
+
+  it('runs no job twice if a handler blocks the event loop or the process exits right after close()', async () => {
+    await client.queue('long').produce('resize');
+    const workers = [1, 2].map(() =>
+      ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
+        const stop = new AbortController();
+        setTimeout(() => stop.abort(), ${3 * TTL_MS});
+        console.log('ready');
+        await cluster.queue('long').work(() => { compute(${2 * TTL_MS}); console.log('done'); }, { signal: stop.signal });
+        await cluster.close();`),
+    );
+    await client.queue('short').produceMany(Array.from({ length: 600 }, (_, i) => i));
+    const done: string[] = [];
+    for (let round = 0; round < 4; round++) {
+      // This process exits while acks are still being batched and enqueues are in flight.
+      const shortLived = ChildProgram.fromSource(`import { writeSync } from 'node:fs';
+        const cluster = await connect(${connectOptions()});
+        let left = 150;
+        await cluster.queue('short').work(async (job) => {
+          await new Promise((resolve) => setTimeout(resolve, 4 * Math.random()));
+          if (left === 0) return new Promise(() => {});
+          writeSync(1, job + '\\n');
+          void cluster.queue('made').enqueue(job);
+          if (--left === 0) setTimeout(() => cluster.close().then(() => process.exit()));
+        }, { concurrency: 64 });`);
+      expect([await shortLived.ended, shortLived.stderr]).to.deep.equal([0, '']);
+      done.push(...shortLived.lines);
+    }
+    expect([done.length, new Set(done).size]).to.deep.equal([600, 600]);
+    expect([await client.queue('short').size(), await client.queue('made').size()]).to.deep.equal([0, 600]);
+    await Promise.all(workers.map(({ ended }) => ended));
+    expect(workers.flatMap(({ lines }) => lines).sort()).to.deep.equal(['done', 'ready', 'ready']);
+  });
+});

@@ -1,0 +1,58 @@
+/**
+ * All mutations, in the order of the result table. The following bugs are deliberately omitted.
+ *
+ * Raft: counting an acknowledgement from an older term, and letting a node that follows another leader confirm a
+ * heartbeat round. While frames stay in order on a connection, a second rule masks both; tests of the consensus core
+ * cover them.
+ *
+ * Locks: mistaking an event of an old hold for one of the new hold. The event would have to be delayed past a second
+ * grant to the same owner, which does not happen in 400 seeds.
+ *
+ * Checkpoints, snapshots and repair:
+ * - Comparing a snapshot with the current state only when it is offered, or only when it has arrived. Either check is
+ *   sufficient.
+ * - Applying entries while a snapshot is installed. A replica that needs a snapshot receives no entries during that
+ *   time.
+ * - Requesting a repair's target before its first append was accepted. This is harmful only if the leader commits an
+ *   entry between the query and the rejection, which are sent together. A test of the consensus core covers it.
+ *
+ * Caches: an owner acknowledges a write that its backup replica has stored, although the owner's session may have ended
+ * since. The write was requested before the session ended, so this is indistinguishable from a delayed response.
+ *
+ * Files: a member leaves with the last copies of chunks. The other members nearly always have copies by then. A test
+ * with simulated nodes covers it.
+ */
+import { CACHE_MUTATIONS } from './definitions/cache.js';
+import { CHECKPOINT_MUTATIONS } from './definitions/checkpoints.js';
+import { CLIENT_MUTATIONS } from './definitions/client.js';
+import { DETERMINISM_MUTATIONS } from './definitions/determinism.js';
+import { ELECTION_MUTATIONS } from './definitions/election.js';
+import { FILE_MUTATIONS } from './definitions/files.js';
+import { JOB_QUEUE_MUTATIONS } from './definitions/job-queues.js';
+import { LOCK_MUTATIONS } from './definitions/locks.js';
+import { QUEUE_MUTATIONS } from './definitions/queue.js';
+import { READ_MUTATIONS } from './definitions/reads.js';
+import { REPLICATION_MUTATIONS } from './definitions/replication.js';
+import { SESSION_MUTATIONS } from './definitions/sessions.js';
+import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
+import { STORAGE_MUTATIONS } from './definitions/storage.js';
+import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
+import type { Mutation } from './mutation.js';
+
+export const MUTATIONS: readonly Mutation[] = [
+  ...ELECTION_MUTATIONS,
+  ...REPLICATION_MUTATIONS,
+  ...STORAGE_MUTATIONS,
+  ...CHECKPOINT_MUTATIONS,
+  ...SNAPSHOT_MUTATIONS,
+  ...READ_MUTATIONS,
+  ...SESSION_MUTATIONS,
+  ...QUEUE_MUTATIONS,
+  ...LOCK_MUTATIONS,
+  ...CLIENT_MUTATIONS,
+  ...WALL_CLOCK_MUTATIONS,
+  ...DETERMINISM_MUTATIONS,
+  ...CACHE_MUTATIONS.map((mutation) => ({ ...mutation, work: 'caches' as const })),
+  ...JOB_QUEUE_MUTATIONS.map((mutation) => ({ ...mutation, work: 'workers' as const })),
+  ...FILE_MUTATIONS.map((mutation) => ({ ...mutation, work: 'files' as const })),
+];

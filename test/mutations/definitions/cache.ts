@@ -1,0 +1,345 @@
+/** Cache mutations: writes that are visible too early, cache lines with two owners, and writes lost with a node. */
+import type { DirectedTest, Mutation } from '../mutation.js';
+
+const BACKUPS = 'node/cache/backup-records.ts';
+const CONTROLLER = 'protocol/coherence/controller.ts';
+const HOST = 'protocol/client/cache/host.ts';
+const BACKUP_REPLICATION = 'node/cache/backup-replication.ts';
+const LINES = 'node/services/cache/coherence-service.ts';
+
+const directedTest = (title: string): DirectedTest => ({ file: 'test/simulation/cache-coherence.test.ts', title });
+
+export const CACHE_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'stop-takes-the-majority-along',
+    description:
+      'A stopping node exits as soon as its own cache is flushed, so a slower node has no majority to flush its acknowledged writes.',
+    work: 'caches',
+    source: 'a past Concord bug',
+    edits: [{ file: 'node/cache/node-cache.ts', before: '() => !replication.canStop()', after: '() => false' }],
+  },
+  {
+    name: 'backup-waits-for-the-end-of-the-session',
+    description:
+      "The acknowledged writes of a dead node stay only in its backup replica's memory until its session ends, and the backup replica can die first.",
+    work: 'caches',
+    source: 'a past Concord bug',
+    edits: [
+      {
+        file: 'node/cache/orphan-flusher.ts',
+        before: '      else if (!this.#handledOwners.has(owner)) this.#flushOwner(owner);\n',
+        after: '',
+      },
+    ],
+  },
+  {
+    name: 'late-flush-takes-back-what-was-saved',
+    description:
+      "A flush that was in flight when its cache died is applied after the backup replica's newer write and replaces it, so the row has an older value.",
+    test: {
+      file: 'test/unit/node/services/cache/cache-shard-backup-save.test.ts',
+      title: 'keeps the saved value if the owner relinquishes the cache line with an older version',
+    },
+    source: "Concord's cache model",
+    edits: [
+      {
+        file: LINES,
+        before: 'versionOf(record) > (this.#directory.savedVersions.get(key) ?? 0);',
+        after: 'versionOf(record) > 0;',
+      },
+    ],
+  },
+  {
+    name: 'memory-of-a-minority',
+    description:
+      'Two nodes without a majority acknowledge writes that the Raft log cannot accept, so the writes are lost when both nodes stop.',
+    test: directedTest('keeps all writes if the nodes stop one by one while writes continue'),
+    source: 'analysis of a shutdown of all nodes',
+    edits: [
+      { file: BACKUP_REPLICATION, before: 'hasQuorum && available.includes(id)', after: 'available.includes(id)' },
+    ],
+  },
+  {
+    name: 'backup-not-sealed',
+    description:
+      "A backup replica still accepts writes from an owner after reporting that owner's final writes, so the new writes are acknowledged and lost.",
+    test: directedTest(
+      "acknowledges no further write after the owner's session has expired and the backup replica has reported its copies",
+    ),
+    source: "Concord's cache model",
+    edits: [{ file: BACKUPS, before: 'this.#sealedOwners.has(owner) || ', after: '' }],
+  },
+  {
+    name: 'cache-write-told-early',
+    description: 'A write is acknowledged while only one cache has it, so it is lost if that node dies.',
+    test: directedTest('does not show readers a write that is not replicated yet'),
+    source: "Concord's cache model",
+    edits: [
+      {
+        file: CONTROLLER,
+        before: 'const safeVersion = Math.max(line.flushedVersion, line.backupVersion);',
+        after: 'const safeVersion = line.newest.version;',
+      },
+    ],
+  },
+  {
+    name: 'cache-hit-tells-unsafe-write',
+    description:
+      'A cache hit returns a write that only this cache has, so the next reader sees the previous value if the node dies.',
+    test: directedTest('does not show readers a write that is not replicated yet'),
+    source: "Concord's cache model",
+    edits: [
+      {
+        file: CONTROLLER,
+        before: '    line.newest = record;\n    line.copyUntil_ms',
+        after: '    line.safe = line.newest = record;\n    line.copyUntil_ms',
+      },
+    ],
+  },
+  {
+    name: 'cache-grant-told-to-later-readers',
+    description:
+      'A grant that was requested before another cache wrote is used to serve readers that arrived after that write.',
+    test: {
+      file: 'test/unit/protocol/coherence/cache-controller.test.ts',
+      title: 'does not serve later readers from a grant that was requested for rejected readers',
+    },
+    source: 'a past Concord bug',
+    edits: [{ file: CONTROLLER, before: '    line.readsBeforeTake = 0;\n', after: '' }],
+  },
+  {
+    name: 'line-given-without-its-value',
+    description:
+      'A cache relinquishes a cache line without sending its unflushed write, so the next holder reads an old value.',
+    source: "Concord's cache model",
+    edits: [
+      {
+        file: CONTROLLER,
+        before: 'const record = line.newest.version > line.flushedVersion ?',
+        after: "const record = keep === 'E' && line.newest.version > line.flushedVersion ?",
+      },
+    ],
+  },
+  {
+    name: 'line-granted-while-recalled',
+    description:
+      'A cache line is granted once the first of its holders has relinquished it, so the other holders keep reading their copies.',
+    source: "Concord's cache model",
+    edits: [
+      {
+        file: LINES,
+        before: '        this.#sendRecalls(key, line, session, request, at, effects);\n        break;\n',
+        after: '        this.#sendRecalls(key, line, session, request, at, effects);\n',
+      },
+    ],
+  },
+  {
+    name: 'give-without-its-grant',
+    description:
+      'A relinquish request that crossed with a new grant is applied to the new grant, so the cache keeps using a cache line that others hold.',
+    source: "Concord's cache model",
+    edits: [
+      { file: LINES, before: 'holdOf(line, session)?.grant !== grant', after: 'holdOf(line, session) === undefined' },
+    ],
+  },
+  {
+    name: 'early-recall-ignored',
+    description:
+      'A recall that overtakes its grant is ignored as stale, so a request that waits for the cache line waits forever.',
+    source: "Concord's cache model",
+    edits: [
+      {
+        file: CONTROLLER,
+        before: "|| (line.takeMode === '' && grant !== line.grant))",
+        after: '|| grant !== line.grant)',
+      },
+    ],
+  },
+  {
+    name: 'hits-beyond-the-session',
+    description: 'A cache serves hits although its session may have ended and other caches may have written since.',
+    source: "Concord's cache model; Raft thesis 6.4.1: leases and clocks",
+    edits: [
+      {
+        file: HOST,
+        before: 'return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms) : undefined;',
+        after: 'return this.controller.tryHit(key, now_ms);',
+      },
+      {
+        file: CONTROLLER,
+        before: 'now_ms >= line.safe.until_ms || !this.#hasLease)',
+        after: 'now_ms >= line.safe.until_ms)',
+      },
+    ],
+  },
+  {
+    name: 'session-of-a-living-cache-ended',
+    description:
+      "Another client can end a running cache's session immediately, so the cache keeps serving hits while others write.",
+    source: "Concord's cache model",
+    edits: [
+      {
+        file: 'node/services/sessions/sessions.ts',
+        before: 'if (!canDefer || !this.shouldDeferClose(id, by))',
+        after: 'if (!canDefer || id > 0)',
+      },
+    ],
+  },
+  {
+    name: 'lines-dropped-in-doubt',
+    description:
+      'A cache relinquishes its cache lines when its session may have ended, and drops their acknowledged but unflushed writes.',
+    source: "Concord's cache model: held locks are released in this situation",
+    edits: [
+      {
+        file: CONTROLLER,
+        before: '  onLeaseUncertain(): void {\n    this.#hasLease = false;\n',
+        after: `  onLeaseUncertain(): void {
+    this.#hasLease = false;
+    for (const line of this.#lines.values()) {
+      if (line.state === 'I') continue;
+      this.#actions.push({ kind: 'give', key: line.key, grant: line.grant, keep: 'I', backup: 0, record: null });
+      this.#untrack(line);
+      this.#transition(line, 'I', 'end', 0);
+    }
+`,
+      },
+    ],
+  },
+  {
+    name: 'line-of-the-dead-free-at-once',
+    description:
+      "A dead owner's cache line is freed before its backup replica has responded, so writes that only the backup replica had are lost.",
+    source: "Concord's cache model",
+    edits: [{ file: LINES, before: 'else if (line.backup === 0) {', after: 'else if (line.backup >= 0) {' }],
+  },
+  {
+    name: 'old-record-written',
+    description:
+      "A backup replica's record of a dead owner's write is stored although the row is newer, which undoes acknowledged writes.",
+    test: directedTest('keeps a write that reached the Raft log but not the backup replica'),
+    source: "Concord's cache model",
+    edits: [{ file: LINES, before: ' || versionOf(record) <= this.#keys.versionOf(key)', after: '' }],
+  },
+  {
+    name: 'cache-write-done-again',
+    description: 'A write that is resent over another connection is not deduplicated, so it is applied twice.',
+    source: "Concord's cache model",
+    edits: [
+      {
+        file: 'node/cache/write-deduplicator.ts',
+        before: 'const entry = writer.writes.get(number);',
+        after: 'const entry = number === 0 ? writer.writes.get(number) : undefined;',
+      },
+    ],
+  },
+  {
+    name: 'cache-write-sent-to-another-node',
+    description:
+      'A write that got no response is retried on another node, which cannot deduplicate it, so it is applied twice.',
+    source: "Concord's cache model: a sequence number is forgotten while its request still exists",
+    edits: [
+      {
+        file: 'protocol/client/cache/remote-cache.ts',
+        before: '{ hasEffect: true, atMostOnce: true,',
+        after: '{ hasEffect: true, atMostOnce: false,',
+      },
+    ],
+  },
+  {
+    name: 'last-record-kept',
+    description:
+      'A backup replica keeps the write that arrived last instead of the newest one, although frames can be reordered.',
+    test: directedTest('keeps the latest write if writes are reordered on the way to the backup replica'),
+    source: "Concord's cache model",
+    edits: [
+      { file: BACKUPS, before: 'existing.version >= record.version', after: 'existing.version === record.version' },
+    ],
+  },
+  {
+    name: 'former-backup-counts',
+    description:
+      "The former backup replica's acknowledgement still counts while the row is switched to a new one, so its writes are not recovered if the owner dies.",
+    test: directedTest(
+      'does not acknowledge writes if the owner returns to its old backup replica while a new one is being registered',
+    ),
+    source: "Concord's cache model",
+    edits: [{ file: CONTROLLER, before: '    if (!hasBackup) line.backup = 0;\n', after: '' }],
+  },
+  {
+    name: 'records-of-a-former-life-taken',
+    description:
+      'A restarted node accepts backup writes that were addressed to its previous session, which no row refers to any more.',
+    test: directedTest('does not acknowledge a write if the backup replica has restarted and lost its earlier copies'),
+    source: "Concord's cache model",
+    edits: [{ file: BACKUP_REPLICATION, before: 'backup !== this.#host.session.id || ', after: '' }],
+  },
+  {
+    name: 'backup-beyond-its-session',
+    description:
+      'A backup replica accepts writes although its own session may have ended, in which case shards no longer recover writes from it.',
+    test: directedTest(
+      "does not acknowledge a write if the backup replica's session has expired without the owner's knowledge",
+    ),
+    source: "Concord's cache model",
+    edits: [{ file: BACKUP_REPLICATION, before: ' || !this.#host.hasLease()) return;', after: ') return;' }],
+  },
+  {
+    name: 'backup-hears-of-its-own-shards-only',
+    description:
+      'A backup replica is notified of dead owners only by shards in which it held a cache line, so cache lines in other shards stay blocked forever.',
+    test: directedTest('recovers the cache lines of a dead owner whose backup replica has never used their shard'),
+    source: 'a past Concord bug',
+    edits: [{ file: BACKUP_REPLICATION, before: '    this.#host.watchAll();\n', after: '' }],
+  },
+  {
+    name: 'cache-closed-before-it-is-known',
+    description:
+      "A leader that has not yet applied its log treats a request to close a cache's session like any other, and ends the session immediately.",
+    test: directedTest(
+      "does not close a node cache's session immediately on a client's request, even at a leader that has not applied its opening",
+    ),
+    source: 'a past Concord bug',
+    edits: [
+      {
+        file: 'node/requests/commands.ts',
+        before:
+          'closedSession > 0 ? Math.min(closedSession, this.#coordination.raft.log.last) : backupSessionOf(envelope)',
+        after: 'backupSessionOf(envelope)',
+      },
+    ],
+  },
+  {
+    name: 'backup-forgets-what-the-log-lacks',
+    description:
+      'When notified that a write was flushed, a backup replica also discards a newer write, which is then lost if the owner dies.',
+    test: directedTest('keeps a write that arrives while the previous write is being flushed'),
+    source: "Concord's cache model: a write is retained until it is flushed",
+    edits: [{ file: BACKUPS, before: ' || existing.version > version) return;', after: ') return;' }],
+  },
+  {
+    name: 'lost-versions-come-back',
+    description:
+      'A cache line that is recovered from its last flush continues from that version, so a version that a client has seen gets a different value.',
+    test: directedTest(
+      'records the loss and reverts to the last flushed value if the owner and its backup replica die together',
+    ),
+    source: "Concord's cache model: versions that clients may have seen",
+    edits: [{ file: LINES, before: '    this.#keys.skipVersions(key, LOST_VERSIONS);\n', after: '' }],
+  },
+  {
+    name: 'version-forgotten-with-its-key',
+    description:
+      'Deleting a key also discards its version, so the next value reuses an old version and a stale condition can match.',
+    test: directedTest("continues a key's version numbers after the key is deleted"),
+    source: 'the ABA problem',
+    edits: [
+      {
+        file: 'node/services/cache/key-store.ts',
+        before:
+          'if (entry.version > (this.#deletedVersions.get(counter) ?? 0)) this.#deletedVersions.put(counter, entry.version);',
+        after: '',
+      },
+    ],
+  },
+];

@@ -1,0 +1,188 @@
+/** Client library mutations: sequence numbers, retries, indefinite errors, and the duration of a session's lease. */
+import type { Mutation } from '../mutation.js';
+
+const LANE = 'protocol/client/session/lane.ts';
+const PIPELINE = 'protocol/client/session/pipeline.ts';
+const SESSION = 'protocol/client/session/session.ts';
+const KEEPALIVE_THREAD = 'protocol/client/keepalive/renewer.ts';
+
+export const CLIENT_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'retry-under-a-new-number',
+    description:
+      'A command that timed out is retried with a new sequence number, so it runs twice if the first attempt succeeded.',
+    source: 'etcd issue 18424: clients that retry non-idempotent requests',
+    edits: [
+      {
+        file: 'protocol/client/session/connection.ts',
+        before: 'return this.lane(destination.group).submit(spec, resolved) as Promise<T>;',
+        after: `const submit = () => this.lane(destination.group).submit(spec, resolved);
+      return submit().catch((error: unknown) => {
+        if (error instanceof ConcordError && error.code === 'TIMEOUT') return submit();
+        throw error;
+      }) as Promise<T>;`,
+      },
+    ],
+  },
+  {
+    name: 'number-of-an-abandoned-call-used-again',
+    description:
+      "The sequence number of a cancelled command is reused, so the next command gets the cancelled one's response and never runs.",
+    source: "Concord's checklist: a sequence number that was sent is never reused",
+    edits: [
+      {
+        file: PIPELINE,
+        before: '    this.window.voidCall(call);\n',
+        after: `    if (this.window.retract(call)) call.stage = 'done';
+    else this.window.voidCall(call);
+`,
+      },
+    ],
+  },
+  {
+    name: 'watermark-ahead-of-replies',
+    description:
+      'The client confirms all commands that it has sent, not only those that got a response, so the Raft group discards responses that are still in flight.',
+    source: 'LogCabin: first outstanding RPC of a client',
+    edits: [
+      {
+        file: 'protocol/client/session/send-window.ts',
+        before: 'return this.#first - 1;',
+        after: 'return this.#next - 1;',
+      },
+    ],
+  },
+  {
+    name: 'lost-connection-leaves-no-doubt',
+    description:
+      'A command whose connection was lost fails with a definite error although it was executed, so the caller repeats it.',
+    source: 'Maelstrom: a timeout is indefinite; etcd issue 14890',
+    edits: [
+      {
+        file: LANE,
+        before: `    call.isInDoubt = true;
+    this.#pipeline.clearBarrier(call);
+    this.#pipeline.scheduleResend(call);`,
+        after: '    this.#pipeline.clearBarrier(call);\n    this.#pipeline.scheduleResend(call);',
+      },
+    ],
+  },
+  {
+    name: 'correlation-used-again-at-once',
+    description: "A cancelled request's ID is reused immediately, so its late response is matched to the next request.",
+    source: 'request IDs in pipelined protocols; etcd issue 20418 is a bug of this kind',
+    edits: [
+      {
+        file: 'protocol/client/links/request-table.ts',
+        before: '    this.#size--;\n    return value;',
+        after: '    this.#size--;\n    this.#lastId = id - 1;\n    return value;',
+      },
+    ],
+  },
+  {
+    name: 'pending-not-asked-for-again',
+    description:
+      'After a leader change, the client does not request the outcome of a blocked command again, so the call never completes.',
+    source: 'etcd issue 5214: every accepted request must get a response',
+    edits: [
+      {
+        file: PIPELINE,
+        before: '      for (const call of this.pending.values()) this.#resends.add(call);\n',
+        after: '',
+      },
+    ],
+  },
+  {
+    name: 'session-sure-from-the-answer-on',
+    description:
+      "The client counts its lease from the keepalive's response instead of from its sending, so the session expires earlier than the client assumes.",
+    source: 'Raft thesis 6.4.1: a lease begins when its heartbeat is sent',
+    edits: [
+      {
+        file: SESSION,
+        before: 'sent_ms + this.#leaseDuration_ms',
+        after: 'this.#timers.now() + this.#leaseDuration_ms',
+      },
+    ],
+  },
+  {
+    name: 'clock-rates-not-allowed-for',
+    description: "The client relies on the full TTL by its own clock, which may run slower than the leader's clock.",
+    source: 'Raft thesis 6.4.1: bounded clock drift; contract 10',
+    edits: [
+      {
+        file: SESSION,
+        before: 'discountClockDrift(this.#settings.ttl_ms)',
+        after: 'this.#settings.ttl_ms',
+      },
+    ],
+  },
+  {
+    name: 'busy-is-dead',
+    description:
+      'No keepalives are sent while an application blocks its event loop, so it loses its locks and its jobs are redelivered repeatedly.',
+    source: 'Kafka KIP-62: heartbeats from a separate thread',
+    edits: [{ file: KEEPALIVE_THREAD, before: '    if (untilDue_ms <= 0) sendKeepalives(renewal);\n', after: '' }],
+    test: {
+      file: 'test/simulation/sessions.test.ts',
+      title: "keeps the session and its locks while the client's event loop is blocked",
+    },
+  },
+  {
+    name: 'deputy-knows-one-leader-only',
+    description:
+      'The keepalive thread of a blocked application contacts only the original leader, so the session expires if that node fails.',
+    source: "Concord's checklist: a retry must try another node",
+    edits: [
+      {
+        file: KEEPALIVE_THREAD,
+        before: 'renewal.missedResponses++ === 0 && bestRoute !== undefined',
+        after: 'bestRoute !== undefined',
+      },
+    ],
+    test: {
+      file: 'test/simulation/sessions.test.ts',
+      title: "keeps the session and its locks while the client's event loop is blocked",
+    },
+  },
+  {
+    name: 'message-told-though-the-session-is-not-sure',
+    description:
+      'A dequeue returns a message that arrived while its process was paused, although the message has since been redelivered to another worker.',
+    source: 'a message that was delivered to two processes, one of which was paused while it waited',
+    edits: [{ file: LANE, before: 'if (this.#session.hasValidLease()) {', after: 'if (call.reservesMessages) {' }],
+    test: {
+      file: 'test/simulation/unconfirmed-deliveries.test.ts',
+      title: "fails a paused consumer's dequeue with SESSION_EXPIRED if the message has gone to another client",
+    },
+  },
+  {
+    name: 'job-told-before-it-is-confirmed',
+    description:
+      'A handler starts before the delivery confirmation is sent, so it can block the event loop until the unconfirmed delivery times out.',
+    source:
+      'a message that was delivered to two processes, one of which blocked its event loop immediately on receiving it',
+    edits: [{ file: LANE, before: '      this.#pipeline.route.leader?.flush();\n', after: '' }],
+    test: {
+      file: 'test/simulation/unconfirmed-deliveries.test.ts',
+      title: 'does not redeliver a consumed message if the worker blocks its event loop right after receiving it',
+    },
+  },
+  {
+    name: 'client-leaves-without-its-answers',
+    description:
+      'Closing a client cancels all its pending commands, so the application gets indefinite errors for them.',
+    source: 'jobs that were redelivered after each deployment of an application',
+    edits: [
+      {
+        file: LANE,
+        before: "&& (call.releasesLateResult || call.stage === 'pending')) this.abandon",
+        after: '&& true) this.abandon',
+      },
+    ],
+    test: {
+      file: 'test/simulation/client-close.test.ts',
+      title: 'completes pending enqueues and lock releases, and fails a waiting dequeue with CLOSED',
+    },
+  },
+];

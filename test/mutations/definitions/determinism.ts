@@ -1,0 +1,100 @@
+/** Mutations that make replicas diverge, crash every replica, or write rows that cannot be loaded. */
+import type { DirectedTest, Mutation } from '../mutation.js';
+
+const DIFFERENTIAL_TEST_FILE = 'test/differential/differential.test.ts';
+const SEQUENCE_TEST: DirectedTest = {
+  file: DIFFERENTIAL_TEST_FILE,
+  title: 'matches a replica that only replays the log, for random sequences in which every operation succeeds',
+};
+const BOUNDARY_TEST: DirectedTest = {
+  file: DIFFERENTIAL_TEST_FILE,
+  title: 'loads after any command that has a numeric argument at a boundary value',
+};
+const BULK_TEST: DirectedTest = {
+  file: DIFFERENTIAL_TEST_FILE,
+  title:
+    'matches a replica that only replays the log, and keeps responses within limits, if the state exceeds one response',
+};
+const regressionTest = (title: string): DirectedTest => ({
+  file: 'test/unit/node/state-machine/replica-equality.test.ts',
+  title,
+});
+
+const source = 'a bug in Concord 0.2.0';
+
+export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'rate-limit-by-unstored-clock',
+    description:
+      'The rate limiter reads a clock that is not stored in any row, so a restarted replica delivers different jobs.',
+    source,
+    test: SEQUENCE_TEST,
+    edits: [
+      {
+        file: 'node/services/queues/dispatch.ts',
+        before: 'return rules >= RULES_V4 ? time : messages.time;',
+        after: 'return messages.time;',
+      },
+    ],
+  },
+  {
+    name: 'rate-timer-only-after-restart',
+    description:
+      'A restarted replica has rate timers that the others have already fired, so only it serves those queues.',
+    source,
+    test: regressionTest('has no deadline after a restart for a queue that is below its rate limit'),
+    edits: [
+      {
+        file: 'node/services/queues/rate-limiter.ts',
+        before: 'if (earliestDeliveryTime(next_us) > time) this',
+        after: 'this',
+      },
+    ],
+  },
+  {
+    name: 'listen-without-limit',
+    description:
+      'A queue.listen returns as many events as requested, with no limit, and encoding them throws on every replica.',
+    source,
+    test: BULK_TEST,
+    edits: [
+      {
+        file: 'node/services/queues/events.ts',
+        before: 'rows = fillPage(rowsUpTo(Math.min(limit, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;',
+        after: 'rows = [...rowsUpTo(limit)];',
+      },
+    ],
+  },
+  {
+    name: 'priority-above-nine-unreadable',
+    description: 'A message that a schedule produced with priority 10 is stored in a row that no node can load.',
+    source,
+    test: BOUNDARY_TEST,
+    edits: [
+      {
+        file: 'node/services/messages/message-queue.ts',
+        before: 'priority >>> 0 !== priority',
+        after: 'priority > PRIORITY.highest',
+      },
+    ],
+  },
+  {
+    name: 'huge-ttl-unreadable',
+    description: 'The expiry time of a user with a huge TTL is stored in a row that no node can load.',
+    source,
+    test: BOUNDARY_TEST,
+    edits: [
+      { file: 'node/services/users/users.ts', before: 'saturate(at.time + ttl_ms)', after: 'at.time + ttl_ms' },
+      { file: 'node/services/users/users.ts', before: 'saturate(ends)', after: 'u53.check(ends)' },
+    ],
+  },
+  {
+    name: 'huge-key-version-unreadable',
+    description: 'A write to a key with the highest version is stored in a row that no node can load.',
+    source,
+    test: regressionTest('loads if the key has a value, and increments its version again under the v4 rules'),
+    edits: [
+      { file: 'node/services/cache/rows.ts', before: 'Number.isInteger(value)', after: 'Number.isSafeInteger(value)' },
+    ],
+  },
+];

@@ -1,0 +1,205 @@
+/** Job queue mutations: jobs that are lost, processed twice, or delivered to two workers concurrently. */
+import type { Mutation } from '../mutation.js';
+
+const MESSAGES = 'node/services/messages/message-store.ts';
+const QUEUE_COMMANDS = 'node/services/queues/commands.ts';
+const PRODUCE_HANDLER = 'node/services/queues/produce-handler.ts';
+const QUEUE = 'node/services/messages/message-queue.ts';
+const DISPATCH = 'node/services/queues/dispatch.ts';
+const SETTLEMENT = 'node/services/queues/settlement.ts';
+const MESSAGE_LIFECYCLE = 'node/services/queues/message-lifecycle.ts';
+
+export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'old-receipt-counts',
+    description:
+      'An ack with a stale receipt is accepted while another worker has the message, so the job is lost if that worker fails.',
+    source: 'NATS: the acknowledgement of the first consumer will be considered',
+    edits: [
+      {
+        file: SETTLEMENT,
+        before: 'if (delivery < current || stateOf(bits) === STATES.reserved)',
+        after: 'if (stateOf(bits) === STATES.reserved)',
+      },
+    ],
+  },
+  {
+    name: 'worker-has-it-for-ever',
+    description: 'Visibility timeouts never fire, so a message that a worker abandons is never redelivered.',
+    source: 'nats-server#7680: messages that are stuck',
+    edits: [
+      {
+        file: MESSAGES,
+        before: 'this.#firstDueOnClock(CLOCKS.counted, time);',
+        after: 'this.#firstDueOnClock(CLOCKS.counted, Math.min(time, 0));',
+      },
+    ],
+  },
+  {
+    name: 'extension-forgotten',
+    description:
+      'An extension of the visibility timeout is acknowledged but ignored, so the message is redelivered at the original deadline.',
+    source: 'OptimalBits/bull: stalled jobs that are processed twice',
+    edits: [
+      {
+        file: DISPATCH,
+        before: 'const record = { bits: withState(bits, STATES.taken), due: until,',
+        after:
+          'const record = { bits: withState(bits, STATES.taken), due: location.page.recordAt(location.slot).due || until,',
+      },
+    ],
+  },
+  {
+    name: 'late-acknowledgement-ignored',
+    description:
+      'An ack after the visibility timeout reports success but does not remove the message, so the message is redelivered.',
+    source: "Concord's checklist: no message is delivered after its acknowledgement",
+    edits: [
+      {
+        file: QUEUE_COMMANDS,
+        before: 'if (location !== undefined) completeJob(this.#lifecycle, queue, location, at);',
+        after:
+          'if (location !== undefined && code === ACK_STATUS.done) completeJob(this.#lifecycle, queue, location, at);',
+      },
+    ],
+  },
+  {
+    name: 'released-message-lost',
+    description: 'A message that a worker releases without a failure is deleted instead of requeued.',
+    source: "Concord's checklist: no worker can cause a job to be lost",
+    edits: [
+      {
+        file: QUEUE_COMMANDS,
+        before: 'if (release) releaseJob(this.#lifecycle, queue, location, delay_ms ?? 0, at);',
+        after: 'if (release) completeJob(this.#lifecycle, queue, location, at);',
+      },
+    ],
+  },
+  {
+    name: 'effects-without-their-acknowledgement',
+    description: 'A transactional ack with a stale receipt still produces its follow-up messages.',
+    source: "Concord's checklist: a transactional ack is atomic",
+    edits: [
+      {
+        file: QUEUE_COMMANDS,
+        before: 'this.#validateReceipts(queue, receipts) ?? this.#validateFollowUps(followUps, at)',
+        after: 'this.#validateFollowUps(followUps, at)',
+      },
+    ],
+  },
+  {
+    name: 'effects-of-what-was-done',
+    description: 'A transactional ack of an already completed message produces its follow-up messages again.',
+    source: 'a past Concord bug',
+    edits: [
+      {
+        file: QUEUE_COMMANDS,
+        before: '      if (status.location === undefined) return messageNotFound(queue, id);\n',
+        after: '',
+      },
+    ],
+  },
+  {
+    name: 'lowest-priority-first',
+    description: 'Messages with a low priority are delivered before messages with a higher priority.',
+    source: "Concord's checklist: priority 9 is delivered first",
+    edits: [
+      {
+        file: QUEUE,
+        before: `for (let priority = PRIORITY.highest; priority >= PRIORITY.lowest; priority--) {
+      const message = this.#backlogsByPriority[priority]?.firstReady();`,
+        after: `for (let priority = PRIORITY.lowest; priority <= PRIORITY.highest; priority++) {
+      const message = this.#backlogsByPriority[priority]?.firstReady();`,
+      },
+    ],
+  },
+  {
+    name: 'delay-forgotten',
+    description: 'A delayed message is delivered before its delay has elapsed.',
+    source: "Concord's checklist: no message is delivered before its delay has elapsed",
+    edits: [
+      {
+        file: MESSAGE_LIFECYCLE,
+        before: 'withExpiryFlag(due > 0 ? withState(NEW_BITS, STATES.delayed) : NEW_BITS,',
+        after: 'withExpiryFlag(NEW_BITS,',
+      },
+    ],
+  },
+  {
+    name: 'dedup-id-forgotten',
+    description: "A deduplication ID expires too early, so a producer's retry creates a second job.",
+    source: "Concord's checklist: a duplicate within the deduplication window is not produced again",
+    edits: [
+      {
+        file: PRODUCE_HANDLER,
+        before: 'at.time + settings.get(queue).dedup_window_ms',
+        after: 'at.time + settings.get(queue).dedup_window_ms / 1000',
+      },
+      {
+        file: 'node/services/queues/dedup-window.ts',
+        before: '+ this.#windowOf(queue);',
+        after: '+ this.#windowOf(queue) / 1000;',
+      },
+    ],
+  },
+  {
+    name: 'limit-for-each-worker',
+    description: "A queue's concurrency limit is applied to each worker instead of to all workers together.",
+    source: "Concord's checklist: the concurrency limit applies to the whole queue",
+    edits: [
+      {
+        file: DISPATCH,
+        before: 'concurrency - (messages.find(queue)?.countInState(STATES.taken) ?? 0);',
+        after: 'concurrency;',
+      },
+    ],
+  },
+  {
+    name: 'unreceived-jobs-fail',
+    description:
+      'A delivery to an already dead worker counts as a failure, so the job is dead-lettered after five such deliveries.',
+    source: 'a past Concord bug',
+    edits: [
+      {
+        file: SETTLEMENT,
+        before: 'if (isUnconfirmed(bits) && !lifecycle.quarantine.recordUnconfirmed(queue, location.id)) {',
+        after: 'if (isUnconfirmed(bits) && location.id < 0) {',
+      },
+    ],
+  },
+  {
+    name: 'all-returned-jobs-fail',
+    description:
+      'Every in-flight job of a dead worker counts as failed, so a poison message also dead-letters the jobs delivered with it.',
+    source: 'a past Concord bug',
+    edits: [
+      {
+        file: SETTLEMENT,
+        before: "if (wasAlone) failJob(lifecycle, queue, location, 'lost', delay_ms, at);",
+        after: "if (location.id > 0) failJob(lifecycle, queue, location, 'lost', delay_ms, at);",
+      },
+    ],
+  },
+  {
+    name: 'delays-are-counted',
+    description:
+      "A message's delay does not elapse while the cluster is down, so the message can be delivered hours late.",
+    source: 'a past Concord bug',
+    edits: [
+      {
+        file: MESSAGE_LIFECYCLE,
+        before: 'produce(queue: string, message: NewMessage, { date, rules }: Instant)',
+        after: 'produce(queue: string, message: NewMessage, { time: date, rules }: Instant)',
+      },
+      {
+        file: 'node/services/messages/message-page.ts',
+        before: 'return state === STATES.taken ? CLOCKS.counted : CLOCKS.date;',
+        after: 'return state === STATES.removed ? CLOCKS.date : CLOCKS.counted;',
+      },
+    ],
+    test: {
+      file: 'test/simulation/worker-crashes.test.ts',
+      title: "counts the downtime of all nodes towards a job's delay",
+    },
+  },
+];

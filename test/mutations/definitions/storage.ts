@@ -1,0 +1,190 @@
+/** Mutations of the write-ahead log: syncing, torn writes after a power failure, corruption, and replay. */
+import type { Mutation } from '../mutation.js';
+
+const LOG = 'node/storage/write-ahead-log.ts';
+const RECORD = 'node/storage/log-format.ts';
+const RECOVER = 'node/storage/log-recovery.ts';
+const REPLAY = 'node/storage/log-replay.ts';
+const SCAN = 'node/storage/segment-scan.ts';
+const SEGMENT = 'node/storage/segment.ts';
+
+export const STORAGE_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'batch-not-synced',
+    description:
+      'A write batch counts as durable without a sync, so acknowledged entries are lost if all nodes lose power.',
+    source: 'etcd issue 14140; early versions of Redis and other systems that did not sync',
+    edits: [
+      { file: SEGMENT, before: '{ exclusive: true, durable: true, direct: true }', after: '{ exclusive: true }' },
+      { file: SEGMENT, before: '{ durable: true }', after: '{}' },
+    ],
+  },
+  {
+    name: 'failed-sync-tried-again',
+    description:
+      'A failed sync is retried and succeeds, although the kernel has dropped the data that the first sync should have written.',
+    source: "PostgreSQL's fsync failures, 2018; cockroach issue 37102",
+    edits: [
+      {
+        file: LOG,
+        before: '      if (error) this.#fail(error);\n      else if',
+        after: `      if (error) current.file.sync((again) => (again ? this.#fail(again) : this.#onBatchDurable(batch, length, () => done(locations))));
+      else if`,
+      },
+    ],
+  },
+  {
+    name: 'only-sync-retried-on-full-disk',
+    description:
+      'After ENOSPC only the sync is retried, not the write, so the batch is acknowledged but lost in a power failure.',
+    test: {
+      file: 'test/unit/node/storage/log-copy-on-write.test.ts',
+      title: 'acknowledges an append only once it is durable, after a sync failed for lack of space',
+    },
+    source: "PostgreSQL's fsync failures, 2018",
+    edits: [
+      {
+        file: LOG,
+        before: 'this.#segment.file.write(position, bytes, (error) => {',
+        after:
+          'this.#segment.file.write(position, this.#writeFailures > 0 ? bytes.subarray(0, 0) : bytes, (error) => {',
+      },
+    ],
+  },
+  {
+    name: 'torn-batch-left-behind',
+    description:
+      'The remains of a torn write batch are not zeroed, so they follow the next, shorter batch and are mistaken for corruption.',
+    test: {
+      file: 'test/unit/node/storage/log-recovery.test.ts',
+      title: 'keeps exactly the earlier write batches, for any truncation point',
+    },
+    source: 'etcd: the tail of the log is zeroed before new writes',
+    edits: [
+      {
+        file: RECOVER,
+        before: 'writeZeros(segment.file, scan.end, segment.size, ',
+        after: 'writeZeros(segment.file, scan.end, scan.end, ',
+      },
+    ],
+  },
+  {
+    name: 'torn-tail-cut-too-far',
+    description: 'Truncating a torn write batch also removes the last complete batch, which was acknowledged.',
+    source: "Concord's checklist: only data that was certainly not acknowledged can be truncated",
+    edits: [
+      {
+        file: SCAN,
+        before:
+          'const finish = (tornEnd: number) => done(null, { batchCount, nextBatchNumber, lastBatchAt, end: position, tornEnd });',
+        after: `const finish = (tornEnd: number) => {
+    const torn = tornEnd > position && batchCount > 1;
+    const cut = torn ? 1 : 0;
+    done(null, { batchCount: batchCount - cut, nextBatchNumber: nextBatchNumber === null ? null : nextBatchNumber - cut, lastBatchAt, end: torn ? lastBatchAt : position, tornEnd });
+  };`,
+      },
+    ],
+  },
+  {
+    name: 'rot-taken-for-a-torn-tail',
+    description:
+      'A corrupt write batch is treated as torn and truncated with all later batches, so acknowledged entries are lost.',
+    source: 'NATS: acknowledged messages lost after a corrupt record; etcd issue 22442',
+    edits: [
+      {
+        file: SCAN,
+        before: `if (countZeroSectors(bytes) <= header.zero_sectors) failCorrupt(position + badOffset, 'a log record is corrupt');
+    else checkTail(`,
+        after: 'if (badOffset >= 0) finish(size);\n    else checkTail(',
+      },
+    ],
+  },
+  {
+    name: 'records-not-checked',
+    description: 'The checksum of a log record is not verified, so one node applies corrupt bytes as commands.',
+    source: 'protocol-aware recovery, FAST 2018: failures of systems that trust their disks',
+    edits: [
+      {
+        file: RECORD,
+        before:
+          '  if (bytes.readUInt32BE(0) !== crc32(bytes.subarray(4, length), crcSeed(segment, offset))) return null;\n',
+        after: '',
+      },
+    ],
+  },
+  {
+    name: 'new-segment-not-in-its-folder',
+    description:
+      'A new segment is synced but its directory is not, so a power failure loses the file and all of its entries.',
+    source: 'hashicorp/raft-wal: both the file and its directory are synced',
+    edits: [
+      {
+        file: SEGMENT,
+        before: `        files.syncFolder(directory, (syncError) => {
+          if (syncError) file.close(() => done(syncError, null));
+          else done(null, { id, size, path, file });
+        });`,
+        after: '        done(null, { id, size, path, file });',
+      },
+    ],
+  },
+  {
+    name: 'recovered-batch-not-made-durable',
+    description:
+      'A write batch that is recovered after a process crash counts as durable although it was never synced, so it is acknowledged and then lost in a power failure.',
+    source: "Concord's checklist: a process that dies between write and sync leaves its data in the page cache",
+    edits: [
+      {
+        file: RECOVER,
+        before: 'this.#zeroTail(scanned, () => file.read(scan.lastBatchAt, scan.end - scan.lastBatchAt, rewrite));',
+        after: 'this.#zeroTail(scanned, scan.end < 0 ? () => file.read(0, 0, rewrite) : done);',
+      },
+    ],
+  },
+  {
+    name: 'replay-keeps-what-was-cut',
+    description:
+      "Replay keeps the first entry for each index, so after a restart truncated entries take the place of the leader's entries.",
+    source: 'etcd issue 22442: replay that does not repeat every truncation',
+    edits: [
+      {
+        file: REPLAY,
+        before: '    truncateFrom(batches, first);\n',
+        after: '    if (batches.some((run) => first < run.first + run.count)) return null;\n',
+      },
+    ],
+  },
+  {
+    name: 'replay-brings-back-a-stale-tail',
+    description:
+      'Replay keeps the old entries after a shorter replacement, so ghost entries cause wrong votes and the loss of committed entries.',
+    source: 'etcd issue 22442: ghost entries after a truncation',
+    edits: [
+      {
+        file: REPLAY,
+        before: '    truncateFrom(batches, first);\n',
+        after: `    const behind = batches.findIndex((run) => run.first === first + count);
+    const ghosts = behind < 0 ? [] : batches.slice(behind);
+    truncateFrom(batches, first);
+`,
+      },
+      {
+        file: REPLAY,
+        before: 'batches.push({ ...header, location: record.location });',
+        after: 'batches.push({ ...header, location: record.location }, ...ghosts);',
+      },
+    ],
+  },
+  {
+    name: 'older-hard-state-wins',
+    description: "Replay uses a Raft group's first hard state instead of its last, so the term and vote regress.",
+    source: 'Raft paper, figure 2: currentTerm increases monotonically',
+    edits: [
+      {
+        file: REPLAY,
+        before: '        group.term = term;\n        group.vote = vote;\n',
+        after: '        group.vote = group.term === 0 ? vote : group.vote;\n        group.term = group.term || term;\n',
+      },
+    ],
+  },
+];

@@ -1,0 +1,123 @@
+/** Checks every call of a simulated client: the outcome must be allowed, on time and consistent with the Raft log. */
+import { decodeEntry } from '../../node/engine/log-entries.js';
+import type { Cluster } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { ALLOWED_ERRORS } from './allowed-errors.js';
+import type { SimulatedCluster } from './cluster.js';
+import { InvariantViolation } from './invariant-violation.js';
+
+/** Maximum time by which a call may overrun its timeout, as measured by the slowest clock, in ms. */
+const OVERRUN_MS_MAX = 60;
+const SLOWEST_CLOCK_RATE = 0.95;
+/** Outcomes that are allowed even for a call whose timeout outlasts all faults. */
+const ALWAYS_ALLOWED_OUTCOMES: ReadonlySet<string> = new Set(['ok', 'SESSION_EXPIRED', 'NO_SPACE']);
+/** Describes a client call and the outcomes that are allowed for it. */
+export interface CallSpec {
+  /** Short description of the call, for the trace and error messages. */
+  readonly description: string;
+  /** Maximum duration of the call by the client's clock, including wait time, in ms. */
+  readonly time_ms: number;
+  /** True if the timeout is longer than any fault lasts, so that the call must succeed. */
+  readonly mustSucceed: boolean;
+  /** Additional error codes that are allowed for this call, even if `mustSucceed` is set. */
+  readonly allowedErrors?: ReadonlySet<string>;
+}
+
+/** The output of a successful call and, if known, the Raft group and log index that produced it. */
+export interface CallResult<T> {
+  readonly output: T;
+  readonly from?: { readonly group: string; readonly index: number };
+}
+
+/** Callbacks that receive the outcome of a call as soon as it ends. */
+export interface OutcomeListener<T> {
+  ok(output: T): void;
+  rejected(code: string): void;
+  unknown(code: string): void;
+}
+
+/** Runs, counts and checks all client calls of a simulation run. */
+export class CallChecker {
+  /** Number of calls started. `succeeded` counts those that succeeded. */
+  attempted = 0;
+  succeeded = 0;
+  readonly #cluster: SimulatedCluster;
+  /** The highest log index seen in any response, by Raft group. */
+  readonly #highestIndexes = new Map<string, number>();
+
+  constructor(cluster: SimulatedCluster) {
+    this.#cluster = cluster;
+  }
+
+  /** Runs and checks a call. Returns 'ok' or the error code. @throws InvariantViolation */
+  async call<T>(
+    client: Cluster,
+    spec: CallSpec,
+    run: () => Promise<CallResult<T>>,
+    listener: OutcomeListener<T>,
+  ): Promise<string> {
+    const { time } = this.#cluster;
+    const { description, time_ms, mustSucceed, allowedErrors } = spec;
+    const name = client.clientId;
+    const process = this.#cluster.processOf(name);
+    const pausesBefore = process.pauseCount;
+    const session = client.session.id;
+    const indexesBefore = new Map(this.#highestIndexes);
+    const callNumber = this.attempted++;
+    const started = time.now();
+    this.#cluster.note(`${name} ${callNumber} ${description}`);
+    let code = 'ok';
+    try {
+      const { output, from } = await run();
+      if (from !== undefined) this.#checkNotStale(from, indexesBefore, `${name} ${description}`);
+      listener.ok(output);
+      this.succeeded++;
+      this.#cluster.note(`${name} ${callNumber} ${description} -> ${JSON.stringify(output).replace(/\.+/, '')}`);
+    } catch (error) {
+      if (!(error instanceof ConcordError)) throw error;
+      code = error.code;
+      if (error.definite) listener.rejected(code);
+      else listener.unknown(code);
+      this.#cluster.note(`${name} ${callNumber} ${description} -> ${code}${error.definite ? '' : ', outcome unknown'}`);
+    }
+    if (code !== 'ok' && !ALLOWED_ERRORS.has(code) && !allowedErrors?.has(code))
+      throw new InvariantViolation(`${name} received unexpected error ${code} for ${description}`);
+    if (mustSucceed && !ALWAYS_ALLOWED_OUTCOMES.has(code) && !allowedErrors?.has(code))
+      throw new InvariantViolation(
+        `${name} ${description} failed with ${code} although its timeout outlasts all faults`,
+      );
+    if (code === 'SESSION_EXPIRED' && session > 0 && !this.#hasExpired(session))
+      throw new InvariantViolation(
+        `${name} received SESSION_EXPIRED, but no committed entry expired session ${session}`,
+      );
+    const overrun_ms = time.now() - started - time_ms / SLOWEST_CLOCK_RATE;
+    if (overrun_ms > OVERRUN_MS_MAX && process.pauseCount === pausesBefore)
+      throw new InvariantViolation(
+        `Timeouts: ${name} ${description} ended ${overrun_ms.toFixed(0)} ms after its timeout`,
+      );
+    return code;
+  }
+
+  /** Checks that a response is not older than any response received before the call. @throws InvariantViolation */
+  #checkNotStale(
+    from: { readonly group: string; readonly index: number },
+    before: ReadonlyMap<string, number>,
+    description: string,
+  ) {
+    const { group, index } = from;
+    const index_min = before.get(group) ?? 0;
+    if (index < index_min)
+      throw new InvariantViolation(
+        `stale response: ${description} was served at index ${index}, after an earlier response at index ${index_min}`,
+      );
+    this.#highestIndexes.set(group, Math.max(this.#highestIndexes.get(group) ?? 0, index));
+  }
+
+  /** True if a committed entry expires the session. */
+  #hasExpired(session: number): boolean {
+    return this.#cluster.raftChecker.entries('c').some(({ entry }) => {
+      const decoded = decodeEntry(entry);
+      return decoded?.kind === 'expire' && decoded.sessions.includes(session);
+    });
+  }
+}

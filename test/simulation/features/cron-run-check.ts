@@ -1,0 +1,86 @@
+/**
+ * Checks the cron schedules of one queue against the logged wall-clock time, entry by entry: no run is lost, repeated
+ * or early, even if the clocks jump. Each cron expression must be a step in seconds that divides a minute.
+ */
+
+import { QueueService } from '../../../node/services/queues/queues.js';
+import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
+import { InvariantViolation } from '../invariant-violation.js';
+import { CATCH_UP_MS, MISSED_MS } from './schedule-check.js';
+
+/** The largest backward clock correction that must not repeat a run, in ms. */
+const SMALL_CORRECTION_MS = 60_000;
+
+interface TrackedSchedule {
+  readonly createdAt: number;
+  readonly period_ms: number;
+  skipsMissed: boolean;
+  /** The time of the next planned run, in ms since 1970. 0 if no run is planned. */
+  nextRunAt: number;
+  /** The wall-clock time up to which all runs are accounted for. 0 if unknown. */
+  coveredUntil: number;
+}
+
+export class CronRunChecker {
+  /** The number of runs that produced a job. */
+  runs = 0;
+  readonly #queue: string;
+  #schedules = new Map<string, TrackedSchedule>();
+  /** False while any schedule is not timed by the wall clock, because the number of jobs is then unpredictable. */
+  #isPredictable = true;
+
+  constructor(queue: string) {
+    this.#queue = queue;
+  }
+
+  /**
+   * Checks a log entry that `machine` has just applied and that added `jobs` jobs to the queue.
+   *  @throws BrokenPromise
+   */
+  checkEntry(jobs: number, index: number, machine: GroupMachine): void {
+    const wall = machine.timeline.wallAt(machine.time);
+    const violation = (problem: string) =>
+      new InvariantViolation(`Schedules: ${this.#queue} ${problem} (entry ${index})`);
+    let expected = 0;
+    for (const [name, tracked] of this.#schedules) {
+      if (tracked.coveredUntil - wall > SMALL_CORRECTION_MS) tracked.coveredUntil = 0;
+      if (tracked.nextRunAt === 0 || tracked.nextRunAt > wall) continue;
+      const successor = (Math.floor(tracked.coveredUntil / tracked.period_ms) + 1) * tracked.period_ms;
+      if (tracked.coveredUntil !== 0 && tracked.nextRunAt !== successor)
+        throw violation(
+          `${tracked.nextRunAt < successor ? 'repeats' : 'loses'} a run of ${name}: ${tracked.nextRunAt} for ${successor}`,
+        );
+      const late_ms = wall - tracked.nextRunAt;
+      const isSkipped = tracked.skipsMissed && late_ms > MISSED_MS;
+      if (!isSkipped) expected++;
+      tracked.coveredUntil = isSkipped ? 0 : late_ms > CATCH_UP_MS ? wall : tracked.nextRunAt;
+    }
+    if (this.#isPredictable && jobs !== expected) throw violation(`produced ${jobs} jobs, expected ${expected}`);
+    this.runs += expected;
+    this.#refreshSchedules(machine);
+  }
+
+  #refreshSchedules(machine: GroupMachine): void {
+    const previous = this.#schedules;
+    this.#schedules = new Map();
+    this.#isPredictable = true;
+    const now = { time: 0, date: 0, hasTimestamp: true, rules: machine.rules.version };
+    for (const [name, schedule] of machine.service(QueueService)?.schedules.listForQueue(this.#queue, '', now) ?? []) {
+      const { cron, changedAtIndex, skipsMissed, due, wallTime, wallPlan } = schedule;
+      if (wallPlan === undefined && due !== 0) {
+        this.#isPredictable = false;
+        continue;
+      }
+      const known = previous.get(name);
+      const period_ms = 1000 * Number.parseInt(cron.slice('*/'.length), 10);
+      const coveredUntil = known?.createdAt === changedAtIndex ? known.coveredUntil : 0;
+      this.#schedules.set(name, {
+        createdAt: changedAtIndex,
+        period_ms,
+        skipsMissed,
+        nextRunAt: wallPlan === undefined ? 0 : wallTime,
+        coveredUntil,
+      });
+    }
+  }
+}

@@ -1,0 +1,37 @@
+/**
+ * Generates a seed's configuration for the feature workloads. It uses its own random stream, so other seeds are
+ * unaffected.
+ */
+import { QUEUE_LIMITS } from '../../../node/services/queues/limits.js';
+import { drawSkew, SKEW_FAULTS } from '../clock-faults.js';
+import type { FaultName } from '../cluster-faults.js';
+import { type Dice, FEATURE_NAMES, type FeatureName, type SeedConfig, type WorkloadName } from '../seed-config.js';
+
+/** Fraction of seeds that run a feature workload. */
+const FEATURE_SEED_SHARE = 0.2;
+/** Among seeds in which one clock can be wrong, the fraction in which it is off by seconds from the start. */
+const SKEWED_SEED_SHARE = 0.7;
+/** Ratio of clock skew faults to other faults in a seed with a skewed clock. */
+const SKEW_FAULT_RATIO = 0.15;
+
+export function isFeature(workload: WorkloadName): workload is FeatureName {
+  return (FEATURE_NAMES as readonly string[]).includes(workload);
+}
+
+/** Picks a random feature workload. Returns undefined if the seed uses another kind of workload. */
+export function drawFeature(dice: Dice): FeatureName | undefined {
+  return dice.happens(FEATURE_SEED_SHARE) ? dice.pick(FEATURE_NAMES) : undefined;
+}
+
+/** Extends a seed's configuration with what a feature workload needs: several shards, a small queue, a skewed clock. */
+export function drawFeatureConfig(dice: Dice, config: SeedConfig): SeedConfig {
+  const { workload, newcomers, astray, faults } = config;
+  const names = Object.keys(SKEW_FAULTS) as [FaultName];
+  const skews = Array.from({ length: Math.ceil(faults.length * SKEW_FAULT_RATIO) }, () => dice.pick(names));
+  return {
+    ...config,
+    ...(newcomers === 0 && { shards: dice.pick([1, 1, 2, 3]) }),
+    ...(workload === 'batches' && { limits: { queue: { ...QUEUE_LIMITS, messages_max: dice.pick([10, 30]) } } }),
+    ...(astray !== '' && dice.happens(SKEWED_SEED_SHARE) && { skew_ms: drawSkew(dice), faults: [...faults, ...skews] }),
+  };
+}

@@ -1,0 +1,166 @@
+/**
+ * The resources that locks protect in the lock workload. Holders read, modify and write them with their fencing tokens.
+ */
+import type { Cluster } from '../../protocol/client/types.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import type { CallResult } from './call-checker.js';
+import type { ClientHold } from './client-holds.js';
+import type { SimulatedCluster } from './cluster.js';
+import { FencedCounter } from './fenced-counter.js';
+import { InvariantViolation } from './invariant-violation.js';
+import type { LockCalls } from './lock-calls.js';
+import type { Dice } from './seed-config.js';
+
+/** The error code for a request with a stale fencing token. */
+export const FENCED: ReadonlySet<string> = new Set(['FENCED']);
+/** Maximum time that a lock holder waits for its update of the counter, in ms. */
+const UPDATE_WAIT_MS = 300;
+/** Maximum number of recent fences that are kept for reuse after they have become stale. */
+const FENCES_MAX = 8;
+/** Number of locks in a flood of fencing tokens: more than a shard stores before it needs a low-water mark. */
+const FLOOD_LOCKS = 1100;
+const FLOOD_CONCURRENCY = 50;
+const FLOOD_TIMEOUT_MS = 6000;
+
+const IGNORE_OUTCOME = { ok: () => {}, rejected: () => {}, unknown: () => {} };
+
+export class FencedResources {
+  readonly #cluster: SimulatedCluster;
+  readonly #dice: Dice;
+  readonly #locks: LockCalls;
+  readonly #timeout: () => number;
+  readonly #counter: FencedCounter;
+  /** Fencing tokens with a counter update in flight. A lock cannot serialize concurrent updates by the same holder. */
+  readonly #updatingTokens = new Set<number>();
+  readonly #recentFences: string[] = [];
+  /** The first hold whose update the counter rejected although the client still held the lock. */
+  #wronglyRejected: ClientHold | undefined;
+
+  /** `delay_ms_max` is the maximum one-way delay to the counter. `timeout` returns a random call timeout, in ms. */
+  constructor(cluster: SimulatedCluster, dice: Dice, locks: LockCalls, delay_ms_max: number, timeout: () => number) {
+    this.#cluster = cluster;
+    this.#dice = dice;
+    this.#locks = locks;
+    this.#timeout = timeout;
+    this.#counter = new FencedCounter(cluster.time, dice, delay_ms_max);
+  }
+
+  /** Checks that the counter lost no update and rejected no current lock holder. @throws InvariantViolation */
+  check(): void {
+    if (this.#counter.lost > 0)
+      throw new InvariantViolation(`Fencing: ${this.#counter.lost} updates of the counter were lost`);
+    if (this.#wronglyRejected !== undefined)
+      throw new InvariantViolation(
+        `Fencing: the counter rejected ${this.#wronglyRejected.owner}, which holds the lock`,
+      );
+  }
+
+  /** Records a fence, so that `readWithOldFence` can reuse it after it has become stale. */
+  recordFence(fence: string): void {
+    if (this.#recentFences.push(fence) > FENCES_MAX) this.#recentFences.shift();
+  }
+
+  /** Sends a read with a recently used fence, which can be stale or belong to another kind of lock. */
+  async readWithOldFence(client: Cluster): Promise<void> {
+    const fence = this.#recentFences[this.#dice.below(Math.max(1, this.#recentFences.length))];
+    if (fence === undefined) return;
+    const timeout_ms = this.#timeout();
+    const useShard = this.#dice.happens(0.5);
+    const send = async (): Promise<CallResult<unknown>> => {
+      const options = { timeout_ms, fence };
+      const { value, ...from } = await (useShard
+        ? client.read('queue.size', [], options)
+        : client.read('lock.waits', [100], options));
+      return { output: value, from };
+    };
+    const description = `reads with old fence ${fence}`;
+    await this.#locks.calls.call(
+      client,
+      { description, time_ms: timeout_ms, mustSucceed: false, allowedErrors: FENCED },
+      send,
+      IGNORE_OUTCOME,
+    );
+  }
+
+  /** Uses the fencing tokens of many locks, so that the shard must set a low-water mark and discard them. */
+  async floodWithTokens(client: Cluster): Promise<void> {
+    const timeout_ms = FLOOD_TIMEOUT_MS;
+    const { index } = await client.read('lock.list', ['', 0, 1], { timeout_ms }).catch(() => ({ index: 0 }));
+    if (index === 0) return;
+    for (let done = 0; done < FLOOD_LOCKS; done += FLOOD_CONCURRENCY) {
+      const reads = Array.from({ length: FLOOD_CONCURRENCY }, (_, i) =>
+        client.read('queue.size', [], { timeout_ms, fence: `pile${done + i}:${index}` }).then(
+          () => true,
+          () => false,
+        ),
+      );
+      if ((await Promise.all(reads)).includes(false)) return;
+    }
+    this.#cluster.count('fences piled up');
+  }
+
+  /** Increments the counter outside the cluster. Stops waiting for the update after `UPDATE_WAIT_MS`. */
+  async incrementCounter(hold: ClientHold): Promise<void> {
+    const { client, handle } = hold;
+    if (!('token' in handle) || this.#updatingTokens.has(handle.token)) return;
+    const { token } = handle;
+    this.#updatingTokens.add(token);
+    const process = this.#cluster.processOf(client.clientId);
+    const update = this.#counter.increment(process, token).then((written) => {
+      this.#updatingTokens.delete(token);
+      this.#cluster.note(`${hold.owner} increments the counter with token ${token}: ${written}`);
+      if (!written && this.#locks.clientHolds.isHeld(hold)) this.#wronglyRejected ??= hold;
+    });
+    await Promise.race([update, this.#locks.sleep(client, UPDATE_WAIT_MS)]);
+    this.check();
+  }
+
+  /** Reads the queue's size and enqueues it as a message. The lock prevents other clients from changing the queue. */
+  async updateQueue(hold: ClientHold): Promise<void> {
+    const { client, handle } = hold;
+    if (!('fence' in handle)) return;
+    const { fence } = handle;
+    const timeout_ms = this.#timeout();
+    const createSpec = (description: string) => ({
+      description: `${description} with ${fence}`,
+      time_ms: timeout_ms,
+      mustSucceed: false,
+      allowedErrors: FENCED,
+    });
+    const listener = {
+      ...IGNORE_OUTCOME,
+      rejected: (code: string) => {
+        if (code === 'FENCED') this.checkFenced(hold);
+      },
+    };
+    let size = 0;
+    const read = async (): Promise<CallResult<number>> => {
+      const { value, ...from } = await client.read('queue.size', [], { timeout_ms, fence });
+      size = Number(value);
+      return { output: size, from };
+    };
+    if ((await this.#locks.calls.call(client, createSpec('size'), read, listener)) !== 'ok') return;
+    const write = async (): Promise<CallResult<number>> => {
+      const { value, ...from } = await client.command('queue.enqueue', [encode(size)], { timeout_ms, fence });
+      return { output: Number(value), from };
+    };
+    await this.#locks.calls.call(client, createSpec(`enqueue ${size}`), write, listener);
+  }
+
+  /** Checks that a client that received FENCED no longer holds the lock. @throws InvariantViolation */
+  checkFenced(hold: ClientHold): void {
+    if (this.#locks.clientHolds.isHeld(hold))
+      throw new InvariantViolation(`Fencing: ${hold.owner} received FENCED although it holds ${hold.handle.name}`);
+  }
+
+  /** Drains the queue, and checks that each message's body equals its position. @throws InvariantViolation */
+  async checkQueue(client: Cluster, timeout_ms: number): Promise<void> {
+    for (let position = 0; ; position++) {
+      const { value } = await client.command('queue.dequeue', [0], { timeout_ms });
+      if (value === null) return;
+      const body = decode((value as [number, Buffer])[1]);
+      if (body !== position)
+        throw new InvariantViolation(`Fencing: the message with body ${body} is at position ${position}`);
+    }
+  }
+}

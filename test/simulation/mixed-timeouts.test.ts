@@ -1,0 +1,25 @@
+/** Tests that nodes with different election timeouts work together. */
+import { expect } from 'chai';
+import { makeLeader, startCluster } from './scenario-helpers.js';
+
+describe('nodes with different election timeouts', () => {
+  for (const [title, election_ms] of [
+    ['longer', 10_000],
+    ['shorter', 100],
+  ] as const)
+    it(`keeps idle leaders if one node's election timeout is ${title} than the others'`, async () => {
+      // The node caches make their leader send occasional heartbeats, but too rarely for these timeouts.
+      const cluster = await startCluster({
+        raft: { election_ms: 300, heartbeat_ms: 30 },
+        raftByNode: { n1: { election_ms } },
+      });
+      const terms = () => cluster.groups.map((group) => cluster.replica('n2', group)?.raft.term);
+      for (const leader of ['n1', 'n2']) {
+        await makeLeader(cluster, leader, 'c', 's0');
+        await cluster.advance(500);
+        const before = terms();
+        await cluster.advance(15_000);
+        expect(terms(), `${leader} leads`).to.deep.equal(before);
+      }
+    });
+});

@@ -1,0 +1,55 @@
+/**
+ * The history of simulator runs, in the checked-in file `ledger.jsonl`. Each line records which seeds passed at which
+ * commit.
+ */
+import { execFileSync } from 'node:child_process';
+import { appendFileSync, existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { WorkloadName } from './seed-config.js';
+import { type SeedTotals, sumTotals } from './tally.js';
+
+/** One line of the run history: the totals of one run of many seeds. */
+interface RunRecord extends SeedTotals {
+  /** The commit that was tested. A trailing '+' means that there were uncommitted changes. */
+  readonly commit: string;
+  readonly first: number;
+  /** The workload, if it was forced for all seeds. */
+  readonly work?: WorkloadName | undefined;
+}
+
+/** Path of the run history, relative to the directory in which npm runs scripts. */
+const HISTORY_PATH = join('test', 'simulation', 'ledger.jsonl');
+
+/** Appends a run to the run history. */
+export function recordRun(first: number, totals: SeedTotals, work?: WorkloadName): void {
+  const line: RunRecord = { commit: currentCommit(), first, work, ...totals };
+  appendFileSync(HISTORY_PATH, `${JSON.stringify(line)}\n`);
+}
+
+/** Returns the totals of all recorded runs. A seed that failed and then passed in a later run counts as passed. */
+export function readRecordedTotals(): SeedTotals {
+  const text = existsSync(HISTORY_PATH) ? readFileSync(HISTORY_PATH, 'utf8') : '';
+  const lines = text
+    .split('\n')
+    .filter((line) => line !== '')
+    .map((line) => JSON.parse(line) as RunRecord);
+  const hasPassed = (seed: number, { first, seeds, failed }: RunRecord) =>
+    seed >= first && seed < first + seeds && failed.every((other) => other.seed !== seed);
+  return sumTotals(
+    lines.map((line, i) => {
+      const failed = line.failed.filter(
+        ({ seed }) => !lines.slice(i + 1).some((later) => later.work === line.work && hasPassed(seed, later)),
+      );
+      // A failed seed that was rerun counts only once.
+      return { ...line, failed, seeds: line.seeds - line.failed.length + failed.length };
+    }),
+  );
+}
+
+function currentCommit(): string {
+  const git = (...args: string[]) => execFileSync('git', args, { encoding: 'utf8' }).trim();
+  const isDirty =
+    git('status', '--porcelain', '--untracked-files=no', 'node', 'protocol', 'test/simulation', `:!${HISTORY_PATH}`) !==
+    '';
+  return `${git('rev-parse', '--short', 'HEAD')}${isDirty ? '+' : ''}`;
+}

@@ -1,0 +1,95 @@
+/** Checks the permit counts and waiters of all semaphores after each committed entry of the coordination group. */
+
+import { readArgument } from '../../node/engine/fast-codec.js';
+import { decodeEntry } from '../../node/engine/log-entries.js';
+import type { LogPosition } from '../../node/engine/service.js';
+import type { Table } from '../../node/engine/tables/table.js';
+import type { Tables } from '../../node/engine/tables/tables.js';
+import { openPermits, openPermitWaiters, openSemaphores } from '../../node/services/semaphores/semaphores.js';
+import type { SessionService } from '../../node/services/sessions/sessions.js';
+import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { InvariantViolation } from './invariant-violation.js';
+
+interface SemaphoreRow {
+  readonly limit: number;
+  readonly held: number;
+}
+
+type PermitKey = readonly [session: number, owner: number, name: string];
+
+const ACQUIRE = OPERATIONS['sem.acquire'].number;
+
+/** Checks the semaphore tables while the coordination group's log is replayed. */
+export class SemaphoreChecker {
+  readonly #machine: GroupMachine;
+  readonly #sessions: SessionService;
+  readonly #rows: Table<string, SemaphoreRow>;
+  readonly #permits: Table<PermitKey, number>;
+  readonly #waitQueues: ReturnType<typeof openPermitWaiters>;
+  /** Commands that have completed. A retry returns the cached response, even if other requests are waiting by then. */
+  readonly #completedCommands = new Set<string>();
+
+  constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
+    this.#machine = machine;
+    this.#sessions = sessions;
+    this.#rows = openSemaphores(tables);
+    this.#permits = openPermits(tables);
+    this.#waitQueues = openPermitWaiters(tables);
+  }
+
+  /** Checks all semaphore invariants after an entry has been applied. @throws InvariantViolation */
+  onApplied(entry: Buffer, { time }: LogPosition, applied: ApplyResult): void {
+    const heldBySemaphore = new Map<string, number>();
+    for (const [[session, , name], permits] of this.#permits.scan()) {
+      if (!this.#sessions.isOpen(session))
+        throw new InvariantViolation(`${permits} permits of ${name} are held by session ${session}, which has ended`);
+      heldBySemaphore.set(name, (heldBySemaphore.get(name) ?? 0) + permits);
+    }
+    for (const [name, row] of this.#rows.scan()) {
+      const { limit, held } = row;
+      const ownersTotal = heldBySemaphore.get(name) ?? 0;
+      if (held !== ownersTotal)
+        throw new InvariantViolation(`${name} counts ${held} permits as held, but its owners hold ${ownersTotal}`);
+      if (held > limit)
+        throw new InvariantViolation(`Exclusion: ${held} permits of ${name} are held, but the limit is ${limit}`);
+      this.#checkWaiters(name, row, time);
+    }
+    this.#checkGrant(entry, applied, heldBySemaphore);
+  }
+
+  #checkWaiters(name: string, { limit, held }: SemaphoreRow, time: number): void {
+    const first = this.#waitQueues.first(name);
+    for (const wait of this.#waitQueues.waitersFor(name)) {
+      const { session, lane, permits, deadline } = wait;
+      const description = `session ${session} waits for ${permits} permits of ${name}`;
+      if (!this.#sessions.isOpen(session)) throw new InvariantViolation(`${description}, but the session has ended`);
+      if (this.#machine.cachedResponse(session, lane)?.form !== 'pending')
+        throw new InvariantViolation(`${description}, but its command ${lane} has already completed`);
+      if (deadline <= time) throw new InvariantViolation(`${description} ${time - deadline} ms past its deadline`);
+      if (wait === first && permits <= limit - held)
+        throw new InvariantViolation(`${description} although they are free`);
+    }
+  }
+
+  // A new request must not be granted immediately while other requests are waiting.
+  #checkGrant(
+    entry: Buffer,
+    { session, lane, outcome, settled }: ApplyResult,
+    heldBySemaphore: ReadonlyMap<string, number>,
+  ): void {
+    const key = `${session}/${lane}`;
+    for (const result of settled) this.#completedCommands.add(`${result.session}/${result.lane}`);
+    // A retry can arrive in the same entry in which the original request is granted.
+    const isNew = !this.#completedCommands.has(key);
+    if (outcome !== undefined && outcome.form !== 'pending') this.#completedCommands.add(key);
+    const decoded = decodeEntry(entry);
+    if (decoded === undefined || !('envelope' in decoded) || decoded.envelope.operation !== ACQUIRE) return;
+    if (outcome?.form !== 'result' || !isNew) return;
+    const [, name = ''] = readArgument('sem.acquire', decoded.envelope.body) ?? [];
+    if (!heldBySemaphore.has(name))
+      throw new InvariantViolation(`session ${session} was granted permits of ${name}, but none are recorded as held`);
+    if (this.#waitQueues.first(name) !== undefined)
+      throw new InvariantViolation(`session ${session} was granted permits of ${name} ahead of earlier waiters`);
+  }
+}

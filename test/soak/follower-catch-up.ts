@@ -1,0 +1,200 @@
+/** Soak test `follower`: under steady load, a follower rejoins after missing more entries than any log retains. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Installed, NodeState } from '../../protocol/client/index.js';
+import { heapFlags } from '../../tui/supervisor/node-process.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { until } from '../support/until.js';
+import { formatCount, formatMib, formatSeconds, MIB } from './measurements.js';
+import { MessageBodies } from './message-bodies.js';
+import { MessageStream } from './message-stream.js';
+import { PeakUsage } from './peak-usage.js';
+import type { CriterionResult } from './soak-report.js';
+import { type PhaseLatencies, SteadyLoad } from './steady-load.js';
+
+export interface CatchUpConfig {
+  /** The size of the messages that stay in the queue throughout the run, in bytes. */
+  readonly live: number;
+  /** The size of the messages that pass through the queue while the follower is down, in bytes. */
+  readonly log: number;
+  readonly memory_budget: number;
+  readonly log_budget: number;
+  readonly segment_bytes: number;
+  /** The minimum and maximum size of a message. */
+  readonly bytes_min: number;
+  readonly bytes_max: number;
+  /** The rate of the steady load. */
+  readonly commands_per_s: number;
+  /** How long latency is measured before and after the outage. */
+  readonly seconds: number;
+  /** If true, the follower is stopped with SIGKILL instead of SIGTERM. */
+  readonly kill: boolean;
+}
+
+/** Commands in flight while the queue is filled or drained, and while the follower is down. */
+const IN_FLIGHT = 256;
+const POLL_INTERVAL_MS = 20;
+/** How long the load runs before its latency is measured. */
+const WARM_UP_MS = 1000;
+const CATCH_UP_TIMEOUT_MS = 600_000;
+/** Pass criteria: a node's maximum memory in bytes, and the maximum factor by which p99 latency can grow. */
+const MEMORY_BYTES_MAX = 150e6;
+const LATENCY_FACTOR_MAX = 2;
+
+export interface CatchUpResult {
+  /** The snapshot that the follower installed, or null if it installed none. */
+  readonly installed: Installed | null;
+  /** Time from the follower's restart until it had caught up. */
+  readonly caughtUp_ms: number;
+  /** The follower's peak RssAnon while it caught up, in bytes. */
+  readonly peakMemory: number;
+  /** Latencies of the steady load before the outage, while the follower caught up, and afterwards. */
+  readonly before: PhaseLatencies;
+  readonly during: PhaseLatencies;
+  readonly after: PhaseLatencies;
+  /** The number of messages that were dequeued intact at the end, with the former follower as leader. */
+  readonly intactMessages: number;
+}
+
+/** Runs the soak test and reports its progress. @throws Error if a message is lost or corrupt */
+export async function runCatchUp(config: CatchUpConfig, report: (line: string) => void): Promise<CatchUpResult> {
+  const { memory_budget, log_budget, segment_bytes, bytes_min, bytes_max } = config;
+  const count = Math.ceil(config.live / ((bytes_min + bytes_max) / 2));
+  const pairs = Math.ceil((config.log / config.live) * count);
+  const budgets = ['--memory-budget', `${memory_budget}`, '--log-budget', `${log_budget}`];
+  const flags = [...budgets, '--segment-bytes', `${segment_bytes}`];
+  const runtime = () => heapFlags(memory_budget);
+  await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', flags, runtime });
+  using memory = PeakUsage.ofMemory(cluster);
+  await cluster.start();
+  const leader = await cluster.leader('s0');
+  const follower = [...cluster.nodes.keys()].find((id) => id !== leader) ?? '';
+  const stream = new MessageStream(
+    await cluster.client({ clientId: 'stream' }),
+    new MessageBodies(bytes_min, bytes_max),
+  );
+  const measurePhase = async (name: string, load: SteadyLoad, finished: Promise<unknown>): Promise<PhaseLatencies> => {
+    const latencies = load.startPhase();
+    await finished;
+    load.startPhase();
+    report(`${name}: ${latencies}`);
+    return latencies;
+  };
+  const waitForMeasurement = () => sleep(config.seconds * 1000);
+  const warmUp = () => sleep(Math.min(WARM_UP_MS, config.seconds * 1000));
+  const progress = (label: string, total: number) => (done: number) =>
+    report(`${label}: ${((done / total) * 100).toFixed(0)} %; peak RssAnon ${memory}`);
+
+  report(`budgets: memory ${formatMib(memory_budget)}, log ${formatMib(log_budget)}; leader ${leader}`);
+  await stream.putMany(count, IN_FLIGHT, progress(`enqueuing ${formatMib(config.live)}`, count));
+  const initialLoad = new SteadyLoad(stream, config.commands_per_s);
+  await warmUp();
+  const before = await measurePhase('before', initialLoad, waitForMeasurement());
+  await initialLoad.stop();
+
+  if (config.kill) await cluster.kill(follower);
+  else await cluster.stop(follower);
+  report(`${follower} is down`);
+  await stream.putAndTakeMany(pairs, IN_FLIGHT, progress(`passing ${formatMib(config.log)} through the queue`, pairs));
+  const load = new SteadyLoad(stream, config.commands_per_s);
+  await warmUp();
+  await measurePhase('with the follower down', load, waitForMeasurement());
+  memory.clear();
+  const restartedAt = performance.now();
+  let ready_ms = 0;
+  const restartFollower = async () => {
+    await cluster.start(follower);
+    ready_ms = performance.now() - restartedAt;
+    await waitForCatchUp(cluster, follower);
+  };
+  const during = await measurePhase('during catch-up', load, restartFollower());
+  const ms = performance.now() - restartedAt;
+  report(
+    `${follower} is listening after ${formatSeconds(ready_ms)} and caught up after ${formatSeconds(ms)}; peak RssAnon ${memory}`,
+  );
+  const peakMemory = memory.peakOf(follower);
+  const after = await measurePhase('after', load, waitForMeasurement());
+  await load.stop();
+  const { installed } = await cluster.replica('s0', follower);
+
+  await makeLeader(cluster, follower);
+  const intactMessages = stream.length;
+  await stream.takeMany(intactMessages, IN_FLIGHT, progress('draining the queue', intactMessages));
+  const remaining = await (await cluster.client()).queue().size();
+  if (remaining > 0) throw new Error(`${remaining} unexpected messages remain in the queue`);
+  report(`peak RssAnon since ${follower} restarted: ${memory}`);
+  return { installed, caughtUp_ms: ms, peakMemory, before, during, after, intactMessages };
+}
+
+/** Evaluates a run against the pass criteria, with one result for each criterion. */
+export function evaluateCatchUp(config: CatchUpConfig, run: CatchUpResult): CriterionResult[] {
+  const { installed, caughtUp_ms, peakMemory, before, during, after, intactMessages } = run;
+  const p99 = ({ histogram }: PhaseLatencies) => histogram.quantile(0.99);
+  const isWithinLimit = (phase: PhaseLatencies) =>
+    phase.skipped === 0 && p99(phase) <= p99(before) * LATENCY_FACTOR_MAX;
+  const [baselineP99, ...laterP99s] = [before, during, after].map((phase) => p99(phase).toFixed(1));
+  return [
+    {
+      criterion: `a follower that missed ${formatMib(config.log)} of log catches up from a snapshot of ${formatMib(config.live)} of live state`,
+      observed:
+        installed === null
+          ? 'no snapshot'
+          : `${formatMib(installed.bytes)} installed in ${formatSeconds(installed.ms)}; caught up ${formatSeconds(caughtUp_ms)} after its restart`,
+      passed: installed !== null,
+    },
+    {
+      criterion: `the follower's RssAnon stays under 150 MB (memory_budget ${formatMib(config.memory_budget)})`,
+      observed: `${(peakMemory / 1e6).toFixed(0)} MB`,
+      passed: peakMemory > 0 && peakMemory < MEMORY_BYTES_MAX,
+    },
+    {
+      criterion: `p99 latency at ${formatCount(config.commands_per_s)} commands/s stays within ${LATENCY_FACTOR_MAX}x of the baseline`,
+      observed: `${baselineP99} ms before, ${laterP99s.join(' and ')} ms during and after catch-up`,
+      passed: isWithinLimit(during) && isWithinLimit(after),
+    },
+    {
+      criterion: 'the follower has the same messages as the other replicas',
+      observed: `${formatCount(intactMessages)} messages were dequeued intact with the former follower as leader`,
+      passed: intactMessages > 0,
+    },
+  ];
+}
+
+/** Waits until the node has applied shard s0 up to the leader's commit index. */
+async function waitForCatchUp(cluster: TestCluster, id: string): Promise<void> {
+  const client = await cluster.client({ nodes: [cluster.node(id).plan.listen], clientId: 'onlooker' });
+  const hasCaughtUp = async () => {
+    const leader = await cluster.leader('s0');
+    const leaderReplica = leader === id ? null : await cluster.replica('s0', leader);
+    const { value } = await client.admin('status', {}, { node: id });
+    const replica = (value as NodeState).groups['s0'];
+    return (
+      leaderReplica !== null && replica !== undefined && !replica.installing && replica.applied >= leaderReplica.commit
+    );
+  };
+  const poll = async () => {
+    await sleep(POLL_INTERVAL_MS);
+    return hasCaughtUp();
+  };
+  await until(`${id} has caught up`, poll, () => cluster.tail(), CATCH_UP_TIMEOUT_MS);
+}
+
+async function makeLeader(cluster: TestCluster, id: string): Promise<void> {
+  const client = await cluster.client();
+  const leader = await cluster.leader('s0');
+  if (leader !== id) await client.admin('transfer', { group: 's0', to: id }, { node: leader });
+  await until(`${id} leads`, async () => (await cluster.leader('s0')) === id);
+}
+
+/** The default settings, for a full-size run. */
+export const CATCH_UP_DEFAULTS: CatchUpConfig = {
+  live: 256 * MIB,
+  log: 1024 * MIB,
+  memory_budget: 32 * MIB,
+  log_budget: 512 * MIB,
+  segment_bytes: 16 * MIB,
+  bytes_min: 256,
+  bytes_max: 4096,
+  commands_per_s: 2000,
+  seconds: 30,
+  kill: false,
+};

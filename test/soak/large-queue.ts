@@ -1,0 +1,215 @@
+/**
+ * Soak test `million`: measures memory, restart time, throughput and event loop stalls with a very long queue, compared
+ * with an empty queue.
+ */
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Cluster, connect } from '../../protocol/client/index.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import {
+  CheckpointTracker,
+  type DelayPercentiles,
+  formatDelays,
+  loopProbeFlags,
+  readLoopDelays,
+} from './loop-delay.js';
+import { formatCount, formatMib, formatSeconds, MIB, percentile } from './measurements.js';
+import { MessageBodies } from './message-bodies.js';
+import { MessageStream } from './message-stream.js';
+import { PeakUsage } from './peak-usage.js';
+import type { CriterionResult } from './soak-report.js';
+import { PAIRS_IN_FLIGHT_MAX, SteadyLoad } from './steady-load.js';
+
+export interface LargeQueueConfig {
+  readonly messages: number;
+  /** The size of one message. */
+  readonly bytes: number;
+  readonly memory_budget: number;
+  /** The number of commands per throughput measurement, and the number of measurements. */
+  readonly commands: number;
+  readonly rounds: number;
+  /** How long the event loop delay is measured, and the command rate during that time. */
+  readonly seconds: number;
+  readonly commands_per_s: number;
+}
+
+const IN_FLIGHT = 512;
+/**
+ * Pass criteria: memory above the budget, restart time, throughput relative to an empty queue, and event loop delay.
+ */
+const MEMORY_OVERHEAD_BYTES = 150e6;
+const RESTART_MS_MAX = 5000;
+const RATE_RATIO_MIN = 0.7;
+const DELAY_MS_MAX = 50;
+const DELAY_FACTOR_MAX = 2;
+/** The minimum number of delay samples for a valid result. With fewer than 1,000 samples, p99.9 is the maximum. */
+const DELAY_SAMPLES_MIN = 100;
+
+/** Commands per second in each round. */
+interface Rates {
+  readonly produce: number[];
+  readonly dequeue: number[];
+}
+
+/** Runs the soak test and reports its progress. */
+export async function runLargeQueueSoak(
+  config: LargeQueueConfig,
+  report: (line: string) => void,
+): Promise<CriterionResult[]> {
+  const { messages, bytes, memory_budget } = config;
+  const flags = ['--segment-bytes', `${16 * MIB}`, '--memory-budget', `${memory_budget}`];
+  const options = { election_ms: null, flags } as const;
+  const delayFileOf = (id: string, directory: string) => join(directory, `${id}.loop`);
+  await using bare = await TestCluster.make({ ...options, name: 'bare' });
+  await using full = await TestCluster.make({
+    ...options,
+    name: 'full',
+    runtime: (id, directory) => loopProbeFlags(delayFileOf(id, directory)),
+  });
+  using memory = PeakUsage.ofMemory(full);
+  await Promise.all([bare.start(), full.start()]);
+  const bodies = new MessageBodies(bytes, bytes);
+  const stream = new MessageStream(await full.client({ clientId: 'stream' }), bodies);
+  const baselineStream = new MessageStream(await bare.client({ clientId: 'stream' }), bodies);
+  const progress = (label: string) => (done: number) =>
+    report(`${formatCount(done)} messages ${label}; peak RssAnon ${memory}`);
+
+  await full.leader('s0');
+  const fill_ms = await stream.putMany(messages, IN_FLIGHT, progress('enqueued'));
+  report(`filled in ${formatSeconds(fill_ms)}`);
+  const produce = { bare: [], full: [] } as Record<'bare' | 'full', number[]>;
+  const dequeue = { bare: [], full: [] } as Record<'bare' | 'full', number[]>;
+  const rate = (ms: number) => (config.commands / ms) * 1000;
+  // Round 0 warms up the JIT compiler and is not counted. The full queue is at its limit, so dequeue from it first.
+  for (let round = 0; round <= config.rounds; round++) {
+    const isCounted = round > 0;
+    const measurements = [
+      async () => recordRate(produce.bare, isCounted, rate(await baselineStream.putMany(config.commands, IN_FLIGHT))),
+      async () => recordRate(dequeue.full, isCounted, rate(await stream.takeMany(config.commands, IN_FLIGHT))),
+      async () => recordRate(produce.full, isCounted, rate(await stream.putMany(config.commands, IN_FLIGHT))),
+      async () => recordRate(dequeue.bare, isCounted, rate(await baselineStream.takeMany(config.commands, IN_FLIGHT))),
+    ] as const;
+    const order = round % 2 === 0 ? [0, 1, 2, 3] : [1, 0, 3, 2];
+    for (const index of order) await measurements[index as 0 | 1 | 2 | 3]();
+    if (isCounted) report(`round ${round}: ${formatRates('produce', produce)}, ${formatRates('dequeue', dequeue)}`);
+  }
+  await bare.kill();
+
+  const leader = await full.leader('s0');
+  const checkpointTracker = new CheckpointTracker(await full.client({ clientId: 'onlooker' }), leader);
+  // Make space in the full queue for the enqueues that will be in flight.
+  await stream.takeMany(PAIRS_IN_FLIGHT_MAX, IN_FLIGHT);
+  const load = new SteadyLoad(stream, config.commands_per_s);
+  const latencies = load.startPhase();
+  await sleep(config.seconds * 1000);
+  await checkpointTracker.stop();
+  await load.stop();
+  await stream.putMany(PAIRS_IN_FLIGHT_MAX, IN_FLIGHT);
+  const [during, otherwise] = readLoopDelays(delayFileOf(leader, full.directory), checkpointTracker);
+  report(
+    `${formatCount(config.commands_per_s)} commands/s: ${latencies}; ${checkpointTracker.spans.length} checkpoints on ${leader}`,
+  );
+  report(`event loop delay during checkpoints ${formatDelays(during)}, otherwise ${formatDelays(otherwise)}`);
+
+  const peak = memory.max;
+  report(`peak RssAnon ${memory}`);
+  memory.clear();
+  await full.kill();
+  const restartedAt = performance.now();
+  await full.start();
+  const listening_ms = performance.now() - restartedAt;
+  const client = await connectNewClient(full);
+  stream.setClient(client);
+  await stream.take();
+  const serving_ms = performance.now() - restartedAt;
+  await stream.put();
+  report(
+    `after killing all nodes: listening after ${formatSeconds(listening_ms)}, serving after ${formatSeconds(serving_ms)}; peak RssAnon ${memory}`,
+  );
+  await stream.takeMany(stream.length, IN_FLIGHT, progress('dequeued'));
+  await client.close();
+  return [
+    evaluateMemory(`${formatCount(messages)} queued messages of ${bytes} B`, peak, memory_budget, memory.max),
+    {
+      criterion: 'the cluster serves requests within 5 s of restarting after kill -9 of all nodes',
+      observed: formatSeconds(serving_ms),
+      passed: serving_ms < RESTART_MS_MAX,
+    },
+    evaluateRate('produce', produce),
+    evaluateRate('dequeue', dequeue),
+    ...evaluateLoopDelay(config.commands_per_s, checkpointTracker.spans.length, during, otherwise),
+  ];
+}
+
+/** Connects a new client, which has no cached knowledge of the cluster. */
+function connectNewClient(cluster: TestCluster): Promise<Cluster> {
+  return connect({ nodes: cluster.addresses, timeout_ms: 30_000, clientId: 'again' });
+}
+
+function recordRate(rates: number[], isCounted: boolean, rate: number): void {
+  if (isCounted) rates.push(rate);
+}
+
+function formatRates(label: keyof Rates, { bare, full }: Record<'bare' | 'full', readonly number[]>): string {
+  return `${label} ${formatCount(full.at(-1) ?? 0)}/s (empty ${formatCount(bare.at(-1) ?? 0)}/s)`;
+}
+
+/** Checks peak memory against the budget. `peakAfterRestart` is 0 if there was no restart. */
+export function evaluateMemory(
+  label: string,
+  peak: number,
+  memory_budget: number,
+  peakAfterRestart = 0,
+): CriterionResult {
+  const after = peakAfterRestart === 0 ? '' : `, ${(peakAfterRestart / 1e6).toFixed(0)} MB after the restart`;
+  return {
+    criterion: `${label}: RssAnon under memory_budget (${formatMib(memory_budget)}) + 150 MB`,
+    observed: `peak ${(peak / 1e6).toFixed(0)} MB${after}`,
+    passed: Math.max(peak, peakAfterRestart) < memory_budget + MEMORY_OVERHEAD_BYTES,
+  };
+}
+
+export function evaluateRate(
+  label: string,
+  { bare, full }: Record<'bare' | 'full', readonly number[]>,
+): CriterionResult {
+  const [fullRate, emptyRate] = [percentile(full, 50), percentile(bare, 50)];
+  return {
+    criterion: `${label} rate within 30 % of the empty queue's`,
+    observed: `${formatCount(fullRate)}/s, empty ${formatCount(emptyRate)}/s: ${((fullRate / emptyRate) * 100).toFixed(0)} % (medians of ${full.length})`,
+    passed: fullRate / emptyRate >= RATE_RATIO_MIN,
+  };
+}
+
+function evaluateLoopDelay(
+  rate: number,
+  checkpoints: number,
+  during: DelayPercentiles,
+  otherwise: DelayPercentiles,
+): CriterionResult[] {
+  const hasEnoughSamples = Math.min(during.count, otherwise.count) >= DELAY_SAMPLES_MIN;
+  const observed = `${during.p999.toFixed(1)} ms, otherwise ${otherwise.p999.toFixed(1)} ms (${checkpoints} checkpoints${hasEnoughSamples ? '' : ': TOO FEW SAMPLES'})`;
+  return [
+    {
+      criterion: `p99.9 event loop delay during a checkpoint is at most 50 ms (${formatCount(rate)} commands/s)`,
+      observed,
+      passed: hasEnoughSamples && during.p999 <= DELAY_MS_MAX,
+    },
+    {
+      criterion: 'p99.9 event loop delay during a checkpoint is at most 2x the delay at other times',
+      observed: `${(during.p999 / otherwise.p999).toFixed(1)}x`,
+      passed: hasEnoughSamples && during.p999 <= DELAY_FACTOR_MAX * otherwise.p999,
+    },
+  ];
+}
+
+/** The default settings, for a full-size run. */
+export const LARGE_QUEUE_DEFAULTS: LargeQueueConfig = {
+  messages: 1_000_000,
+  bytes: 256,
+  memory_budget: 256 * MIB,
+  commands: 50_000,
+  rounds: 7,
+  seconds: 90,
+  commands_per_s: 8000,
+};

@@ -1,0 +1,139 @@
+/** Soak test `restarts`: a rolling restart of a large cluster while clients use queues, locks, keys and files. */
+import { buffer } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Cluster, NodeState } from '../../protocol/client/index.js';
+import { LatencyHistogram } from '../../tui/tools/bench/measurement/histogram.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { until } from '../support/until.js';
+import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './measurements.js';
+import { PeakUsage } from './peak-usage.js';
+import { hasNodeCaughtUp } from './ready.js';
+import type { CriterionResult } from './soak-report.js';
+
+export interface RollingRestartConfig {
+  readonly files: number;
+  readonly keys: number;
+  /** The size of each node's log at the start of the run, in bytes. */
+  readonly log: number;
+  /** The number of times that each node is restarted. */
+  readonly rounds: number;
+}
+
+/** The default settings, for a full-size run. */
+export const ROLLING_RESTART_DEFAULTS: RollingRestartConfig = {
+  files: 10_000,
+  keys: 300_000,
+  log: 100 * MIB,
+  rounds: 2,
+};
+
+const IN_FLIGHT = 64;
+const BATCH_SIZE = 500;
+/** Pass criterion: no call may take longer than this. */
+const LATENCY_MS_MAX = 1000;
+/** The delay between two calls of one loop, and the number of concurrent loops for each kind of call. */
+const CALL_INTERVAL_MS = 20;
+const CONCURRENCY = 4;
+/** The delay between two restarts, in which an operator would check that the restarted node works. */
+const RESTART_INTERVAL_MS = 3000;
+
+/** The calls that make up the load. `n` is different for each call. */
+const CALLS: Readonly<Record<string, (client: Cluster, n: number) => Promise<unknown>>> = {
+  enqueue: (client, n) => client.queue().enqueue(n),
+  dequeue: (client) => client.queue().dequeue(),
+  lock: async (client, n) => (await client.lock(`lock-${n % 9}`).acquire()).release(),
+  'cache, read': (client, n) => client.cache().get(`key-${(n * 7919) % 10_000}`),
+  'cache, write': (client, n) => client.cache().set(`key-${(n * 7907) % 10_000}`, n),
+  'file, put': (client, n) => client.files.put(`new/${n % 100}`, Buffer.from(`${n}`)),
+  'file, get': (client, n) => buffer(client.files.get(`some/${n % 100}`)),
+};
+
+export async function runRollingRestart(
+  config: RollingRestartConfig,
+  report: (line: string) => void,
+): Promise<CriterionResult[]> {
+  const flags = ['--segment-bytes', `${16 * MIB}`];
+  await using cluster = await TestCluster.make({ election_ms: null, shards: 32, flags });
+  await cluster.start();
+  const client = await cluster.client({ timeout_ms: 30_000 });
+  await fillCluster(client, config, report);
+  using memory = PeakUsage.ofMemory(cluster);
+  const loads = Object.entries(CALLS).map(([name, call]) => new RepeatedCall(name, client, call));
+  await sleep(RESTART_INTERVAL_MS);
+  for (let round = 0; round < config.rounds; round++)
+    for (const node of cluster.nodes.values()) {
+      const startedAt = performance.now();
+      await node.stop();
+      const stoppedAt = performance.now();
+      await node.start();
+      await until(`${node.id} has caught up`, () => hasNodeCaughtUp(client, node.id));
+      const readyAt = performance.now();
+      report(
+        `${node.id}: stopped in ${formatSeconds(stoppedAt - startedAt)}, ready ${formatSeconds(readyAt - stoppedAt)} later`,
+      );
+      await sleep(RESTART_INTERVAL_MS);
+    }
+  await Promise.all(loads.map((load) => load.stop()));
+  report(`peak RssAnon ${memory}`);
+  return loads.map(({ name, latencies, failures }) => ({
+    criterion: `${name}: no call fails or takes more than ${formatSeconds(LATENCY_MS_MAX)}`,
+    observed: `${formatCount(latencies.count)} calls, the longest ${formatSeconds(latencies.max_ms)}${failures.length === 0 ? '' : `, ${failures.length} failed: ${failures[0]}`}`,
+    passed: failures.length === 0 && latencies.max_ms <= LATENCY_MS_MAX,
+  }));
+}
+
+async function fillCluster(
+  client: Cluster,
+  { files, keys, log }: RollingRestartConfig,
+  report: (line: string) => void,
+): Promise<void> {
+  const cache = client.cache();
+  await runConcurrently(Math.ceil(keys / BATCH_SIZE), 2, async (i) => {
+    await cache.setMany(Array.from({ length: BATCH_SIZE }, (_, k) => [`key-${i * BATCH_SIZE + k}`, i]));
+  });
+  report(`${formatCount(keys)} keys`);
+  await runConcurrently(files, IN_FLIGHT, async (i) => {
+    await client.files.put(`some/${i}`, Buffer.from(`file ${i}`));
+  });
+  report(`${formatCount(files)} files`);
+  const body = Buffer.alloc(100_000);
+  for (let bytes = 0; bytes < log; bytes = await readLogSize(client))
+    await runConcurrently(50, 8, async () => {
+      await client.queue('filler').enqueue(body);
+      await client.queue('filler').dequeue();
+    });
+  report(`log size ${formatMib(await readLogSize(client))}`);
+}
+
+async function readLogSize(client: Cluster): Promise<number> {
+  const { value } = await client.admin('status', {});
+  return (value as NodeState).bytes.log;
+}
+
+/** Repeats one kind of call until it is stopped, and records latencies and failures. */
+class RepeatedCall {
+  readonly name: string;
+  readonly latencies = new LatencyHistogram();
+  readonly failures: string[] = [];
+  #isStopped = false;
+  readonly #finished: Promise<void>;
+
+  constructor(name: string, client: Cluster, call: (client: Cluster, n: number) => Promise<unknown>) {
+    this.name = name;
+    let n = 0;
+    const run = async () => {
+      while (!this.#isStopped) {
+        const startedAt = performance.now();
+        await call(client, n++).catch((error: Error) => this.failures.push(error.message));
+        this.latencies.record(performance.now() - startedAt);
+        await sleep(CALL_INTERVAL_MS);
+      }
+    };
+    this.#finished = Promise.all(Array.from({ length: CONCURRENCY }, run)).then(() => {});
+  }
+
+  stop(): Promise<void> {
+    this.#isStopped = true;
+    return this.#finished;
+  }
+}

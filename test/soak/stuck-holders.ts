@@ -1,0 +1,128 @@
+/** Soak test `stuck`: holders never release their time-limited locks, and waiters must get those locks on time. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Cluster, LockNews } from '../../protocol/client/index.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { now } from './journal.js';
+import { formatPercentiles } from './measurements.js';
+
+/** The number of holder sessions, and of waiter sessions. A session is notified of at most 500 lost locks at a time. */
+const SESSION_COUNT = 4;
+const WAITERS_PER_LOCK = 2;
+const WAIT_MS = 60_000;
+/** Pass criterion: the maximum delay from the end of a hold to the next grant. */
+export const GRANT_DELAY_MS_MAX = 1000;
+/** How often to check whether all holders have been notified. */
+const POLL_INTERVAL_MS = 10;
+/** The number of background loops that acquire and release their own locks as fast as possible. */
+const BACKGROUND_LOOPS = 16;
+
+export interface StuckHoldersResult {
+  readonly holders: number;
+  readonly hold_ms: number;
+  /** For each lock, the time from the holder's grant to the next grant, minus `hold_ms`. A lower bound on the delay. */
+  readonly late_ms: readonly number[];
+  /**
+   * For each lock, the time from the holder's request to the next grant, minus `hold_ms`. An upper bound on the delay.
+   */
+  readonly lateSinceRequest_ms: readonly number[];
+  /** The number of holders that were notified of their loss by the abort signal, and by a lock event. */
+  readonly aborted: number;
+  readonly lossEvents: number;
+  /** The number of acquire-release cycles that the background load completed. */
+  readonly cycles: number;
+}
+
+/** Acquires `holders` locks for `hold_ms` each, and waits until all their waiters have been granted them. */
+export async function runStuckHolders(holders: number, hold_ms: number): Promise<StuckHoldersResult> {
+  await using cluster = await TestCluster.make({ election_ms: null, name: 'soak' });
+  await cluster.start();
+  await cluster.leader('c');
+  const holderClients = await connectClients(cluster, 'holder');
+  const waiterClients = await connectClients(cluster, 'waiter');
+  const load = new BackgroundLockLoad(await cluster.client({ clientId: 'load' }));
+  const lossEvents: LockNews[] = [];
+  for (const client of holderClients) client.onLockNews((event) => lossEvents.push(event));
+  let aborted = 0;
+  const late_ms: number[] = [];
+  const lateSinceRequest_ms: number[] = [];
+  await Promise.all(
+    Array.from({ length: holders }, async (_, i) => {
+      const name = `stuck-${i}`;
+      const requestedAt = now();
+      const lock = await clientAt(holderClients, i).lock(name).acquire({ hold_ms, wait_ms: WAIT_MS });
+      const grantedAt = now();
+      lock.signal.addEventListener('abort', () => aborted++);
+      const nextGrantTimes = await Promise.all(
+        Array.from({ length: WAITERS_PER_LOCK }, (_, w) => awaitGrant(clientAt(waiterClients, i + w), name)),
+      );
+      late_ms.push(Math.min(...nextGrantTimes) - grantedAt - hold_ms);
+      lateSinceRequest_ms.push(Math.min(...nextGrantTimes) - requestedAt - hold_ms);
+    }),
+  );
+  const cycles = await load.stop();
+  const deadline = now() + GRANT_DELAY_MS_MAX;
+  while (Math.min(aborted, lossEvents.length) < holders && now() < deadline) await sleep(POLL_INTERVAL_MS);
+  return { holders, hold_ms, late_ms, lateSinceRequest_ms, aborted, lossEvents: lossEvents.length, cycles };
+}
+
+/** Waits for the lock and then releases it. Resolves with the time of the grant. */
+async function awaitGrant(client: Cluster, name: string): Promise<number> {
+  const lock = await client.lock(name).acquire({ wait_ms: WAIT_MS });
+  const grantedAt = now();
+  await lock.release();
+  return grantedAt;
+}
+
+/** Acquires and releases uncontended locks until it is stopped. */
+class BackgroundLockLoad {
+  #cycles = 0;
+  #isStopped = false;
+  readonly #workers: readonly Promise<void>[];
+
+  constructor(client: Cluster) {
+    this.#workers = Array.from({ length: BACKGROUND_LOOPS }, (_, i) => this.#runLoop(client, `load-${i}`));
+  }
+
+  async stop(): Promise<number> {
+    this.#isStopped = true;
+    await Promise.all(this.#workers);
+    return this.#cycles;
+  }
+
+  async #runLoop(client: Cluster, name: string): Promise<void> {
+    while (!this.#isStopped) {
+      await client.withLock(name, () => {});
+      this.#cycles++;
+    }
+  }
+}
+
+function connectClients(cluster: TestCluster, name: string): Promise<Cluster[]> {
+  return Promise.all(Array.from({ length: SESSION_COUNT }, (_, i) => cluster.client({ clientId: `${name}${i + 1}` })));
+}
+
+function clientAt(clients: readonly Cluster[], i: number): Cluster {
+  const [client] = clients.slice(i % clients.length);
+  if (client === undefined) throw new RangeError('there are no clients');
+  return client;
+}
+
+/** Formats the result as a few lines of text. */
+export function formatStuckHoldersResult({
+  holders,
+  hold_ms,
+  late_ms,
+  lateSinceRequest_ms,
+  aborted,
+  lossEvents,
+  cycles,
+}: StuckHoldersResult): string {
+  const lateCount = late_ms.filter((ms) => ms > GRANT_DELAY_MS_MAX).length;
+  return [
+    `${holders} holders for ${hold_ms} ms each, ${WAITERS_PER_LOCK} waiters per lock, ${cycles} background cycles`,
+    `delay after grant + hold: ${formatPercentiles(late_ms)}; more than ${GRANT_DELAY_MS_MAX} ms: ${lateCount}`,
+    `delay after request + hold: ${formatPercentiles(lateSinceRequest_ms)}`,
+    `notified of their loss: ${aborted} by signal, ${lossEvents} by event`,
+    lateCount === 0 && aborted === holders ? 'ok' : 'FAILED',
+  ].join('\n');
+}

@@ -1,0 +1,28 @@
+/**
+ * Default dependencies of `BackupReplication` for tests: every check reports a healthy cluster, and every action is a
+ * no-op.
+ */
+import type { BackupReplication } from '../../../node/cache/backup-replication.js';
+
+type Host = ConstructorParameters<typeof BackupReplication>[0];
+type Peers = ConstructorParameters<typeof BackupReplication>[1];
+
+export const STUB_HOST: Omit<Host, 'alarms' | 'session'> = {
+  hasLease: () => true,
+  areWritesSafe: true,
+  trackPendingFlushes: () => () => true,
+  watchAll: () => {},
+  recover: () => {},
+  save: () => {},
+  withController: () => {},
+};
+
+export const STUB_PEERS: Omit<Peers, 'self' | 'sessions' | 'connected' | 'send'> = {
+  isSessionOpen: () => true,
+  nodeOf: () => undefined,
+  isUp: () => true,
+  messagesReceivedFrom: () => 0,
+  supportsShutdownQuery: () => true,
+  isQuorum: () => true,
+  zoneOf: () => '',
+};

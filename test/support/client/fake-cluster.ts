@@ -1,0 +1,165 @@
+/**
+ * A fake cluster that speaks the wire protocol. Tests control elections, and all nodes share each Raft group's state.
+ */
+import { encode } from '../../../protocol/encoding/codec.js';
+import { OPERATIONS } from '../../../protocol/schema/operations.js';
+import type { Connection } from '../../../protocol/wire/connection.js';
+import type { Envelope } from '../../../protocol/wire/envelope.js';
+import type { FakeEnv } from './fake-env.js';
+import { FakeGroup, type FakeOutcome } from './fake-group.js';
+import { FakeNode } from './fake-node.js';
+
+/** A command that a leader has appended to its log but not yet committed. */
+export interface FakeProposal {
+  readonly node: FakeNode;
+  readonly term: number;
+  readonly connection: Connection;
+  readonly correlation: number;
+  readonly envelope: Envelope;
+}
+
+/** The term and leader of a Raft group, as known to one node. */
+export interface LeaderView {
+  term: number;
+  leader: string;
+}
+
+/** The number of shards and their distribution over the nodes. */
+export interface FakePlacement {
+  readonly shards: number;
+  /** Replicas per shard. Shard i is placed on the node with index i and on the nodes that follow it. */
+  readonly replicas: number;
+}
+
+/** A cluster of fake nodes n1, n2 and so on. Initially, each Raft group is led by the first node that has a replica. */
+export class FakeCluster {
+  readonly env: FakeEnv;
+  readonly nodes: FakeNode[] = [];
+  /** The cluster's name, with the digest that distinguishes it from other clusters of that name. */
+  name = 'fake#1';
+  readonly groups: { readonly c: FakeGroup; readonly s0: FakeGroup; readonly [name: string]: FakeGroup };
+  /** If true, nodes report the leader even of a Raft group of which they have no replica. */
+  knowsAllLeaders = true;
+  /** If true, nodes know the number of shards. */
+  knowsShardCount = true;
+  /** Time from when the leader receives a command until it responds, in ms. */
+  commit_ms = 2;
+  /** While true, no command is committed. */
+  commitsBlocked = false;
+  /** Whether in-flight commands are committed ('carry') or lost when their leader loses leadership. */
+  inFlightPolicy: 'carry' | 'lose' | 'random' = 'random';
+  readonly proposals: FakeProposal[] = [];
+
+  /** Every node has a replica of `c`. By default, there is one shard, which also has a replica on every node. */
+  constructor(
+    env: FakeEnv,
+    size = 3,
+    c = new FakeGroup('c'),
+    { shards, replicas }: FakePlacement = { shards: 1, replicas: size },
+  ) {
+    this.env = env;
+    const names = Array.from({ length: shards }, (_, i) => `s${i}`);
+    this.groups = { c, s0: new FakeGroup('s0') };
+    for (const name of names.slice(1)) Object.assign(this.groups, { [name]: new FakeGroup(name) });
+    for (let i = 0; i < size; i++) {
+      const node = new FakeNode(this, `n${i + 1}`, `127.0.0.1:${7101 + i}`);
+      for (const [shard, name] of names.entries())
+        if ((i - shard + shards * size) % size < replicas) node.replicaGroups.add(name);
+      this.nodes.push(node);
+    }
+    for (const group of Object.values(this.groups)) {
+      group.work.now = () => env.externalScheduler.now();
+      group.work.after = (ms, task) => env.externalScheduler.after(ms, task);
+      group.settle = (session, lane, outcome) =>
+        this.nodes.find(({ id }) => id === group.leader)?.pushOutcome(group, session, lane, outcome);
+      this.elect(group.name, this.nodes.find((node) => node.replicaGroups.has(group.name))?.id ?? '');
+    }
+  }
+
+  get addresses(): string[] {
+    return this.nodes.map(({ address }) => address);
+  }
+
+  node(id: string): FakeNode {
+    const node = this.nodes.find((candidate) => candidate.id === id);
+    if (node === undefined) throw new Error(`no node ${id}`);
+    return node;
+  }
+
+  get shards(): FakeGroup[] {
+    return Object.values(this.groups).filter(({ name }) => name !== 'c');
+  }
+
+  group(name: string): FakeGroup {
+    const group = this.groups[name];
+    if (group === undefined) throw new Error(`no group ${name}`);
+    return group;
+  }
+
+  /**
+   * Makes node `id` ('' for none) the leader of Raft group `name` in a new term. Stopped and mute nodes do not learn of
+   * it.
+   */
+  elect(name: string, id: string): void {
+    const group = this.group(name);
+    group.term++;
+    group.leader = id;
+    for (const proposal of this.proposals.filter(({ envelope }) => envelope.group === name))
+      this.#resolveOrphanedProposal(proposal);
+    for (const node of this.nodes) if (!node.stopped) node.learnLeader(name, { term: group.term, leader: id });
+  }
+
+  /** Moves a shard's replica to another node. If `from` is the leader, leadership moves too. */
+  move(name: string, from: string, to: string): void {
+    this.node(from).replicaGroups.delete(name);
+    this.node(to).replicaGroups.add(name);
+    if (this.group(name).leader === from) this.elect(name, to);
+  }
+
+  /** Appends a command to the leader's log, to be committed after `commit_ms`. */
+  propose(proposal: FakeProposal): void {
+    this.proposals.push(proposal);
+    this.env.externalScheduler.after(this.commit_ms, () => this.commit());
+  }
+
+  /** Commits, in order, the proposals whose leader is still running and in its term. */
+  commit(): void {
+    if (this.commitsBlocked) return;
+    const ready = this.proposals.filter(
+      ({ node, term, envelope }) => !node.stopped && this.group(envelope.group).term === term,
+    );
+    for (const proposal of ready) {
+      this.proposals.splice(this.proposals.indexOf(proposal), 1);
+      const { node, connection, correlation, envelope } = proposal;
+      node.reply(connection, correlation, envelope, this.apply(envelope));
+    }
+  }
+
+  /** Applies a command, or rejects it if its session has ended since it was proposed. */
+  apply(envelope: Envelope): FakeOutcome {
+    const group = this.group(envelope.group);
+    if (envelope.session !== 0 && !this.groups.c.sessions.has(envelope.session))
+      return { ok: false, result: encode(['SESSION_EXPIRED', 'swept in the fake', {}]) };
+    const outcome = group.apply(envelope);
+    if (outcome === 'pending' && envelope.operation !== OPERATIONS['lane.void'].number)
+      this.env.externalScheduler.after(group.wait_ms, () => group.timeOut(envelope.session, envelope.lane));
+    return outcome;
+  }
+
+  /** Expires a session in all Raft groups. */
+  expire(session: number): void {
+    for (const group of Object.values(this.groups)) group.endSession(session);
+  }
+
+  /**
+   * Resolves a proposal whose leader was replaced: the new leader may or may not have the entry, and the client may get
+   * an indefinite error.
+   */
+  #resolveOrphanedProposal(proposal: FakeProposal): void {
+    this.proposals.splice(this.proposals.indexOf(proposal), 1);
+    if (this.inFlightPolicy === 'carry' || (this.inFlightPolicy === 'random' && this.env.randomBelow(2) === 0))
+      this.apply(proposal.envelope);
+    if (!proposal.node.stopped && this.env.randomBelow(2) === 0)
+      proposal.node.fail(proposal.connection, proposal.correlation, 'TIMEOUT', {}, false);
+  }
+}

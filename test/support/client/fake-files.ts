@@ -1,0 +1,221 @@
+/** A fake file service: file versions as the state machine stores them, and the chunks on each node's disk. */
+import { createHash } from 'node:crypto';
+import { decode, encode } from '../../../protocol/encoding/codec.js';
+import type { ErrorCode } from '../../../protocol/errors.js';
+import { type ArgumentOf, findOperation } from '../../../protocol/schema/operations.js';
+import { FILE_SERVICE, HASH_BYTES } from '../../../protocol/schema/services/files.js';
+import type { Connection } from '../../../protocol/wire/connection.js';
+import type { MessageOf } from '../../../protocol/wire/messages.js';
+import type { FakeCluster } from './fake-cluster.js';
+import type { FakeOutcome } from './fake-group.js';
+import type { FakeNode } from './fake-node.js';
+
+const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
+
+interface FileVersionRow {
+  readonly version: number;
+  readonly root: Buffer;
+  readonly size: number;
+  readonly sha256: Buffer;
+  readonly state: Buffer | null;
+  readonly description: ArgumentOf<'file.describe'>[1];
+}
+
+/** Adds the file service to a fake cluster. */
+export class FakeFiles {
+  readonly rows = new Map<string, FileVersionRow[]>();
+  /** The chunks on each node's disk, by node ID and then by hash. */
+  readonly disks = new Map<string, Map<string, Buffer>>();
+  /** One [node, hash] pair for every chunk write that a client has sent. */
+  readonly chunkWrites: [string, string][] = [];
+  /** Hashes of the chunks that clients have checked with `chunks_have`. */
+  readonly checkedHashes = new Set<string>();
+  /** Simulated duration of one disk operation, in ms. */
+  disk_ms = 2;
+  /** The highest number of concurrent chunk writes from clients. */
+  writesInFlight_max = 0;
+  /** The highest number of concurrent chunk reads from clients. */
+  readsInFlight_max = 0;
+  #readsInFlight = 0;
+  /** The error code with which a node rejects chunk writes, by node ID. */
+  readonly rejectWith = new Map<string, ErrorCode>();
+  rejectedCount = 0;
+  /** Nodes that store chunks but cannot reach any peer to replicate them. */
+  readonly isolatedNodes = new Set<string>();
+  /** The data of every `file_append` request that clients have sent. */
+  readonly appended: string[] = [];
+  /** The number of upcoming puts to reject with RESTAGE. */
+  restagesLeft = 0;
+  readonly #cluster: FakeCluster;
+  #version = 0;
+  #writesInFlight = 0;
+
+  constructor(cluster: FakeCluster) {
+    this.#cluster = cluster;
+    cluster.groups.c.run = (name, body) => this.#applyCommand(name, body);
+    for (const node of cluster.nodes) {
+      this.disks.set(node.id, new Map());
+      node.intercept = (message, connection) => {
+        switch (message.kind) {
+          case 'read':
+            return this.#serveRead(message, connection);
+          case 'chunks_have': {
+            for (const hash of message.hashes) this.checkedHashes.add(hash.toString('hex'));
+            const flags = message.hashes.map((hash) => this.disk(node.id).has(hash.toString('hex')));
+            connection.send({ kind: 'answer', correlation: message.correlation, value: [0, flags] });
+            return true;
+          }
+          case 'chunk_write':
+            this.#writeChunk(node, message, connection);
+            return true;
+          case 'chunk_read':
+            this.#readChunk(node, message, connection);
+            return true;
+          case 'chunks_spread':
+            this.#reportHolders(message, connection);
+            return true;
+          case 'file_append':
+            this.#appendToFile(message, connection);
+            return true;
+          default:
+            return false;
+        }
+      };
+    }
+  }
+
+  disk(id: string): Map<string, Buffer> {
+    return this.disks.get(id) as Map<string, Buffer>;
+  }
+
+  #afterDiskDelay(task: () => void): void {
+    this.#cluster.env.scheduler.after(this.disk_ms, task);
+  }
+
+  #writeChunk(node: FakeNode, { correlation, hash, data }: MessageOf<'chunk_write'>, connection: Connection): void {
+    const code = this.rejectWith.get(node.id);
+    if (code !== undefined) {
+      this.rejectedCount++;
+      node.fail(connection, correlation, code);
+      return;
+    }
+    const name = hash.toString('hex');
+    this.chunkWrites.push([node.id, name]);
+    this.writesInFlight_max = Math.max(this.writesInFlight_max, ++this.#writesInFlight);
+    const bytes = Buffer.from(data);
+    if (!createHash('sha256').update(bytes).digest().equals(hash)) throw new Error('the chunk does not match its hash');
+    this.#afterDiskDelay(() => {
+      this.disk(node.id).set(name, bytes);
+      if (this.isolatedNodes.has(node.id)) {
+        this.#writesInFlight--;
+        node.fail(connection, correlation, 'TOO_FEW_COPIES');
+        return;
+      }
+      this.#afterDiskDelay(() => {
+        this.#writesInFlight--;
+        // The node failed before it replicated the chunk.
+        if (!connection.isOpen) return;
+        for (const { id } of this.#cluster.nodes) this.disk(id).set(name, bytes);
+        connection.send({ kind: 'answer', correlation, value: true });
+      });
+    });
+  }
+
+  #readChunk(node: FakeNode, { correlation, hash }: MessageOf<'chunk_read'>, connection: Connection): void {
+    const name = hash.toString('hex');
+    const bytes = [node.id, ...this.disks.keys()]
+      .map((id) => this.disk(id).get(name))
+      .find((item) => item !== undefined);
+    if (bytes === undefined) {
+      node.fail(connection, correlation, 'NO_COPY');
+      return;
+    }
+    this.readsInFlight_max = Math.max(this.readsInFlight_max, ++this.#readsInFlight);
+    this.#afterDiskDelay(() => {
+      this.#readsInFlight--;
+      connection.send({ kind: 'answer', correlation, value: bytes });
+    });
+  }
+
+  #reportHolders({ correlation, root, size }: MessageOf<'chunks_spread'>, connection: Connection): void {
+    const holders = this.#cluster.nodes.filter(({ id }) =>
+      this.#chunkHashesOf(id, root, size).every((item) => this.disk(id).has(item)),
+    );
+    connection.send({ kind: 'answer', correlation, value: [holders.map(({ id }) => id), 0] });
+  }
+
+  /** Makes all nodes advertise server-side appends, which the first releases do not support. */
+  enableAppends(): void {
+    for (const node of this.#cluster.nodes) node.features = ['life:1', 'appends:1'];
+  }
+
+  #appendToFile({ correlation, path, data }: MessageOf<'file_append'>, connection: Connection): void {
+    this.appended.push(data.toString());
+    const { version = 0, root, size = 0 } = this.#latestVersion(path) ?? {};
+    const before =
+      root === undefined ? Buffer.alloc(0) : (this.disk('n1').get(root.toString('hex')) ?? Buffer.alloc(0));
+    const all = Buffer.concat([before, data]);
+    const name = createHash('sha256').update(all).digest();
+    for (const disk of this.disks.values()) disk.set(name.toString('hex'), all);
+    const response = size > CHUNK_BYTES ? null : [version, name, all.length, null, null, [...this.disks.keys()], 0];
+    this.#afterDiskDelay(() => connection.send({ kind: 'answer', correlation, value: response }));
+  }
+
+  #chunkHashesOf(id: string, root: Buffer, size: number): string[] {
+    if (size === 0) return [];
+    const name = root.toString('hex');
+    const index = this.disk(id).get(name);
+    if (size <= CHUNK_BYTES || index === undefined) return [name];
+    return [name, ...(index.toString('hex').match(new RegExp(`.{${2 * HASH_BYTES}}`, 'g')) ?? [])];
+  }
+
+  #latestVersion(path: string): FileVersionRow | undefined {
+    return this.rows.get(path)?.[0];
+  }
+
+  #applyCommand(name: string, body: Buffer): FakeOutcome | undefined {
+    if (name !== 'file.put' && name !== 'file.describe') return undefined;
+    const argument = decode(body);
+    const [file, description] =
+      name === 'file.put' ? [argument as ArgumentOf<'file.put'>, undefined] : (argument as ArgumentOf<'file.describe'>);
+    const [path, root, size, sha256, state, , , condition] = file;
+    const version = this.#latestVersion(path)?.version ?? 0;
+    if (this.restagesLeft > 0) {
+      this.restagesLeft--;
+      return { ok: false, result: encode(['RESTAGE', 'too late in the fake', {}]) };
+    }
+    if (condition !== null && condition[1] !== version)
+      return { ok: false, result: encode(['CONFLICT', 'another version in the fake', { version }]) };
+    const row = {
+      version: ++this.#version,
+      root,
+      size,
+      sha256: sha256 ?? root,
+      state,
+      description: description ?? ['', []],
+    } as const;
+    this.rows.set(path, [row, ...(this.rows.get(path) ?? [])]);
+    return { ok: true, result: encode([row.version]) };
+  }
+
+  #serveRead({ operation, body, correlation }: MessageOf<'read'>, connection: Connection): boolean {
+    const name = findOperation(operation)?.name;
+    if (name !== 'file.find' && name !== 'file.look') return false;
+    const [path, wanted] = decode(body) as ArgumentOf<'file.find'>;
+    const row =
+      wanted === 0 ? this.#latestVersion(path) : this.rows.get(path)?.find(({ version }) => version === wanted);
+    const nodes = this.#cluster.nodes.map(({ id }) => id);
+    const found = row && [row.version, row.root, row.size, row.sha256, row.state, 0, nodes, []];
+    const { term, index } = this.#cluster.groups.c;
+    connection.send({
+      kind: 'reply',
+      correlation,
+      group: 'c',
+      term,
+      index,
+      ok: true,
+      result: encode(found === undefined ? null : name === 'file.find' ? found : [found, row?.description]),
+    });
+    return true;
+  }
+}

@@ -1,0 +1,253 @@
+/** The replicated state of one Raft group in a fake cluster: lanes, sessions, fencing tokens, locks and queues. */
+import { decode, encode } from '../../../protocol/encoding/codec.js';
+import { parseFence } from '../../../protocol/schema/fence.js';
+import { DEFAULT_QUEUE, findOperation, OPERATIONS } from '../../../protocol/schema/operations.js';
+import type { Envelope } from '../../../protocol/wire/envelope.js';
+import { FakeLockService } from './fake-lock-service.js';
+import { FakeWorkQueues } from './fake-work-queues.js';
+
+/** The result of a command, or 'pending' while the command waits. */
+export type FakeOutcome = { ok: boolean; result: Buffer } | 'pending';
+
+interface LaneState {
+  last: number;
+  confirmed: number;
+  replies: Map<number, FakeOutcome>;
+  /** Outcomes of commands that had to wait, by sequence number. Each is kept until the client confirms it. */
+  outcomes: Map<number, FakeOutcome>;
+  /** Unconfirmed deliveries, by the sequence number of the command that received the message. */
+  unconfirmedDeliveries: Map<
+    number,
+    { readonly queue: string; readonly id: number; readonly body: Buffer; readonly waited: boolean }
+  >;
+}
+
+interface FakeQueue {
+  /** Messages that were enqueued and not yet dequeued. */
+  readonly messages: { id: number; body: Buffer }[];
+  /** Every value that was ever enqueued. The value with message ID n is at index n - 1. */
+  readonly enqueued: unknown[];
+  waiters: DequeueWaiter[];
+}
+
+interface DequeueWaiter {
+  readonly session: number;
+  readonly lane: number;
+  readonly needsConfirmation: boolean;
+}
+
+const rejection = (code: string): FakeOutcome => ({ ok: false, result: encode([code, `${code} in the fake`, {}]) });
+const result = (value: unknown): FakeOutcome => ({ ok: true, result: encode(value) });
+
+export class FakeGroup {
+  readonly name: string;
+  term = 0;
+  leader = '';
+  index = 0;
+  readonly lanes = new Map<number, LaneState>();
+  readonly sessions = new Map<number, string>();
+  readonly #queues = new Map<string, FakeQueue>();
+  /** The values of all queues, in the order in which they were enqueued. */
+  readonly enqueued: unknown[] = [];
+  /** [operation name, session, sequence number] of every executed command, including `lane.void` and `lane.confirm`. */
+  readonly executed: [string, number, number][] = [];
+  /** The fence of each executed command, or '' if it had none. */
+  readonly fences: string[] = [];
+  /** The highest fencing token seen, by lock name. */
+  readonly highestTokens = new Map<string, number>();
+  readonly confirmedOutcomes: number[] = [];
+  readonly locks = new FakeLockService(
+    () => this.index,
+    (session, lane, outcome) => this.#settle({ session, lane }, outcome),
+  );
+  readonly work = new FakeWorkQueues((session, lane, outcome) => this.#settle({ session, lane }, outcome));
+  /**
+   * Hook for operations that the fake does not implement. Returns undefined if it does not handle the operation either.
+   */
+  run: (name: string, body: Buffer) => FakeOutcome | undefined = () => undefined;
+  /** The maximum wait of the most recently applied command, in ms, if that command is pending. */
+  wait_ms = 0;
+  /** Called when a pending command gets its outcome. */
+  settle: (session: number, lane: number, outcome: FakeOutcome) => void = () => {};
+
+  constructor(name: string) {
+    this.name = name;
+  }
+
+  /** Returns the named queue, and creates it if necessary. '' is the default queue. */
+  queue(name: string): FakeQueue {
+    const queue = this.#queues.get(name || DEFAULT_QUEUE) ?? { messages: [], enqueued: [], waiters: [] };
+    this.#queues.set(name || DEFAULT_QUEUE, queue);
+    return queue;
+  }
+
+  /** Applies a committed command, as a replica would. */
+  apply(command: Envelope): FakeOutcome {
+    this.index++;
+    const { session, lane: number } = command;
+    if (session === 0) {
+      const [client] = decode(command.body) as [string, number];
+      this.sessions.set(this.index, client);
+      return result(this.index);
+    }
+    const lane = this.#lane(session);
+    for (let n = lane.confirmed + 1; n <= command.confirmed; n++) lane.replies.delete(n);
+    lane.confirmed = Math.max(lane.confirmed, command.confirmed);
+    for (const [n, { waited }] of lane.unconfirmedDeliveries)
+      if (!waited && n <= lane.confirmed) lane.unconfirmedDeliveries.delete(n);
+    if (number <= lane.last) return this.#handleDuplicate(lane, command);
+    if (number > lane.last + 1) return rejection('LANE_GAP');
+    if (number > lane.confirmed + 1024) return rejection('WINDOW_FULL');
+    lane.last = number;
+    const outcome = this.#execute(lane, command);
+    if (number > lane.confirmed) lane.replies.set(number, outcome);
+    if (outcome === 'pending') lane.outcomes.set(number, 'pending');
+    return outcome;
+  }
+
+  /** Times out a pending command. */
+  timeOut(session: number, lane: number): void {
+    this.locks.timeOut(session, lane);
+    const waiting = this.#removeWaiters((candidate) => candidate.session === session && candidate.lane === lane);
+    for (const waiter of waiting) this.#settle(waiter, result(null));
+    if (this.work.removeWaiter(session, lane)) this.#settle({ session, lane }, result([]));
+  }
+
+  /** Removes a session's state from this Raft group. */
+  endSession(session: number): void {
+    this.lanes.delete(session);
+    this.sessions.delete(session);
+    this.locks.endSession(session);
+    this.work.endSession(session);
+    this.#removeWaiters((candidate) => candidate.session === session);
+  }
+
+  /** Removes the matching waiters from all queues and returns them. */
+  #removeWaiters(matches: (waiter: { session: number; lane: number }) => boolean): { session: number; lane: number }[] {
+    const removed = [...this.#queues.values()].flatMap(({ waiters }) => waiters.filter(matches));
+    for (const queue of this.#queues.values()) queue.waiters = queue.waiters.filter((candidate) => !matches(candidate));
+    return removed;
+  }
+
+  #lane(session: number): LaneState {
+    let lane = this.lanes.get(session);
+    if (lane === undefined) {
+      lane = { last: 0, confirmed: 0, replies: new Map(), outcomes: new Map(), unconfirmedDeliveries: new Map() };
+      this.lanes.set(session, lane);
+    }
+    return lane;
+  }
+
+  #handleDuplicate(lane: LaneState, command: Envelope): FakeOutcome {
+    const { session, lane: number } = command;
+    const outcome = lane.outcomes.get(number);
+    const lent = lane.unconfirmedDeliveries.get(number);
+    if (command.operation === OPERATIONS['lane.void'].number && this.work.hasUnconfirmedDelivery(session, number)) {
+      this.work.cancel(session, number);
+      (lane.outcomes.has(number) ? lane.outcomes : lane.replies).set(number, rejection('VOID'));
+    }
+    if (lent !== undefined && command.operation === OPERATIONS['lane.void'].number) {
+      lane.unconfirmedDeliveries.delete(number);
+      this.queue(lent.queue).messages.unshift(lent);
+      (lent.waited ? lane.outcomes : lane.replies).set(number, rejection('VOID'));
+    }
+    if (outcome === 'pending' && command.operation === OPERATIONS['lane.void'].number) {
+      this.#removeWaiters((candidate) => candidate.session === session && candidate.lane === number);
+      this.locks.abandon(session, number);
+      this.work.cancel(session, number);
+      lane.outcomes.set(number, rejection('VOID'));
+    }
+    return lane.outcomes.get(number) ?? lane.replies.get(number) ?? rejection('LANE_FORGOTTEN');
+  }
+
+  #execute(lane: LaneState, command: Envelope): FakeOutcome {
+    const name = findOperation(command.operation)?.name ?? '';
+    this.executed.push([name, command.session, command.lane]);
+    this.fences.push(command.fence);
+    const fence = parseFence(command.fence);
+    if (fence !== undefined) {
+      if (fence.token < (this.highestTokens.get(fence.lock) ?? 0)) return rejection('FENCED');
+      this.highestTokens.set(fence.lock, fence.token);
+      if (name === 'queue.size') return result(this.queue(command.name).messages.length);
+    }
+    switch (name) {
+      case 'lane.void':
+        return rejection('VOID');
+      case 'lane.confirm':
+        for (const number of (decode(command.body) as [number[]])[0]) {
+          lane.unconfirmedDeliveries.delete(number);
+          this.work.confirmDelivery(command.session, number);
+          if (lane.outcomes.get(number) !== 'pending' && lane.outcomes.delete(number))
+            this.confirmedOutcomes.push(number);
+        }
+        return result(null);
+      case 'session.close': {
+        const [session] = decode(command.body) as [number];
+        this.sessions.delete(session);
+        this.locks.endSession(session);
+        return result(true);
+      }
+      case 'queue.enqueue':
+        return result(this.#enqueue(command.name, (decode(command.body) as [Buffer])[0]));
+      case 'queue.produce': {
+        // Produced messages are stored twice: in `work` for consume, and in this group's queue for dequeue.
+        const workOutcome = this.work.apply(name, command.name, command.session, command.lane, command.body);
+        if (workOutcome === undefined || workOutcome === 'pending' || !workOutcome.ok)
+          return workOutcome ?? rejection('UNKNOWN_COMMAND');
+        const [newMessages] = decode(command.body) as [[Buffer][]];
+        return result(newMessages.map(([body]) => [this.#enqueue(command.name, body), false]));
+      }
+      case 'queue.take':
+      case 'queue.dequeue':
+        return this.#dequeue(lane, command, name === 'queue.take');
+      default: {
+        const workOutcome = this.work.apply(name, command.name, command.session, command.lane, command.body);
+        if (workOutcome !== undefined) {
+          if (workOutcome === 'pending') this.wait_ms = (decode(command.body) as number[])[1] ?? 0;
+          return workOutcome;
+        }
+        const hookOutcome = this.run(name, command.body);
+        if (hookOutcome !== undefined) return hookOutcome;
+        const ran = this.locks.apply(name, command.session, command.lane, command.body);
+        this.wait_ms = ran?.wait_ms ?? 0;
+        return ran?.outcome ?? rejection('UNKNOWN_COMMAND');
+      }
+    }
+  }
+
+  /** Returns the ID of the new message. */
+  #enqueue(name: string, body: Buffer): number {
+    const queue = this.queue(name);
+    const value = decode(body);
+    const id = queue.enqueued.push(value);
+    this.enqueued.push(value);
+    const waiter = queue.waiters.shift();
+    if (waiter === undefined) queue.messages.push({ id, body });
+    else {
+      if (waiter.needsConfirmation)
+        this.#lane(waiter.session).unconfirmedDeliveries.set(waiter.lane, { queue: name, id, body, waited: true });
+      this.#settle(waiter, result([id, body]));
+    }
+    return id;
+  }
+
+  #dequeue(lane: LaneState, command: Envelope, needsConfirmation: boolean): FakeOutcome {
+    const queue = this.queue(command.name);
+    const message = queue.messages.shift();
+    if (message !== undefined) {
+      if (needsConfirmation)
+        lane.unconfirmedDeliveries.set(command.lane, { queue: command.name, ...message, waited: false });
+      return result([message.id, message.body]);
+    }
+    this.wait_ms = (decode(command.body) as [number])[0];
+    if (this.wait_ms === 0) return result(null);
+    queue.waiters.push({ session: command.session, lane: command.lane, needsConfirmation });
+    return 'pending';
+  }
+
+  #settle(waiter: { session: number; lane: number } | undefined, outcome: FakeOutcome): void {
+    if (waiter === undefined) return;
+    this.lanes.get(waiter.session)?.outcomes.set(waiter.lane, outcome);
+    this.settle(waiter.session, waiter.lane, outcome);
+  }
+}

@@ -1,0 +1,222 @@
+/**
+ * Generates sections of protocol/README.md and protocol/docs/reference.md, preserving their hand-written descriptions.
+ */
+import { encode } from '../../../protocol/encoding/codec.js';
+import type { Field } from '../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import type { LimitDeclaration, ServiceDeclaration } from '../../../protocol/schema/services/service.js';
+import { mergeDeclarations, SERVICES } from '../../../protocol/schema/services/services.js';
+import { hashedPart, hashName, shardOf } from '../../../protocol/schema/shards.js';
+import { ENVELOPE_FIELDS } from '../../../protocol/wire/envelope.js';
+import { FrameWriter } from '../../../protocol/wire/frame.js';
+import { MESSAGES, type SenderRole } from '../../../protocol/wire/messages.js';
+
+const SENDER_LABELS: Record<SenderRole, string> = {
+  both: 'either side',
+  client: 'client to node',
+  node: 'node to client',
+  peer: 'peer to peer',
+};
+
+/** Labels for the Raft group that serves a service's operations. */
+const GROUP_LABELS: Record<ServiceDeclaration['home'], string> = { c: '`c`', shard: 'shard', any: 'any' };
+
+const TYPES_BY_MAX = new Map([
+  [0xffff_ffff, 'u32'],
+  [Number.MAX_SAFE_INTEGER, 'u53'],
+]);
+
+const SECTION_GENERATORS = { shards, envelope, operations, messages, limits };
+
+export type WireSectionName = keyof typeof SECTION_GENERATORS;
+
+/** An example in the documentation: the array in text notation, and its encoded bytes. */
+export interface Example {
+  readonly array: string;
+  readonly hex: string;
+}
+
+/** Returns the text between the markers of the generated section `name`. */
+export function generatedSection(page: string, name: string): string {
+  return splitAtMarkers(page, name)[1];
+}
+
+/** Regenerates the named sections of a page from the code, preserving hand-written text. */
+export function regenerateSections(page: string, names: readonly WireSectionName[]): string {
+  let updated = page;
+  for (const name of names) {
+    const [before, content, after] = splitAtMarkers(updated, name);
+    updated = `${before}\n${SECTION_GENERATORS[name](content).trim()}\n${after}`;
+  }
+  return updated;
+}
+
+/** Returns the example of each message, by message name. */
+export function messageExamples(page: string): Map<string, Example> {
+  return new Map(
+    parseSubsections(generatedSection(page, 'messages')).map(([name, body]) => [name, extractExample(body)]),
+  );
+}
+
+/** Extracts the single example from a text. */
+export function extractExample(body: string): Example {
+  const lines = body.split('\n');
+  const array = lines.find((line) => /^\[\d/.test(line)) ?? '';
+  const hex = lines.filter((line) => /^[0-9a-f]{2}( [0-9a-f]{2})*$/.test(line)).join(' ');
+  return { array, hex: hex.replaceAll(' ', '') };
+}
+
+/** Parses the documentation's notation, which is JSON with bytes written as h'00ff'. */
+export function parseNotation(notation: string): unknown {
+  const json = notation.replaceAll(/h'([0-9a-f]*)'/g, '{"$hex":"$1"}');
+  return JSON.parse(json, (_key, value) =>
+    typeof value === 'object' && value !== null && '$hex' in value ? Buffer.from(String(value.$hex), 'hex') : value,
+  );
+}
+
+function splitAtMarkers(page: string, name: string): [string, string, string] {
+  const match = new RegExp(`^([^]*<!-- generated: ${name} -->)([^]*?)(<!-- end -->[^]*)$`).exec(page);
+  if (!match) throw new Error(`the page has no generated section ${name}`);
+  return [match[1] ?? '', match[2] ?? '', match[3] ?? ''];
+}
+
+function shards(content: string): string {
+  const names = [...content.matchAll(/^\| `([^`]+)`/gm)].map(([, name = '']) => name);
+  const rows = names.map((name) => {
+    const hash = hashName(name).toString(16).padStart(8, '0');
+    return row(code(name), code(hashedPart(name)), code(hash), shardOf(name, 32), shardOf(name, 7));
+  });
+  return [tableHeader('Name', 'Hashed part', 'CRC-32', 'Shard of 32', 'Shard of 7'), ...rows].join('\n');
+}
+
+function envelope(content: string): string {
+  const meanings = parseTableCells(content);
+  const rows = Object.entries({ version: { typeName: '1' }, ...ENVELOPE_FIELDS }).map(([name, field]) =>
+    row(code(name), field.typeName, meaningOf(meanings, name)),
+  );
+  const { array } = extractExample(content);
+  return [
+    tableHeader('Field', 'Type', 'Meaning'),
+    ...rows,
+    '',
+    ...exampleBlock(array, encode(parseNotation(array))),
+  ].join('\n');
+}
+
+function operations(): string {
+  const rows = SERVICES.flatMap(({ home, operations }: ServiceDeclaration) =>
+    Object.entries(operations).map(([name, { number, form, argument, result, meaning }]) =>
+      row(code(name), number, form, GROUP_LABELS[home], code(formatType(argument)), code(result.typeName), meaning),
+    ),
+  );
+  return [tableHeader('Operation', 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join('\n');
+}
+
+/** Formats the type of an argument, with the name and range of each number and encoded value. */
+function formatType({ typeName, shape, bound }: Field<unknown>): string {
+  if (bound?.kind === 'value') {
+    const rule = bound.decoded_max > 0 ? ` (valid MessagePack if at most ${bound.decoded_max})` : '';
+    return typeName === bound.name ? typeName : `${bound.name}: ${typeName}${rule}`;
+  }
+  if (bound !== undefined) {
+    const { name, min, max, note } = bound;
+    const type = TYPES_BY_MAX.get(max);
+    const range = min === 0 && type !== undefined ? type : `${min} to ${max}`;
+    return `${name}: ${shape?.kind === 'text' ? 'text of ' : ''}${range}${note ? ` (${note})` : ''}`;
+  }
+  switch (shape?.kind) {
+    case 'orNull':
+      return `${formatType(shape.field)} or null`;
+    case 'either':
+      return shape.items.map(formatType).join(' or ');
+    case 'list':
+      return `list of ${formatType(shape.item)}, up to ${shape.max}`;
+    case 'tuple':
+      return `[${shape.items.map(formatType).join(', ')}]`;
+    default:
+      return typeName;
+  }
+}
+
+function messages(content: string): string {
+  const existing = new Map(parseSubsections(content));
+  return Object.entries(MESSAGES)
+    .map(([name, { number, sender, fields }]) => {
+      const body = existing.get(name) ?? '';
+      const meanings = parseTableCells(body);
+      const description = /^[A-Z].*(\n.+)*/m.exec(body)?.[0] ?? 'TODO';
+      const rows = Object.entries<Field<unknown>>(fields).map(([field, { typeName }]) =>
+        row(code(field), typeName, meaningOf(meanings, field)),
+      );
+      const { array } = extractExample(body);
+      const heading = `### ${code(name)} · ${number} · ${SENDER_LABELS[sender]}`;
+      const fieldTable = rows.length === 0 ? [] : [tableHeader('Field', 'Type', 'Meaning'), ...rows, ''];
+      return [heading, '', description, '', ...fieldTable, ...exampleBlock(array, encodeFrame(array))].join('\n');
+    })
+    .join('\n\n');
+}
+
+function limits(content: string): string {
+  const meanings = parseTableCells(content);
+  const rows = Object.entries(LIMITS).map(([name, value]) =>
+    row(code(name), value.toLocaleString('en-US'), meaningOf(meanings, name)),
+  );
+  const serviceRows = Object.entries<LimitDeclaration>(mergeDeclarations('limits')).map(([name, { value, meaning }]) =>
+    row(code(name), value.toLocaleString('en-US'), meaning),
+  );
+  return [tableHeader('Name', 'Value', 'What it limits'), ...rows, ...serviceRows].join('\n');
+}
+
+/** Returns the name and text of each subsection that begins with "### name". */
+function parseSubsections(content: string): [string, string][] {
+  return content
+    .split(/^### /m)
+    .slice(1)
+    .map((section) => {
+      const [heading = '', ...rest] = section.split('\n');
+      return [heading.split(' ')[0]?.replaceAll('`', '') ?? '', rest.join('\n')];
+    });
+}
+
+/** Returns the cells of every table row in a text, keyed by the row's first cell. */
+function parseTableCells(content: string): Map<string, string[]> {
+  const rows = content.split('\n').filter((line) => line.startsWith('| '));
+  return new Map(
+    rows.map((line) => {
+      const [name = '', ...rest] = line
+        .slice(1, line.lastIndexOf('|'))
+        .split('|')
+        .map((cell) => cell.trim());
+      return [name.replaceAll('`', ''), rest];
+    }),
+  );
+}
+
+function meaningOf(meanings: Map<string, string[]>, name: string): string {
+  return meanings.get(name)?.at(-1) || 'TODO';
+}
+
+function tableHeader(...headers: string[]): string {
+  return `${row(...headers)}\n${row(...headers.map(() => '---'))}`;
+}
+
+function row(...values: (string | number)[]): string {
+  return `| ${values.join(' | ')} |`;
+}
+
+function code(text: string): string {
+  return `\`${text}\``;
+}
+
+function exampleBlock(array: string, bytes: Buffer): string[] {
+  const pairs = bytes.toString('hex').match(/../g) ?? [];
+  const lines: string[] = [];
+  for (let i = 0; i < pairs.length; i += 32) lines.push(pairs.slice(i, i + 32).join(' '));
+  return ['```', array, ...lines, '```'];
+}
+
+function encodeFrame(array: string): Buffer {
+  const writer = new FrameWriter();
+  writer.add(encode(parseNotation(array)));
+  return writer.take() ?? Buffer.alloc(0);
+}

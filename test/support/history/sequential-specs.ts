@@ -1,0 +1,180 @@
+/** Simple sequential specifications of each data type, used as a reference for the linearizability checker's models. */
+import { isDeepStrictEqual } from 'node:util';
+import { type HistoryOperation, isOk } from '../../simulation/history/history.js';
+import type { LockInput, LockOutput } from '../../simulation/history/lock.js';
+import type { QueueInput, QueueMessage, QueueOutput } from '../../simulation/history/queue-facts.js';
+import type { RegisterInput, RegisterOutput, RegisterValue } from '../../simulation/history/register.js';
+import type { SetInput, SetOutput } from '../../simulation/history/set.js';
+import type { VersionedKeyInput, VersionedValue } from '../../simulation/history/versioned-key.js';
+
+/** A sequential specification: the possible next states and outputs of an object for each input. */
+export interface SequentialSpec<S, I, O> {
+  readonly init: S;
+  /**
+   * If `observed` is given, the caller only checks whether that output is possible, so other outcomes can be omitted.
+   */
+  run(state: S, input: I, observed?: O): readonly (readonly [state: S, output: O])[];
+}
+
+interface QueueSpecState {
+  readonly messages: readonly QueueMessage[];
+  readonly next: number;
+}
+
+export const queueSpec: SequentialSpec<QueueSpecState, QueueInput, QueueOutput> = {
+  init: { messages: [], next: 1 },
+  run({ messages, next }, input) {
+    const [first, ...others] = messages;
+    switch (input.op) {
+      case 'enqueue':
+        return [[{ messages: [...messages, { id: next, body: input.body }], next: next + 1 }, next]];
+      case 'dequeue':
+        return [[{ messages: others, next }, first ?? null]];
+      case 'size':
+        return [[{ messages, next }, messages.length]];
+    }
+  },
+};
+
+interface RedeliveryQueueSpecState extends QueueSpecState {
+  /** Messages delivered to callers that may never confirm them. Each can return to the queue at any time, or never. */
+  readonly unconfirmed: readonly QueueMessage[];
+}
+
+/** A queue in which a caller either keeps a dequeued message, or holds it only until the caller's session ends. */
+export const redeliveryQueueSpec: SequentialSpec<RedeliveryQueueSpecState, QueueInput, QueueOutput> = {
+  init: { messages: [], unconfirmed: [], next: 1 },
+  run(state, input, observed) {
+    const { messages, unconfirmed, next } = state;
+    const [first, ...others] = messages;
+    switch (input.op) {
+      case 'enqueue':
+        return [[{ messages: [...messages, { id: next, body: input.body }], unconfirmed, next: next + 1 }, next]];
+      case 'dequeue': {
+        const deliver = (message: QueueMessage, rest: Omit<RedeliveryQueueSpecState, 'next'>) => {
+          const returns = typeof observed === 'object' && observed?.returns === true;
+          const unconfirmedState = { next, messages: rest.messages, unconfirmed: [...rest.unconfirmed, message] };
+          const ended: QueueMessage = { ...message, ended: true, ...(returns && { returns }) };
+          return [[{ next, ...rest }, message] as const, [unconfirmedState, ended] as const];
+        };
+        const redelivered = unconfirmed.flatMap((item) =>
+          deliver(item, { messages, unconfirmed: unconfirmed.filter((other) => other !== item) }),
+        );
+        return [
+          ...(first === undefined ? [[state, null] as const] : deliver(first, { messages: others, unconfirmed })),
+          ...redelivered,
+        ];
+      }
+      case 'size':
+        return [...unconfirmed, null].map((_, redelivered) => [state, messages.length + redelivered]);
+    }
+  },
+};
+
+export const registerSpec: SequentialSpec<RegisterValue, RegisterInput, RegisterOutput> = {
+  init: null,
+  run(value, input) {
+    if (input.op === 'read') return [[value, value]];
+    if (input.op === 'write') return [[input.value, null]];
+    return value === input.expected ? [[input.value, true]] : [[value, false]];
+  },
+};
+
+/**
+ * A versioned key. A caller that finds no value gets no version, and other callers may not get one either. Only a
+ * deleting compare-and-set always gets the version, which shows whether it deleted a value or found none.
+ */
+export const versionedKeySpec: SequentialSpec<VersionedValue, VersionedKeyInput, VersionedValue> = {
+  init: { value: null, version: 0 },
+  run(state, input, observed) {
+    const { value, version } = state;
+    const isDeletion = input.op === 'cas' && input.value === null;
+    const toOutput = (item: VersionedValue) => (observed?.version === 0 ? { value: item.value, version: 0 } : item);
+    const found = value === null && (observed === undefined || isDeletion) ? { value, version: 0 } : toOutput(state);
+    if (input.op === 'read' || (input.op === 'cas' && input.expected !== value)) return [[state, found]];
+    if (value === null && input.value === null) return [[state, toOutput(state)]];
+    const next = { value: input.value, version: version + 1 };
+    return [[next, isDeletion ? next : toOutput(next)]];
+  },
+};
+
+interface LockSpecState {
+  readonly token: number;
+  readonly held: boolean;
+  readonly highestCheckedToken: number;
+}
+
+/** Specifies an exclusive lock with fencing tokens. A grant can end without a release only if `may_expire` is true. */
+export function createLockSpec(may_expire: boolean): SequentialSpec<LockSpecState, LockInput, LockOutput> {
+  const run = (state: LockSpecState, input: LockInput, observed?: LockOutput): [LockSpecState, LockOutput][] => {
+    const { token, held, highestCheckedToken } = state;
+    switch (input.op) {
+      case 'acquire':
+        if (held) return [[state, null]];
+        return (typeof observed === 'number' && observed > token ? [observed] : [token + 1, token + 2, token + 3]).map(
+          (next) => [{ token: next, held: true, highestCheckedToken }, next],
+        );
+      case 'release':
+        return held && token === input.token ? [[{ token, held: false, highestCheckedToken }, true]] : [[state, false]];
+      case 'check':
+        return input.token >= highestCheckedToken
+          ? [[{ token, held, highestCheckedToken: input.token }, true]]
+          : [[state, false]];
+    }
+  };
+  return {
+    init: { token: 0, held: false, highestCheckedToken: 0 },
+    run: (state, input, observed) => [
+      ...run(state, input, observed),
+      ...(may_expire ? run({ ...state, held: false }, input, observed) : []),
+    ],
+  };
+}
+
+export const setSpec: SequentialSpec<readonly string[], SetInput, SetOutput> = {
+  init: [],
+  run(members, input) {
+    if (input.op === 'members') return [[members, members]];
+    const isMember = members.includes(input.member);
+    if (input.op === 'add') return [[isMember ? members : [...members, input.member].sort(), !isMember]];
+    if (input.op === 'remove') return [[members.filter((member) => member !== input.member), isMember]];
+    return [[members, isMember]];
+  },
+};
+
+/**
+ * Checks linearizability by brute force: tries every order, and every subset of the operations with an unknown outcome.
+ */
+export function isLinearizableByBruteForce<S, I, O>(
+  spec: SequentialSpec<S, I, O>,
+  history: readonly HistoryOperation<I, O>[],
+): boolean {
+  const search = (state: S, remaining: readonly HistoryOperation<I, O>[]): boolean =>
+    !remaining.some(isOk) ||
+    remaining.some((operation) => {
+      const others = remaining.filter((other) => other !== operation);
+      if (others.some(({ returned }) => returned < operation.called)) return false;
+      return spec
+        .run(state, operation.input, isOk(operation) ? operation.output : undefined)
+        .filter(([, output]) => !isOk(operation) || isDeepStrictEqual(output, operation.output))
+        .some(([after]) => search(after, others));
+    });
+  return search(
+    spec.init,
+    history.filter(({ ending }) => ending !== 'refused'),
+  );
+}
+
+/**
+ * Replays an operation order that the checker found. Returns true if the specification can produce the same outputs.
+ */
+export function canReplay<S, I, O>(spec: SequentialSpec<S, I, O>, order: readonly HistoryOperation<I, O>[]): boolean {
+  let states: readonly S[] = [spec.init];
+  for (const operation of order) {
+    const outcomes = states
+      .flatMap((state) => spec.run(state, operation.input, isOk(operation) ? operation.output : undefined))
+      .filter(([, output]) => !isOk(operation) || isDeepStrictEqual(output, operation.output));
+    states = [...new Map(outcomes.map(([state]) => [JSON.stringify(state), state])).values()];
+  }
+  return states.length > 0;
+}

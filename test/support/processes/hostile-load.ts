@@ -1,0 +1,57 @@
+/**
+ * Child process that repeatedly opens connections and sends decode bombs or garbage. Its parent sends "on" or "off",
+ * and it responds to "off" with the number of connections made.
+ */
+import { randomBytes } from 'node:crypto';
+import { connect, type Socket } from 'node:net';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { createBomb, frameBytes, frameMessage, helloFrame } from './raw-client.js';
+
+const CONNECTIONS = 64;
+const INTERVAL_MS = 100;
+
+const [host, port] = (process.argv[2] ?? '').split(':');
+const BOMB = createBomb();
+/**
+ * The payloads, one kind per connection: with and without a hello, framed and unframed, with a decode bomb at each
+ * decoded level.
+ */
+const PAYLOADS: readonly (() => Buffer)[] = [
+  () => frameBytes(BOMB),
+  () => Buffer.concat([helloFrame(), frameBytes(BOMB)]),
+  () => Buffer.concat([helloFrame(), frameMessage({ kind: 'command', correlation: 1, envelope: BOMB })]),
+  () => randomBytes(4096),
+  () => Buffer.concat([helloFrame(), frameBytes(randomBytes(4096))]),
+  () => Buffer.concat([helloFrame(), frameBytes(encode([10, 'no correlation', {}]))]),
+];
+
+const openSockets = new Set<Socket>();
+let timers: NodeJS.Timeout[] = [];
+let connectionCount = 0;
+
+function sendPayload(index: number): void {
+  const socket = connect({ host: host ?? '', port: Number(port) });
+  openSockets.add(socket);
+  socket.on('error', () => {});
+  socket.on('close', () => openSockets.delete(socket));
+  socket.on('connect', () => {
+    connectionCount++;
+    socket.write(PAYLOADS[index % PAYLOADS.length]?.() ?? BOMB);
+  });
+  socket.resume();
+  // Close the connection after one interval, however the node has reacted.
+  setTimeout(() => socket.destroy(), INTERVAL_MS);
+}
+
+process.on('message', (command) => {
+  for (const timer of timers) clearInterval(timer);
+  timers = [];
+  if (command === 'on') {
+    connectionCount = 0;
+    timers = Array.from({ length: CONNECTIONS }, (_, index) => setInterval(() => sendPayload(index), INTERVAL_MS));
+  } else {
+    for (const socket of openSockets) socket.destroy();
+    process.send?.(connectionCount);
+  }
+});
+process.on('disconnect', () => process.exit(0));

@@ -1,0 +1,419 @@
+/** Raft cores with simulated disks, clocks and messages, driven step by step by a script. Every event is traced. */
+import type { RaftGroup } from '../../../../node/raft/group.js';
+import type { MultiRaft } from '../../../../node/raft/multi-raft.js';
+import {
+  type Configuration,
+  DEFAULT_RAFT_SETTINGS,
+  type Members,
+  type NodeId,
+  type PeerMessage,
+  type Proposal,
+  type RaftSettings,
+} from '../../../../node/raft/types.js';
+import type { DataLossKind } from '../raft-disk.js';
+import { GROUP } from '../raft-harness.js';
+import { RaftSafetyChecker } from '../raft-safety-checker.js';
+import { SimulatedRaftNode } from '../raft-simulated-node.js';
+import {
+  captureState,
+  describeChanges,
+  formatEntryBatch,
+  formatLogEntries,
+  formatMessage,
+  formatProposal,
+  formatReadResult,
+  formatWrite,
+} from './trace-format.js';
+
+export interface InFlightMessage {
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly message: PeerMessage;
+}
+
+/** What to do with the selected messages. 'duplicate' delivers a copy and leaves the original in flight. */
+export type DeliveryAction = 'arrive' | 'drop' | 'duplicate';
+
+const SETTLE_STEPS_MAX = 1000;
+/** A random source that always returns the midpoint, so that every election timeout is 1.5 times `election_ms`. */
+const MIDPOINT_RANDOM = { uint32: () => 0x8000_0000 };
+
+export class ScriptedCluster {
+  readonly #machines: SimulatedRaftNode[];
+  readonly #checks: RaftSafetyChecker;
+  /** Each node has its own clock, so that a script can advance time for individual nodes. */
+  readonly #clocks = new Map<NodeId, number>();
+  #inFlight: InFlightMessage[] = [];
+  readonly #links = new Set<string>();
+  readonly #partition = new Set<string>();
+  readonly #stalled = new Set<NodeId>();
+  readonly #paused = new Set<NodeId>();
+  /** The trace text of each node's disk write in progress, captured when the write began. */
+  readonly #writing = new Map<NodeId, string>();
+  #lastReadContext = 0;
+  #trace: string[] = [];
+
+  constructor(ids: readonly NodeId[], configuration: Configuration, settings: Partial<RaftSettings>) {
+    const options = {
+      groups: [GROUP],
+      configuration,
+      settings: { ...DEFAULT_RAFT_SETTINGS, ...settings },
+      random: MIDPOINT_RANDOM,
+    };
+    this.#machines = ids.map((id) => new SimulatedRaftNode(id, options));
+    this.#checks = new RaftSafetyChecker(() => this.#machines);
+    for (const id of ids) this.start(id);
+    this.takeTrace();
+  }
+
+  /** Returns and clears the trace lines recorded since the last call. */
+  takeTrace(): string[] {
+    return this.#trace.splice(0);
+  }
+
+  // --- Time ---
+
+  /** Advances a node's clock until its election timeout fires. */
+  campaign(id: NodeId): void {
+    const now = this.#now(id);
+    const due = this.#group(id).deadline();
+    if (this.#group(id).isLeader) throw new Error(`${id} is the leader and has no election timeout`);
+    this.#clocks.set(id, due);
+    this.#applyEvent(id, `${id} has waited ${due - now} ms`, (multi) => multi.tick(due));
+  }
+
+  /** Advances a node's clock by `ms`, firing each timer at its deadline. A paused node fires no timers. */
+  advanceClock(id: NodeId, ms: number): void {
+    const begin = this.#now(id);
+    const { multi } = this.#machine(id);
+    const deadline = () =>
+      Math.min(multi?.nextHeartbeatAt ?? Number.POSITIVE_INFINITY, multi?.nextTickAt ?? Number.POSITIVE_INFINITY);
+    for (let steps = 0; multi !== null && !this.#paused.has(id) && deadline() <= begin + ms; steps++) {
+      if (steps > SETTLE_STEPS_MAX) throw new Error(`the timers of ${id} keep firing`);
+      const due = Math.max(this.#now(id), deadline());
+      this.#clocks.set(id, due);
+      this.#applyEvent(id, `${id} after ${due - begin} ms`, () => multi.tick(due), true);
+    }
+    this.#clocks.set(id, begin + ms);
+  }
+
+  pause(id: NodeId): void {
+    this.#paused.add(id);
+  }
+
+  resume(id: NodeId): void {
+    this.#paused.delete(id);
+    this.advanceClock(id, 0);
+  }
+
+  // --- Messages ---
+
+  /** Delivers, drops or duplicates the in-flight messages that match `filter`, in order or in reverse order. */
+  deliver(filter: (flight: InFlightMessage) => boolean, action: DeliveryAction, reversed: boolean): void {
+    const flights = this.#inFlight.filter(
+      (flight) => filter(flight) && (action === 'drop' || this.#isReachable(flight)),
+    );
+    for (const flight of reversed ? flights.reverse() : flights) {
+      if (action !== 'duplicate') this.#inFlight = this.#inFlight.filter((item) => item !== flight);
+      if (action === 'drop') this.#trace.push(`lost: ${formatInFlight(flight)}`);
+      else this.#arrive(flight);
+    }
+  }
+
+  /** Repeatedly delivers the messages that match `filter` and completes disk writes, until nothing is left to do. */
+  settle(filter: (flight: InFlightMessage) => boolean): void {
+    for (let steps = 0; steps < SETTLE_STEPS_MAX; steps++) {
+      const writing = this.ids.filter((id) => this.#writing.has(id) && !this.#stalled.has(id) && !this.#paused.has(id));
+      if (this.#inFlight.some((item) => filter(item) && this.#isReachable(item))) this.deliver(filter, 'arrive', false);
+      else if (writing.length > 0) for (const id of writing) this.completeWrite(id);
+      else return;
+    }
+    throw new Error('the cluster does not settle');
+  }
+
+  /** Partitions two nodes: their messages are dropped from now on, and neither node notices. */
+  partition(a: NodeId, b: NodeId): void {
+    this.#partition.add(linkKey(a, b));
+  }
+
+  /** Heals all partitions, and opens the connections that they prevented. */
+  heal(): void {
+    this.#partition.clear();
+    for (const a of this.ids) for (const b of this.ids) this.#connect(a, b);
+  }
+
+  // --- Disks and processes ---
+
+  /** Completes a node's disk write in progress, and starts its next write. */
+  completeWrite(id: NodeId): void {
+    const text = this.#writing.get(id);
+    if (text === undefined) throw new Error(`${id} has no disk write in progress`);
+    this.#writing.delete(id);
+    this.#applyEvent(id, `${id} has saved ${text}`, () => this.#machine(id).finishWrite(this.#now(id)));
+  }
+
+  /** Stalls or unstalls a node's disk. A stalled disk completes writes only through `completeWrite`. */
+  stall(id: NodeId, stalls: boolean): void {
+    if (stalls) this.#stalled.add(id);
+    else this.#stalled.delete(id);
+  }
+
+  /** Kills a node and drops its in-flight messages. Its disk write in progress survives only if `written` is true. */
+  crash(id: NodeId, written: boolean): void {
+    this.#machine(id).crash(written);
+    this.#writing.delete(id);
+    this.#paused.delete(id);
+    this.deliver(({ from, to }) => from === id || to === id, 'drop', false);
+    for (const peer of this.ids)
+      if (this.#links.delete(linkKey(id, peer)))
+        this.#applyEvent(peer, `${peer} loses ${id}`, (multi) => multi.onDisconnected(id, this.#now(peer)), true);
+  }
+
+  /** Starts a node from its disk, and connects it to every running node. */
+  start(id: NodeId): void {
+    if (this.#isUp(id)) throw new Error(`${id} is already running`);
+    this.#clocks.set(id, this.#clocks.get(id) ?? 0);
+    this.#machine(id).start(this.#now(id));
+    this.#trace.push(this.#formatState(id));
+    for (const peer of this.ids) this.#connect(id, peer);
+  }
+
+  // --- Checkpoints, snapshots and repair ---
+
+  /**
+   * Writes a durable checkpoint of a node's applied state, and compacts its log to `tail` entries before that point.
+   */
+  checkpoint(id: NodeId, tail: number): void {
+    const machine = this.#machine(id);
+    const checkpoint = machine.captureCheckpoint(this.#group(id));
+    if (checkpoint === null) throw new Error(`${id} has nothing to checkpoint, or its term is not durable`);
+    machine.startFlush(GROUP, checkpoint);
+    this.#applyEvent(id, `${id} has written a checkpoint as of ${checkpoint.index}/${checkpoint.term}`, () =>
+      machine.finishFlush(this.#group(id), tail),
+    );
+  }
+
+  /** Sends a node's newest checkpoint to another node as a snapshot: first the offer, then all rows in one step. */
+  snapshot(from: NodeId, to: NodeId): void {
+    const checkpoint = this.#machine(from).diskOf(GROUP).checkpoint;
+    if (checkpoint === null) throw new Error(`${from} has no checkpoint`);
+    const leaderTerm = this.#group(from).term;
+    const text = `a snapshot t${leaderTerm} as of ${checkpoint.index}/${checkpoint.term}`;
+    const offer = `${from} offers ${to} ${text}`;
+    this.#applyEvent(to, offer, () => void this.#group(to).onHeartbeat(from, leaderTerm, 0, 0, this.#now(to)), true);
+    const install = () => this.#machine(to).install(this.#group(to), checkpoint, leaderTerm, this.#now(to));
+    let done = false;
+    this.#applyEvent(to, `${to} has all of ${text}`, () => {
+      done = install();
+      return done ? null : 'leaves it';
+    });
+    if (!done) return;
+    this.#applyEvent(from, `${from} hears that ${to} has it`, () =>
+      this.#group(from).onSnapshotSent(to, checkpoint.index, this.#now(from)),
+    );
+  }
+
+  /** Damages the disk of a node that is down. */
+  damageDisk(id: NodeId, damage: DataLossKind, from: number): void {
+    if (this.#isUp(id)) throw new Error(`${id} must be down to lose data`);
+    this.#machine(id).diskOf(GROUP).loseData(damage, from);
+    this.#trace.push(`${id} has left: ${formatDiskLog(this.#machine(id)) || 'nothing'}`);
+  }
+
+  /** Gives a node under repair the highest term of all other nodes, as if it had queried them. */
+  reportPeerTerms(id: NodeId): void {
+    const others = this.ids.filter((item) => item !== id);
+    const term = Math.max(...others.map((item) => this.#group(item).term));
+    this.#applyEvent(id, `${id} hears that no other is beyond t${term}`, () =>
+      this.#group(id).enterRepairTerm(term, this.#now(id)),
+    );
+  }
+
+  /** Records on a node's disk that its repair is complete. */
+  completeRepair(id: NodeId): void {
+    const machine = this.#machine(id);
+    machine.diskOf(GROUP).finishRepair();
+    this.#checks.checkRepaired(machine, this.#group(id));
+    this.#applyEvent(id, `${id} has written down that it is whole`, () => this.#group(id).endRepair());
+  }
+
+  // --- Client requests ---
+
+  propose(id: NodeId, entries: readonly Proposal[]): void {
+    this.#applyEvent(id, `${id} is given ${entries.map(formatProposal).join(', ')}`, () => {
+      const result = this.#group(id).propose(entries, this.#now(id));
+      return typeof result === 'string' ? `refuses: ${result}` : null;
+    });
+  }
+
+  /** Sets a node's target configuration. */
+  setTarget(id: NodeId, target: Members): void {
+    this.#applyEvent(id, `${id} is told what the group is to become`, () =>
+      this.#group(id).setTargetMembers(target, this.#now(id)),
+    );
+  }
+
+  read(id: NodeId): void {
+    const context = ++this.#lastReadContext;
+    this.#applyEvent(id, `${id} is asked for read ${context}`, (multi) =>
+      this.#group(id).requestReadIndex(context, multi.nextRound, this.#now(id)),
+    );
+  }
+
+  transfer(id: NodeId, to: NodeId): void {
+    this.#applyEvent(id, `${id} is told to hand over to ${to}`, () =>
+      this.#group(id).transferLeadership(to, this.#now(id)) ? null : 'refuses',
+    );
+  }
+
+  // --- Inspection ---
+
+  get ids(): NodeId[] {
+    return this.#machines.map(({ id }) => id);
+  }
+
+  /** Returns one line per node with its role, term, log, commit index, and the term and vote on its disk. */
+  state(): string[] {
+    return this.ids.map((id) => this.#formatState(id));
+  }
+
+  /** Returns one line per node with its log. For a node that is down, shows the log on its disk. */
+  logs(): string[] {
+    return this.#machines.map((machine) => {
+      if (machine.multi === null) return `${machine.id} down: ${formatDiskLog(machine) || 'empty'}`;
+      const { commit, durable } = this.#group(machine.id).view();
+      const { first } = this.#group(machine.id).log;
+      const entries = formatLogEntries(this.#group(machine.id)).map((text, i) =>
+        first + i <= durable ? text : `[${text}]`,
+      );
+      const known = Math.max(0, commit - first + 1);
+      const halves = [entries.slice(0, known), entries.slice(known)].map((half) => half.join(', '));
+      return `${machine.id}: ${first > 1 ? `... ${first - 1}, ` : ''}${halves.join(' | ').trim()}`;
+    });
+  }
+
+  // --- Internals ---
+
+  #formatState(id: NodeId): string {
+    const machine = this.#machine(id);
+    const { term, vote } = machine.disk.get(GROUP)?.state ?? { term: 0, vote: '' };
+    const disk = `on disk t${term} vote ${vote || 'none'}`;
+    if (machine.multi === null) return `${id} down, ${disk}`;
+    const { role, term: now, leader, last, commit, first, repairing } = this.#group(id).view();
+    const leaderText = role === 'leader' ? '' : ` under ${leader || 'nobody'}`;
+    const from = first > 1 ? ` behind ${first - 1}` : '';
+    const log = last === 0 ? 'log empty' : `log${from} to ${last}/${this.#group(id).log.lastTerm}`;
+    return `${id} ${role} in t${now}${leaderText}, ${log}, commit ${commit}, ${disk}${repairing ? ', under repair' : ''}`;
+  }
+
+  #arrive(flight: InFlightMessage): void {
+    const { from, to, message } = flight;
+    this.#applyEvent(to, formatInFlight(flight), (multi) => multi.receive(from, message, this.#now(to)));
+  }
+
+  // Applies an event to a running node, runs its loop iteration, and traces the effects below `title`. If
+  // `skipIfNoEffects` is true, an event without effects is not traced.
+  #applyEvent(id: NodeId, title: string, event: (multi: MultiRaft) => unknown, skipIfNoEffects = false): void {
+    const machine = this.#machine(id);
+    const { multi } = machine;
+    if (multi === null) return;
+    const before = captureState(this.#group(id));
+    const result = event(multi);
+    multi.sendHeartbeatsIfDue(this.#now(id));
+    const effects = [
+      ...(typeof result === 'string' ? [result] : []),
+      ...describeChanges(before, captureState(this.#group(id))),
+      ...this.#drainOutbox(machine, multi),
+      ...this.#beginWrite(machine),
+    ];
+    this.#checks.checkNode(machine);
+    if (effects.length > 0 || !skipIfNoEffects) this.#trace.push(title, ...effects.map((line) => `  ${line}`));
+  }
+
+  #drainOutbox(machine: SimulatedRaftNode, multi: MultiRaft): string[] {
+    const group = this.#group(machine.id);
+    const effects: string[] = [];
+    for (let out = group.takeOutbox(), more = true; more; out = group.takeOutbox()) {
+      if (out.stepDownReason !== '') effects.push(`because ${out.stepDownReason}`);
+      for (const { to, message } of out.messages) effects.push(this.#send(machine, to, message));
+      for (const result of out.reads) effects.push(`answers ${formatReadResult(result)}`);
+      for (const run of out.loads) {
+        effects.push(`reads ${formatEntryBatch(run)} from its disk`);
+        group.onBatchLoaded(run, run.location as Buffer, this.#now(machine.id));
+      }
+      for (const peer of out.snapshots) effects.push(`wants a snapshot sent to ${peer}`);
+      if (out.repaired) effects.push('holds everything again');
+      more = out.loads.length > 0;
+    }
+    for (const { to, message } of multi.takeMessages()) effects.push(this.#send(machine, to, message));
+    machine.apply(group);
+    return effects;
+  }
+
+  #beginWrite(machine: SimulatedRaftNode): string[] {
+    machine.startWrite(this.#now(machine.id));
+    const save = machine.saving[0];
+    if (save === undefined || this.#writing.has(machine.id)) return [];
+    this.#writing.set(machine.id, formatWrite(save));
+    return [`saves ${formatWrite(save)}`];
+  }
+
+  #send(machine: SimulatedRaftNode, to: NodeId, message: PeerMessage): string {
+    this.#checks.checkOutgoing(machine, to, message);
+    const lost = this.#partition.has(linkKey(machine.id, to)) || !this.#isUp(to);
+    if (!lost) this.#inFlight.push({ from: machine.id, to, message });
+    return `${lost ? '-x' : '->'} ${to} ${formatMessage(message)}`;
+  }
+
+  // Connects two running nodes and notifies both, unless they are partitioned or already connected.
+  #connect(a: NodeId, b: NodeId): void {
+    if (
+      a === b ||
+      !this.#isUp(a) ||
+      !this.#isUp(b) ||
+      this.#links.has(linkKey(a, b)) ||
+      this.#partition.has(linkKey(a, b))
+    )
+      return;
+    this.#links.add(linkKey(a, b));
+    this.#applyEvent(a, `${a} meets ${b}`, (multi) => multi.onConnected(b, this.#now(a)), true);
+    this.#applyEvent(b, `${b} meets ${a}`, (multi) => multi.onConnected(a, this.#now(b)), true);
+  }
+
+  #isReachable({ to }: InFlightMessage): boolean {
+    return !this.#paused.has(to);
+  }
+
+  #isUp(id: NodeId): boolean {
+    return this.#machines.some((item) => item.id === id && item.multi !== null);
+  }
+
+  #now(id: NodeId): number {
+    return this.#clocks.get(id) ?? 0;
+  }
+
+  #group(id: NodeId): RaftGroup {
+    const group = this.#machine(id).multi?.groups.get(GROUP);
+    if (group === undefined) throw new Error(`${id} is down`);
+    return group;
+  }
+
+  #machine(id: NodeId): SimulatedRaftNode {
+    const machine = this.#machines.find((item) => item.id === id);
+    if (machine === undefined) throw new Error(`unknown node ${id}`);
+    return machine;
+  }
+}
+
+function linkKey(a: NodeId, b: NodeId): string {
+  return a < b ? `${a} ${b}` : `${b} ${a}`;
+}
+
+function formatInFlight({ from, to, message }: InFlightMessage): string {
+  return `${from} -> ${to} ${formatMessage(message)}`;
+}
+
+function formatDiskLog(machine: SimulatedRaftNode): string {
+  const runs = machine.disk.get(GROUP)?.runs ?? [];
+  return runs.map((run) => formatEntryBatch(run)).join(', ');
+}

@@ -1,0 +1,239 @@
+/**
+ * One node of the Raft simulation: a disk that survives crashes, pending writes, and a state machine that records every
+ * entry.
+ */
+import { readConfiguration } from '../../../node/raft/configuration.js';
+import { forEachEntry, lastIndexOf } from '../../../node/raft/entry-batch.js';
+import { RaftGroup } from '../../../node/raft/group.js';
+import { MultiRaft } from '../../../node/raft/multi-raft.js';
+import type { LogWrite, RandomSource, ReadIndexResult } from '../../../node/raft/state.js';
+import type { Configuration, NodeId, RaftSettings } from '../../../node/raft/types.js';
+import { ReplicaDisk, type StoredCheckpoint } from './raft-disk.js';
+import { type CheckedNode, RaftViolation } from './raft-safety-checker.js';
+
+/** A read request and, once it completes, its result. */
+export interface PendingRead {
+  readonly node: NodeId;
+  /** The highest committed index when the read was requested. A result below this index is stale. */
+  readonly minIndex: number;
+  result: ReadIndexResult | null;
+}
+
+export interface RaftNodeOptions {
+  readonly groups: readonly string[];
+  readonly configuration: Configuration;
+  readonly settings: RaftSettings;
+  readonly random: RandomSource;
+}
+
+interface PendingSave {
+  readonly group: RaftGroup;
+  readonly save: LogWrite;
+  /** The bytes of the entry batches when the write began, because a batch can be truncated during the write. */
+  readonly bytes: (Buffer | null)[];
+}
+
+export class SimulatedRaftNode implements CheckedNode {
+  readonly id: NodeId;
+  readonly disk = new Map<string, ReplicaDisk>();
+  /** The node's Raft replicas, or null while the node is down. */
+  multi: MultiRaft | null = null;
+  /** Latency of a disk write. With Infinity, writes hang. */
+  disk_ms = 1;
+  savedAt = Number.POSITIVE_INFINITY;
+  /** Events that arrived while the node was paused, in order. Null if the node is not paused. */
+  pausedEvents: (() => void)[] | null = null;
+  /** Reads requested since the last start. As on a real node, read contexts restart from 1. */
+  reads: PendingRead[] = [];
+  readonly #options: RaftNodeOptions;
+  #saving: PendingSave[] = [];
+  /** The applied entries of each Raft group, from index 1. */
+  readonly #states = new Map<string, string[]>();
+  /** Raft groups that are receiving a snapshot, and therefore apply no entries. */
+  readonly #suspended = new Set<string>();
+  /** Checkpoints that are being written, by Raft group. */
+  readonly #flushing = new Map<string, StoredCheckpoint>();
+
+  constructor(id: NodeId, options: RaftNodeOptions) {
+    this.id = id;
+    this.#options = options;
+    for (const group of options.groups) this.disk.set(group, new ReplicaDisk());
+  }
+
+  start(now: number): void {
+    this.multi = new MultiRaft(this.id, this.#options.settings);
+    this.reads = [];
+    for (const group of this.#options.groups) this.multi.add(this.#recover(group, now));
+  }
+
+  /** Discards all volatile state. Writes in progress are persisted completely if `written`, and are otherwise lost. */
+  crash(written: boolean): void {
+    if (written) {
+      this.#write();
+      for (const [group, checkpoint] of this.#flushing) this.diskOf(group).checkpoint = checkpoint;
+    }
+    this.multi = null;
+    this.pausedEvents = null;
+    this.#saving = [];
+    this.#suspended.clear();
+    this.#flushing.clear();
+    this.savedAt = Number.POSITIVE_INFINITY;
+  }
+
+  /** The time of the node's next timer or disk completion. */
+  get nextDeadline(): number {
+    if (this.pausedEvents !== null) return Number.POSITIVE_INFINITY;
+    const { nextHeartbeatAt, nextTickAt } = this.multi ?? {
+      nextHeartbeatAt: Number.POSITIVE_INFINITY,
+      nextTickAt: Number.POSITIVE_INFINITY,
+    };
+    return Math.min(this.savedAt, nextHeartbeatAt, nextTickAt);
+  }
+
+  /** The writes in progress. */
+  get saving(): readonly LogWrite[] {
+    return this.#saving.map(({ save }) => save);
+  }
+
+  diskOf(group: string): ReplicaDisk {
+    const disk = this.disk.get(group);
+    if (disk === undefined) throw new Error(`no group ${group}`);
+    return disk;
+  }
+
+  appliedEntries(group: string): readonly string[] {
+    return this.#states.get(group) ?? [];
+  }
+
+  setDiskLatency(ms: number, now: number): void {
+    this.disk_ms = ms;
+    if (this.#saving.length > 0) this.savedAt = now + ms;
+  }
+
+  /** Starts a disk write of the pending changes of all Raft groups, unless a write is in progress. */
+  startWrite(now: number): void {
+    if (this.#saving.length > 0) return;
+    for (const group of this.multi?.groups.values() ?? []) {
+      const save = group.takeWrite(now);
+      if (save !== null) this.#saving.push({ group, save, bytes: save.batches.map(({ bytes }) => bytes) });
+    }
+    if (this.#saving.length > 0) this.savedAt = now + this.disk_ms;
+  }
+
+  /** Completes the disk write in progress, and notifies the Raft groups. */
+  finishWrite(now: number): void {
+    this.#write();
+    this.savedAt = Number.POSITIVE_INFINITY;
+    for (const { group, save } of this.#saving.splice(0)) group.onWriteDurable(save.sequence, now);
+  }
+
+  /** Applies the committed entries of `raft`, unless it is receiving a snapshot. */
+  apply(raft: RaftGroup): void {
+    const state = this.#states.get(raft.id) ?? [];
+    this.#states.set(raft.id, state);
+    const paused = this.#suspended.has(raft.id);
+    while (!paused && state.length < raft.commit) {
+      const run = raft.log.batchAt(state.length + 1);
+      if (run === undefined)
+        throw new RaftViolation(`${this.id}: entry ${state.length + 1} must be applied but is not in the log`);
+      const bytes = run.bytes ?? (run.location as Buffer);
+      const { term } = run;
+      forEachEntry(bytes, state.length + 1, Math.min(raft.commit, lastIndexOf(run)), (_, entry) =>
+        state.push(`${term}:${entry.toString('base64')}`),
+      );
+    }
+    if (paused) raft.evictUnapplied();
+    else raft.onApplied(state.length);
+  }
+
+  // --- checkpoints and snapshots ---
+
+  /**
+   * Captures the applied state as a checkpoint. Returns null if that is currently unsafe, or if nothing new was
+   * applied.
+   */
+  captureCheckpoint(raft: RaftGroup): StoredCheckpoint | null {
+    const applied = this.appliedEntries(raft.id);
+    const index = applied.length;
+    const term = raft.log.termAt(index);
+    if (index <= (this.diskOf(raft.id).checkpoint?.index ?? 0) || this.#suspended.has(raft.id)) return null;
+    if (raft.durableTerm < raft.term || term === undefined) return null;
+    return {
+      index,
+      term,
+      time: raft.clusterTimeAt(0),
+      configuration: raft.configurationAt(index),
+      applied: [...applied],
+    };
+  }
+
+  /** Starts writing a checkpoint to disk. */
+  startFlush(group: string, checkpoint: StoredCheckpoint): void {
+    this.#flushing.set(group, checkpoint);
+  }
+
+  /**
+   * Completes a checkpoint write, unless a newer checkpoint replaced it. Compacts the log, keeping `tail` entries
+   * before the checkpoint.
+   */
+  finishFlush(raft: RaftGroup, tail: number): void {
+    const checkpoint = this.#flushing.get(raft.id);
+    const disk = this.diskOf(raft.id);
+    this.#flushing.delete(raft.id);
+    if (checkpoint === undefined || checkpoint.index <= (disk.checkpoint?.index ?? 0)) return;
+    disk.checkpoint = checkpoint;
+    raft.compact(Math.max(0, checkpoint.index - tail), checkpoint.index);
+    disk.compact(raft.log.start.index);
+  }
+
+  /** Stops applying entries of `group` while it receives a snapshot. */
+  suspend(group: string): void {
+    this.#suspended.add(group);
+  }
+
+  resume(group: string): void {
+    this.#suspended.delete(group);
+  }
+
+  /** Installs a durable snapshot. Returns false if the replica has advanced and no longer accepts it. */
+  install(raft: RaftGroup, checkpoint: StoredCheckpoint, leaderTerm: number, now: number): boolean {
+    this.#suspended.delete(raft.id);
+    if (!raft.canInstall(checkpoint.index, leaderTerm)) return false;
+    this.#flushing.delete(raft.id);
+    this.diskOf(raft.id).checkpoint = checkpoint;
+    const { index, term, time, configuration } = checkpoint;
+    if (!raft.installSnapshot({ index, term, time, configuration, leaderTerm }, now))
+      throw new RaftViolation('Raft rejected a snapshot that it had allowed');
+    this.#states.set(raft.id, [...checkpoint.applied]);
+    return true;
+  }
+
+  #write(): void {
+    for (const { group, save, bytes } of this.#saving) this.diskOf(group.id).write(save, bytes);
+  }
+
+  #recover(group: string, now: number): RaftGroup {
+    const { configuration, settings, random } = this.#options;
+    const { state, checkpoint, repairing } = this.diskOf(group);
+    const batches = this.diskOf(group).recoverLog();
+    this.#states.set(group, [...(checkpoint?.applied ?? [])]);
+    const configurations = batches.flatMap((run) => {
+      const found = readConfiguration({ ...run, bytes: run.location as Buffer });
+      return found === null ? [] : [{ index: run.first, configuration: found }];
+    });
+    return new RaftGroup({
+      group,
+      self: this.id,
+      groupNumber: this.#options.groups.indexOf(group),
+      configuration,
+      settings,
+      random,
+      hardState: state,
+      batches,
+      configurations,
+      checkpoint,
+      repairing,
+      now,
+    });
+  }
+}

@@ -1,0 +1,204 @@
+/**
+ * Fixture for lock tests: a coordination group whose sessions number their own commands and track each command's
+ * outcome.
+ */
+import { encodeCommandEntry, encodeExpireEntry } from '../../../node/engine/log-entries.js';
+import type { Outcome } from '../../../node/engine/service.js';
+import { Tables } from '../../../node/engine/tables/tables.js';
+import { LOCK_LIMITS, type LockLimits } from '../../../node/services/locks/model.js';
+import {
+  type CoordinationMachine,
+  createCoordinationMachine,
+  type MachineLimits,
+} from '../../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../../node/state-machine/group-machine.js';
+import type { ErrorDetails } from '../../../protocol/errors.js';
+import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
+import { LOCK_MODES, type LockMode, lockModeName } from '../../../protocol/schema/services/locks.js';
+import { commandEnvelope, responseOf, TestReplica } from './test-replica.js';
+
+/** A lock to request: 'k' for exclusive mode, or 'k:s' with an explicit mode. */
+export type LockSpec = string;
+
+export interface AcquireTestOptions {
+  readonly owner?: number;
+  readonly wait?: number;
+  readonly hold?: number;
+  readonly delay?: number;
+  readonly birth?: number;
+  readonly note?: string;
+}
+
+/** The state machine of the coordination group `c`. */
+export class LockGroup {
+  readonly tables: Tables;
+  readonly coordination: CoordinationMachine;
+  readonly c: TestReplica;
+  /** Outcomes of commands that had to wait, by 'session/sequence number'. */
+  readonly settled = new Map<string, Outcome>();
+  /** The keys of `settled`, in the order in which the commands settled. */
+  readonly settleOrder: string[] = [];
+
+  constructor(limits: Partial<LockLimits> = {}, machineLimits: MachineLimits = {}) {
+    this.tables = new Tables();
+    this.coordination = createCoordinationMachine(this.tables, {
+      locks: { ...LOCK_LIMITS, ...limits },
+      ...machineLimits,
+    });
+    this.c = new TestReplica(this.coordination.machine);
+  }
+
+  get locks() {
+    return this.coordination.locks;
+  }
+
+  openSession(client = 'cli'): LockSession {
+    const applied = this.recordOutcomes(this.c.run(0, 0, 'session.open', [client, 10_000]));
+    return new LockSession(this, responseOf(applied.outcome) as number);
+  }
+
+  /** Advances cluster time. */
+  wait(ms: number): void {
+    this.recordOutcomes(this.c.advance(ms));
+  }
+
+  /** Expires the sessions, as the leader does when their TTL has passed. */
+  expire(...sessions: LockSession[]): void {
+    this.recordOutcomes(this.c.apply(encodeExpireEntry(sessions.map(({ session }) => session))));
+  }
+
+  recordOutcomes(applied: ApplyResult): ApplyResult {
+    for (const { session, lane, outcome } of applied.settled) {
+      this.settled.set(`${session}/${lane}`, outcome);
+      this.settleOrder.push(`${session}/${lane}`);
+    }
+    return applied;
+  }
+
+  /** Returns the result of `lock.find`, with holders and waiters formatted as 'session/owner mode'. */
+  lock(name: string): { token: number; holders: string[]; queue: string[] } | null {
+    const found = this.c.query('lock.find', [name]) as unknown[] | null;
+    if (found === null) return null;
+    const [, token, holders, queue] = found as [string, number, unknown[][], unknown[][]];
+    return {
+      token,
+      holders: holders.map(([session, , owner, mode]) => `${session}/${owner} ${modeLetter(mode)}`),
+      queue: queue.map(([session, , owner, mode]) => `${session}/${owner} ${modeLetter(mode)}`),
+    };
+  }
+
+  /** Returns the non-zero resource usage of locks and semaphores, by the name of the limit. */
+  usage(): Record<string, number> {
+    const holdings = Object.entries(this.coordination.machine.resourceUsage());
+    const lockUsage = holdings.filter(([name]) => name.startsWith('lock') || name.startsWith('sema'));
+    return Object.fromEntries(lockUsage.flatMap(([name, { held }]) => (held > 0 ? [[name, held]] : [])));
+  }
+}
+
+/** Creates a coordination group with three sessions. */
+export function createThreeSessions(): { group: LockGroup; a: LockSession; b: LockSession; c: LockSession } {
+  const group = new LockGroup();
+  return { group, a: group.openSession('anna'), b: group.openSession('bert'), c: group.openSession('cleo') };
+}
+
+export class CommandHandle {
+  readonly outcome: Outcome | undefined;
+  readonly key: string;
+  readonly #group: LockGroup;
+
+  constructor(group: LockGroup, applied: ApplyResult) {
+    this.#group = group;
+    this.outcome = applied.outcome;
+    this.key = `${applied.session}/${applied.lane}`;
+  }
+
+  /** The command's current outcome: its result value, an error code or 'PENDING'. */
+  get status(): unknown {
+    return responseOf(this.#currentOutcome);
+  }
+
+  /** The fencing token of the first granted lock. */
+  get token(): number {
+    const grants = this.status as [string, number, number][];
+    return grants[0]?.[2] ?? 0;
+  }
+
+  get details(): ErrorDetails {
+    return this.#currentOutcome?.form === 'refusal' ? this.#currentOutcome.details : {};
+  }
+
+  get message(): string {
+    return this.#currentOutcome?.form === 'refusal' ? this.#currentOutcome.message : '';
+  }
+
+  get #currentOutcome(): Outcome | undefined {
+    return this.#group.settled.get(this.key) ?? this.outcome;
+  }
+}
+
+/** A session that sends commands directly to the state machine. */
+export class LockSession {
+  readonly session: number;
+  lane = 0;
+  readonly #group: LockGroup;
+
+  constructor(group: LockGroup, session: number) {
+    this.#group = group;
+    this.session = session;
+  }
+
+  run<N extends OperationName>(name: N, argument: ArgumentOf<N>): CommandHandle {
+    this.lane++;
+    const envelope = commandEnvelope('c', this.session, this.lane, name, argument, { confirmed: this.lane - 1 });
+    return new CommandHandle(
+      this.#group,
+      this.#group.recordOutcomes(this.#group.c.apply(encodeCommandEntry(envelope))),
+    );
+  }
+
+  /** Usage: `acquire('a', 'b:s', {wait: 100})`. Defaults: owner 1, exclusive mode, no waiting. */
+  acquire(...spec: (LockSpec | AcquireTestOptions)[]): CommandHandle {
+    const options = spec.find((argument): argument is AcquireTestOptions => typeof argument !== 'string') ?? {};
+    const { owner = 1, wait = 0, hold = 0, delay = 0, birth = 0, note = '' } = options;
+    const locks = spec.filter((argument): argument is LockSpec => typeof argument === 'string').map(parseLockSpec);
+    return this.run('lock.acquire', [owner, locks, wait, hold, delay, birth, note]);
+  }
+
+  release(lock: string, { owner = 1, token = 0, count = 0 } = {}): CommandHandle {
+    return this.run('lock.release', [owner, lock, token, count]);
+  }
+
+  convert(spec: LockSpec, { owner = 1, wait = 0, birth = 0 } = {}): CommandHandle {
+    const [lock, mode] = parseLockSpec(spec);
+    return this.run('lock.convert', [owner, lock, mode, wait, birth]);
+  }
+
+  revoke(lock: string, after = 0): CommandHandle {
+    return this.run('lock.revoke', [lock, after]);
+  }
+
+  pollEvents(confirmed = 0, wait = 0): CommandHandle {
+    return this.run('lock.news', [confirmed, wait]);
+  }
+
+  close(): CommandHandle {
+    return this.run('session.close', [this.session]);
+  }
+
+  /** Cancels a pending command. */
+  cancel({ key }: CommandHandle): unknown {
+    const lane = Number(key.split('/')[1]);
+    const envelope = commandEnvelope('c', this.session, lane, 'lane.void', []);
+    return responseOf(this.#group.recordOutcomes(this.#group.c.apply(encodeCommandEntry(envelope))).outcome);
+  }
+}
+
+/** Returns the mode's letter, or '-' for an unknown mode. */
+export function modeLetter(mode: unknown): string {
+  return lockModeName(mode) ?? '-';
+}
+
+function parseLockSpec(spec: LockSpec): [string, number] {
+  const [lock = '', mode = 'x'] = spec.split(':');
+  return [lock, LOCK_MODES[mode as LockMode]];
+}

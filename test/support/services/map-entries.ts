@@ -1,0 +1,74 @@
+/**
+ * Generates random log entries for the cluster map. Most have an effect; the others are stale or name unknown nodes.
+ */
+import fc from 'fast-check';
+import {
+  encodeBootstrapEntry,
+  encodeCommandEntry,
+  encodePlaceEntry,
+  encodeRemovalEntry,
+  encodeSettledEntry,
+} from '../../../node/engine/log-entries.js';
+import { createCoordinationMachine } from '../../../node/state-machine/create-machines.js';
+import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
+import { testMember } from './cluster-map-fixture.js';
+import { openEntry } from './entry-arbitraries.js';
+import { commandEnvelope } from './test-replica.js';
+
+const id = fc.constantFrom('n1', 'n2', 'n3', 'n4', 'n5');
+const shard = fc.constantFrom('s0', 's1', 's2');
+const ids = fc.array(id, { maxLength: 4 });
+/** How far a proposal's epoch or index lags behind the current cluster map. */
+const late = fc.constantFrom(0, 0, 0, 0, 1, 2);
+
+const step = fc.oneof(
+  { weight: 1, arbitrary: fc.record({ found: ids, shards: fc.nat(3) }) },
+  { weight: 4, arbitrary: fc.record({ join: id, moved: fc.boolean(), other: fc.constantFrom(false, false, true) }) },
+  { weight: 4, arbitrary: fc.record({ leave: id }) },
+  { weight: 8, arbitrary: fc.record({ place: shard, late, replicas: ids, led: fc.boolean() }) },
+  { weight: 3, arbitrary: fc.record({ settle: shard, late }) },
+  { weight: 4, arbitrary: fc.record({ gone: id, late }) },
+);
+
+/** Generates sequences of membership and placement changes. */
+export const mapSteps = fc.array(step, { maxLength: 120, size: 'max' });
+
+/** Converts steps to log entries, after an entry that opens the session for the commands. Time does not advance. */
+export function mapEntries(steps: readonly (typeof step extends fc.Arbitrary<infer S> ? S : never)[]): Buffer[] {
+  const { machine, cluster } = createCoordinationMachine();
+  const entries: Buffer[] = [];
+  let lane = 0;
+  const applyEntry = (entry: Buffer): void => {
+    entries.push(entry);
+    machine.applyEntry(entry, { index: entries.length, term: 1, time: 0 });
+  };
+  const command = <N extends OperationName>(name: N, argument: ArgumentOf<N>): void => {
+    lane++;
+    applyEntry(encodeCommandEntry(commandEnvelope('c', 1, lane, name, argument, { confirmed: lane - 1 })));
+  };
+  applyEntry(openEntry('cli', 10_000));
+  for (const change of steps) {
+    if ('found' in change) {
+      applyEntry(encodeBootstrapEntry('test#1', change.shards, 3, change.found.map(testMember)));
+    } else if ('join' in change) {
+      const [name, address, incarnation] = testMember(change.join);
+      command('member.join', [name, change.moved ? 'elsewhere:1' : address, change.other ? 'other data' : incarnation]);
+    } else if ('leave' in change) {
+      command('member.leave', [change.leave]);
+    } else if ('place' in change) {
+      const epoch = (cluster.placement(change.place)?.epoch ?? 1) - change.late;
+      applyEntry(
+        encodePlaceEntry([
+          [change.place, Math.max(0, epoch), change.replicas, change.led ? (change.replicas[0] ?? '') : ''],
+        ]),
+      );
+    } else if ('settle' in change) {
+      const epoch = (cluster.placement(change.settle)?.epoch ?? 1) - change.late;
+      applyEntry(encodeSettledEntry([[change.settle, Math.max(0, epoch)]]));
+    } else {
+      const since = (cluster.member(change.gone)?.since ?? 1) - change.late;
+      applyEntry(encodeRemovalEntry([[change.gone, Math.max(0, since)]]));
+    }
+  }
+  return entries;
+}

@@ -1,0 +1,48 @@
+/**
+ * A test table with the same rows as a normal table but a different history, to expose code that depends on that
+ * history.
+ */
+import { StoredTable } from '../../../node/engine/tables/stored-table.js';
+import type { TableFactory } from '../../../node/engine/tables/tables.js';
+
+/**
+ * Creates a table that rebuilds itself in reverse row order after every fifth put, because replicas restored from
+ * snapshots also differ in history. It does not support checkpoints.
+ */
+export const rebuildingTable: TableFactory = (key, row) => {
+  let inner = new StoredTable(key, row);
+  let changes = 0;
+  const maybeRebuild = (): void => {
+    if (++changes % 5 !== 0) return;
+    const rows = [...inner.scan()].reverse();
+    inner = new StoredTable(key, row);
+    for (const [rowKey, value] of rows) inner.put(rowKey, value);
+  };
+  const unsupported = (): never => {
+    throw new Error('a rebuilding table cannot be checkpointed');
+  };
+  return {
+    get size() {
+      return inner.size;
+    },
+    generation: 1,
+    dirtyBytes: 0,
+    get version() {
+      return inner.version;
+    },
+    get: (rowKey) => inner.get(rowKey),
+    touch: (rowKey) => inner.touch(rowKey),
+    put(rowKey, value) {
+      inner.put(rowKey, value);
+      maybeRebuild();
+    },
+    delete: (rowKey) => inner.delete(rowKey),
+    first: () => inner.first(),
+    scan: (from, to) => [...inner.scan(from, to)][Symbol.iterator](),
+    rows: () => inner.rows(),
+    load: (rowKey, value) => inner.load(rowKey, value),
+    beginCheckpoint: unsupported,
+    write: unsupported,
+    onFlushed: unsupported,
+  };
+};

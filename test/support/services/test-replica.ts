@@ -1,0 +1,132 @@
+/**
+ * Helpers for state machine tests: a replica that applies one entry at a time, encoded as clients and leaders would.
+ */
+import fc from 'fast-check';
+
+import { encodeCommandEntry, encodeFirstCommandEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
+import type { Outcome } from '../../../node/engine/service.js';
+import type { ApplyResult, GroupMachine } from '../../../node/state-machine/group-machine.js';
+import { decode, encode } from '../../../protocol/encoding/codec.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../protocol/schema/operations.js';
+import { encodeEnvelope } from '../../../protocol/wire/envelope.js';
+
+/** Optional envelope fields of a test command. */
+export interface EnvelopeOptions {
+  readonly confirmed?: number;
+  readonly name?: string;
+  readonly fence?: string;
+  readonly group?: string;
+}
+
+/** Encodes the argument of an operation. The operation name only selects the argument's type. */
+export function encodeArgument<N extends OperationName>(_name: N, argument: ArgumentOf<N>): Buffer {
+  return encode(argument);
+}
+
+export function commandEnvelope<N extends OperationName>(
+  group: string,
+  session: number,
+  lane: number,
+  name: N,
+  argument: ArgumentOf<N>,
+  options: EnvelopeOptions = {},
+): Buffer {
+  return encodeEnvelope({
+    group: options.group ?? group,
+    session,
+    lane,
+    confirmed: options.confirmed ?? 0,
+    deadline_ms: 5000,
+    name: options.name ?? '',
+    fence: options.fence ?? '',
+    principal: '',
+    operation: OPERATIONS[name].number,
+    body: encodeArgument(name, argument),
+  });
+}
+
+/** Returns the decoded value of a result, the code of an error, 'PENDING', or undefined if there is no outcome. */
+export function responseOf(outcome: Outcome | undefined): unknown {
+  switch (outcome?.form) {
+    case 'result':
+      return decode(outcome.bytes);
+    case 'refusal':
+      return outcome.code;
+    case 'pending':
+      return 'PENDING';
+    case undefined:
+      return undefined;
+  }
+}
+
+export function encodedValue(value: unknown): Buffer {
+  return encode(value);
+}
+
+/** Generates any value that a client can send. */
+export const anyValue: fc.Arbitrary<unknown> = fc.letrec((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 3 },
+    fc.constantFrom(null, true, false),
+    fc.maxSafeInteger(),
+    fc.nat(300),
+    fc.double({ min: -1, max: 1 }),
+    fc.string(),
+    fc.uint8Array().map((bytes) => Buffer.from(bytes)),
+    fc.array(tie('value')),
+    fc.dictionary(fc.constantFrom('a', 'b', 'key'), tie('value')),
+  ),
+})).value;
+
+/** A state machine with its last applied index and cluster time. */
+export class TestReplica {
+  readonly machine: GroupMachine;
+  index = 0;
+  time = 0;
+
+  constructor(machine: GroupMachine) {
+    this.machine = machine;
+  }
+
+  apply(entry: Buffer): ApplyResult {
+    this.index++;
+    return this.machine.applyEntry(entry, { index: this.index, term: 1, time: this.time });
+  }
+
+  /** Applies a command, encoded as a leader would after confirming that the session is alive. */
+  run<N extends OperationName>(
+    session: number,
+    lane: number,
+    name: N,
+    argument: ArgumentOf<N>,
+    options: EnvelopeOptions = {},
+  ): ApplyResult {
+    const envelope = commandEnvelope(this.machine.group, session, lane, name, argument, options);
+    const known = this.machine.hasLane(session) || this.machine.group === 'c';
+    return this.apply(
+      known ? encodeCommandEntry(envelope) : encodeFirstCommandEntry(this.machine.sweptIndex, envelope),
+    );
+  }
+
+  /** Applies a command and returns its decoded response. */
+  execute<N extends OperationName>(
+    session: number,
+    lane: number,
+    name: N,
+    argument: ArgumentOf<N>,
+    options: EnvelopeOptions = {},
+  ): unknown {
+    return responseOf(this.run(session, lane, name, argument, options).outcome);
+  }
+
+  /** Advances cluster time by `ms`, and applies a tick entry. */
+  advance(ms: number): ApplyResult {
+    this.time += ms;
+    return this.apply(encodeTickEntry());
+  }
+
+  /** Runs a read-only operation and returns its decoded response. */
+  query<N extends OperationName>(name: N, argument: ArgumentOf<N>, target = ''): unknown {
+    return responseOf(this.machine.read(OPERATIONS[name].number, encodeArgument(name, argument), target));
+  }
+}

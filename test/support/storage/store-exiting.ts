@@ -1,0 +1,37 @@
+/**
+ * A child process that exits in the middle of a long state store transaction. Arguments: the store's directory, and
+ * `exit`, `throw` or `kill`.
+ */
+
+import { RowPacker } from '../../../node/environment/packed-rows.js';
+import { realFileSystem } from '../../../node/environment/real-file-system.js';
+import { createLmdbStores } from '../../../node/storage/lmdb-store.js';
+
+const ROWS = 200_000;
+
+/** Delay after which the writer thread is in the middle of its transaction. */
+const EXIT_DELAY_MS = 50;
+
+const [, , directory = '', exitMode] = process.argv;
+
+createLmdbStores(realFileSystem).open(directory, (error, store) => {
+  if (store === null) throw error;
+  const write = store.begin();
+  const rows = new RowPacker(ROWS * 80);
+  const key = Buffer.alloc(4);
+  for (let row = 0; row < ROWS; row++) {
+    key.writeUInt32BE(row);
+    rows.put(key, Buffer.alloc(64, row));
+  }
+  write.add(2, rows.take());
+  // The drop waits for the writer thread, which takes a while to start.
+  store.drop(9, () => {
+    write.commit({ group: 'g', bytes: Buffer.from('new') }, () => process.stdout.write('committed\n'));
+    setTimeout(() => {
+      process.stdout.write('writing\n');
+      if (exitMode === 'throw') throw new Error('simulated node failure');
+      if (exitMode === 'kill') process.kill(process.pid, 'SIGKILL');
+      process.exit(3);
+    }, EXIT_DELAY_MS);
+  });
+});

@@ -1,0 +1,339 @@
+/**
+ * A fake cluster and a fake supervisor for testing CLI commands. Both return preset responses and record their
+ * requests.
+ */
+import { expect } from 'chai';
+import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
+import { listSchedules, setSchedule } from '../../../protocol/client/queues/schedules.js';
+import type {
+  CallOptions,
+  Cluster,
+  ConsumeOptions,
+  Files,
+  LockNews,
+  Member,
+  NamedLock,
+  OperationOptions,
+  Queue,
+  Receipt,
+  Trace,
+  TraceReport,
+} from '../../../protocol/client/types.js';
+import { decode } from '../../../protocol/encoding/codec.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import type { GroupState, NodeState } from '../../../protocol/schema/node-state.js';
+import { type Destination, routeQueue } from '../../../protocol/schema/routing.js';
+import { executeLine } from '../../../tui/commands/runtime/execute.js';
+import type { Reply } from '../../../tui/commands/runtime/reply.js';
+import type { CommandContext } from '../../../tui/connection/command-call.js';
+import { OwnLocks } from '../../../tui/connection/own-locks.js';
+import { TargetSelection } from '../../../tui/connection/selection.js';
+import type { LocalNode, NodeAction, Supervisor } from '../../../tui/supervisor/types.js';
+import { GrantedLocks } from './granted-locks.js';
+
+export interface RecordedRequest {
+  readonly name: string;
+  readonly argument: unknown;
+  readonly options: OperationOptions | undefined;
+}
+
+/** Responses by operation or admin request name: a value, an error, or a function of the request. */
+export type PresetResponses = Record<string, unknown>;
+
+/** A fake cluster client with the nodes n1, n2 and n3. */
+export class FakeCluster implements Cluster {
+  readonly clientId = 'test';
+  readonly session = { id: 7, state: 'open' } as const;
+  readonly requests: RecordedRequest[] = [];
+  members: Member[] = ['n1', 'n2', 'n3'].map((id, i) => ({ id, address: `127.0.0.1:710${i + 1}`, connected: true }));
+  readonly locks = new GrantedLocks();
+  leader = 'n1';
+  groups: readonly string[] = ['c', 's0'];
+  closed = false;
+  /** Tests of file commands supply their own implementation. */
+  readonly files = {} as Files;
+  readonly #responses: PresetResponses;
+
+  constructor(responses: PresetResponses = {}) {
+    this.#responses = responses;
+  }
+
+  leaderOf(): string {
+    return this.leader;
+  }
+
+  groupOf(name = ''): string {
+    return routeQueue(name, this.groups.length - 1).group;
+  }
+
+  command(name: string, argument: unknown, options?: OperationOptions): Promise<Receipt> {
+    return this.#respond({ name, argument, options }, 's0');
+  }
+
+  read(name: string, argument: unknown, options?: OperationOptions): Promise<Receipt> {
+    return this.#respond({ name, argument, options }, 's0');
+  }
+
+  admin(name: string, argument: unknown, options?: CallOptions): Promise<Receipt> {
+    return this.#respond({ name, argument, options }, '');
+  }
+
+  /** The trace report that is returned for every command. */
+  traceReport: TraceReport = { text: 'no request was sent to any node', spans: [] };
+
+  trace(): Trace {
+    return { report: async () => this.traceReport };
+  }
+
+  /** Implements only what CLI commands use. Queue administration runs the real library code on the preset responses. */
+  queue<Job>(queue = ''): Queue<Job> {
+    const destination = { group: this.groupOf(queue), name: queue };
+    const sendRequest = (
+      { name: queueName }: Destination,
+      name: string,
+      argument: unknown,
+      options: CallOptions | undefined,
+      take: (receipt: Receipt) => unknown,
+    ) =>
+      this.#respond(
+        { name, argument, options: queueName === '' ? options : { ...options, queue: queueName } },
+        destination.group,
+      ).then((receipt) => {
+        options?.onReceipt?.(receipt);
+        return take(receipt);
+      });
+    const queueAdmin = new RemoteQueueAdmin<Job>(
+      { runAt: sendRequest, readAt: sendRequest } as never,
+      () => destination,
+    );
+    const consume = async (options: ConsumeOptions = {}) => {
+      const { n, wait_ms, visibility_ms } = options;
+      const argument = [n, wait_ms, visibility_ms, false];
+      options.onReceipt?.(
+        await this.#respond({ name: 'queue.consume', argument, options: { queue } }, this.groupOf(queue)),
+      );
+      return [];
+    };
+    const schedules: Pick<Queue, 'schedule' | 'schedules' | 'unschedule'> = {
+      schedule: (name, body, options) =>
+        setSchedule({ runAt: sendRequest, readAt: sendRequest } as never, destination, name, body, options),
+      schedules: (options) => listSchedules({ runAt: sendRequest, readAt: sendRequest } as never, destination, options),
+      unschedule: (name, options) =>
+        sendRequest(destination, 'queue.unschedule', [name], options, ({ value }) => value) as Promise<boolean>,
+    };
+    return Object.assign(queueAdmin, schedules, { consume }) as Partial<Queue<Job>> as Queue<Job>;
+  }
+
+  lock(name: string): NamedLock {
+    return {
+      acquire: async (options) => {
+        const [lock] = await this.locks.acquire([[name, options?.mode ?? 'x']], options);
+        if (lock === undefined) throw new Error('no lock was granted');
+        return lock;
+      },
+    };
+  }
+
+  lockContext(): GrantedLocks {
+    return this.locks;
+  }
+
+  withLock(): never {
+    throw new Error('not used by CLI commands');
+  }
+
+  semaphore(): never {
+    throw new Error('not used by CLI commands, which need response metadata');
+  }
+
+  cache(): never {
+    throw new Error('not used by CLI commands, which need response metadata');
+  }
+
+  nearCache(): never {
+    throw new Error('not used by CLI commands, which need response metadata');
+  }
+
+  onLockNews(listener: (news: LockNews) => void): () => void {
+    return this.locks.onNews(listener);
+  }
+
+  observe(): () => void {
+    return () => {};
+  }
+
+  async close(): Promise<void> {
+    this.closed = true;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #respond(request: RecordedRequest, group: string): Promise<Receipt> {
+    this.requests.push(request);
+    const response = this.#responses[request.name];
+    const value: unknown = typeof response === 'function' ? await response(request) : response;
+    if (value instanceof Error) throw value;
+    return { value, node: request.options?.node ?? 'n1', group, term: 3, index: 41, ms: 1.5 };
+  }
+}
+
+/** A response that stays pending until the request is cancelled. */
+export function untilCancelled({ options }: RecordedRequest): Promise<never> {
+  return new Promise((_, reject) => {
+    options?.signal?.addEventListener('abort', () => reject(new ConcordError('CANCELLED')));
+  });
+}
+
+/** Decodes the message body of an enqueue request. */
+export function bodyOf({ argument }: RecordedRequest): unknown {
+  const [body] = argument as [Buffer];
+  return decode(body);
+}
+
+/** A fake supervisor of n1, n2 and n3 that completes every request immediately. */
+export class FakeSupervisor implements Supervisor {
+  readonly cluster = 'local';
+  readonly requests: [NodeAction, string][] = [];
+  nodes: LocalNode[] = ['n1', 'n2', 'n3'].map((id, i) => ({
+    id,
+    address: `127.0.0.1:710${i + 1}`,
+    data: '',
+    state: 'running',
+    pid: 100 + i,
+    reason: '',
+  }));
+  hasLeft = false;
+  readonly isLastAttached = true;
+
+  async control(verb: NodeAction, id: string): Promise<LocalNode> {
+    this.requests.push([verb, id]);
+    this.updateNode(id, verb === 'kill' ? { state: 'killed', pid: null } : {});
+    return this.nodes.find((node) => node.id === id) as LocalNode;
+  }
+
+  async add(id: string, address: string): Promise<LocalNode> {
+    const node = {
+      id,
+      address: address || '127.0.0.1:7104',
+      data: '',
+      state: 'running',
+      pid: 104,
+      reason: '',
+    } as const;
+    this.nodes = [...this.nodes, node];
+    return node;
+  }
+
+  async forget(id: string): Promise<LocalNode> {
+    const node = this.nodes.find((candidate) => candidate.id === id) as LocalNode;
+    this.nodes = this.nodes.filter((candidate) => candidate.id !== id);
+    return { ...node, state: 'stopped', pid: null };
+  }
+
+  updateNode(id: string, change: Partial<LocalNode>): void {
+    this.nodes = this.nodes.map((node) => (node.id === id ? { ...node, ...change } : node));
+  }
+
+  watch(): () => void {
+    return () => {};
+  }
+
+  async detach(): Promise<void> {
+    this.hasLeft = true;
+  }
+}
+
+/** Creates a command context for the given cluster and supervisor. */
+export function createContext(
+  cluster: Cluster | Error,
+  supervisor: Supervisor | null = null,
+  readonly = false,
+): CommandContext {
+  return {
+    cluster: async () => {
+      if (cluster instanceof Error) throw cluster;
+      return cluster;
+    },
+    supervisor: async () => supervisor,
+    view: new TargetSelection(),
+    locks: new OwnLocks(),
+    options: { timeout_ms: 5000, readonly },
+  };
+}
+
+export function runLine(context: CommandContext, line: string): Promise<Reply> {
+  return executeLine(line, context, new AbortController().signal);
+}
+
+/** Runs a command line, asserts that it succeeds, and returns its result. */
+export async function runForResult(context: CommandContext, line: string): Promise<unknown> {
+  const { ok, error, result: value } = await runLine(context, line);
+  expect(ok, error?.message).to.equal(true);
+  return value;
+}
+
+/** Runs a command line, asserts that it fails, and returns the error code. */
+export async function runForErrorCode(context: CommandContext, line: string): Promise<string | undefined> {
+  const { ok, error, result: value } = await runLine(context, line);
+  expect(ok).to.equal(false);
+  expect(value).to.equal(null);
+  return error?.code;
+}
+
+/** Returns a follower's Raft group status, with `state` overriding the defaults. */
+export function groupState(state: Partial<GroupState> = {}): GroupState {
+  return {
+    role: 'follower',
+    term: 3,
+    leader: 'n1',
+    commit: 40,
+    applied: 40,
+    first: 1,
+    last: 40,
+    checkpoint: 0,
+    repairing: false,
+    installing: false,
+    installed: null,
+    sending: [],
+    match: {},
+    since_ms: 1500,
+    voters: ['n1', 'n2', 'n3'],
+    learners: [],
+    aim: null,
+    ...state,
+  };
+}
+
+/** Returns a node's status, with `state` overriding the defaults. n1 leads both Raft groups. */
+export function nodeState(id: string, state: Partial<NodeState> = {}): NodeState {
+  const leads = id === 'n1';
+  const group = leads ? groupState({ role: 'leader', match: { n1: 40, n2: 40, n3: 28 } }) : groupState();
+  return {
+    node: id,
+    cluster: 'local',
+    address: '127.0.0.1:7101',
+    pid: 1,
+    version: '0.1.0',
+    started_ms: 9000,
+    leads: leads ? 2 : 0,
+    members: ['n1', 'n2', 'n3'].map((member) => ({ id: member, address: '', connected: true, leaving: false })),
+    shards: 1,
+    groups: { s0: group, c: group },
+    sessions: 1,
+    clients: 1,
+    space: 'ok',
+    bytes: { log: 1, base: 1 },
+    repair: null,
+    ...state,
+  };
+}
+
+/** Returns a `status` handler for which the `down` nodes are unreachable. */
+export function statusWithout(...down: string[]): (request: RecordedRequest) => unknown {
+  return ({ options }) => {
+    const id = options?.node ?? '';
+    return down.includes(id) ? new ConcordError('UNREACHABLE') : nodeState(id);
+  };
+}

@@ -1,0 +1,36 @@
+/** Fixture process that shows the dashboard with fixed data until `q` is pressed. */
+import { DashboardCanvas } from '../../../tui/tools/dashboard/canvas.js';
+
+const seconds = Array.from({ length: 60 }, (_, second) => second % 10);
+const series = new Map([
+  ['n1', seconds],
+  ['n2', seconds.toReversed()],
+]);
+const canvas = new DashboardCanvas(process.stdout, process.argv.includes('--ascii'), (key) => {
+  if (key !== 'q') return;
+  canvas.close();
+  process.exit();
+});
+canvas.show({
+  title: 'concord demo   AVAILABLE',
+  commits: series,
+  latencies: series,
+  nodes: {
+    columns: [
+      ['NODE', 6, 'left'],
+      ['TERM', 5, 'right'],
+    ],
+    rows: [
+      ['n1', '7'],
+      ['n2', '7'],
+    ],
+  },
+  messagesByShard: [['s5', 1200]],
+  cacheLinesByState: [
+    ['M', 1],
+    ['E', 0],
+    ['S', 12],
+    ['I', 6],
+  ],
+  logs: { label: 'logs of all nodes', lines: ['10:00:01 n1 leads'] },
+});

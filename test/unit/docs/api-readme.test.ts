@@ -1,0 +1,82 @@
+/** Tests that protocol/client/docs/api.md matches the library's declarations. `UPDATE=1` regenerates the page. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import * as library from '../../../protocol/client/index.js';
+import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queue-settings.js';
+import { PRIORITY } from '../../../protocol/schema/services/queues.js';
+import { projectRoot } from '../../mutations/project-files.js';
+import { parseDoc, readPublicExports, renderApiPage } from '../../support/docs/api-page.js';
+import type { Declaration } from '../../support/docs/declarations.js';
+
+/** Lists every declaration and nested member with its path, such as `Queue.dequeue.wait_ms`. */
+function flattenWithPaths(
+  declarations: readonly Declaration[],
+  prefix = '',
+): (Declaration & { readonly path: string })[] {
+  return declarations.flatMap((declaration) => [
+    { ...declaration, path: prefix + declaration.name },
+    ...flattenWithPaths(declaration.members, `${prefix}${declaration.name}.`),
+  ]);
+}
+
+describe('the API reference page', () => {
+  let allDeclarations: ReturnType<typeof flattenWithPaths>;
+
+  before(() => {
+    allDeclarations = flattenWithPaths(readPublicExports());
+  });
+
+  it('matches the declarations and their doc comments', () => {
+    const file = join(projectRoot(), 'protocol/client/docs/api.md');
+    const page = renderApiPage(readPublicExports());
+    if (process.env['UPDATE'] === '1') writeFileSync(file, page);
+    expect(readFileSync(file, 'utf8')).to.equal(page);
+  });
+
+  it('covers runtime exports, re-exported types, methods and inline options', () => {
+    expect(allDeclarations.map(({ path }) => path)).to.include.members([
+      ...Object.keys(library),
+      'startTestCluster',
+      'LockMode',
+      'NodeState.bytes.log',
+      'ConcordError.hint',
+      'JobStatus.resultError',
+      'Queue.dequeue.wait_ms',
+    ]);
+  });
+
+  it('has a doc comment for every export and public member', () => {
+    expect(allDeclarations.filter(({ doc }) => doc === '').map(({ path }) => path)).to.deep.equal([]);
+  });
+
+  it('states the default of every optional option', () => {
+    const inline = allDeclarations
+      .filter(({ signature }) => /^\w+[(<].*options\?: [^)]*\{/.test(signature))
+      .flatMap(({ members, path }) => flattenWithPaths(members, `${path}.`));
+    const options = [...allDeclarations.filter(({ path }) => /^\w+Options\./.test(path)), ...inline];
+    const withoutDefault = options.filter(({ signature, doc }) => {
+      const { defaultValue, deprecated } = parseDoc(doc);
+      return /^\w+\?:/.test(signature) && defaultValue === '' && deprecated === '';
+    });
+    expect(inline).to.not.deep.equal([]);
+    expect(withoutDefault.map(({ path }) => path)).to.deep.equal([]);
+  });
+
+  it('states the defaults that the shared constants define', () => {
+    const defaults = {
+      'AcquireOptions.wait_ms': library.WAIT_MS,
+      'Lock.convert.wait_ms': library.WAIT_MS,
+      'Semaphore.acquire.wait_ms': library.WAIT_MS,
+      'ProduceOptions.priority': PRIORITY.normal,
+      'ScheduleOptions.priority': PRIORITY.normal,
+      'QueueSettings.max_deliver': QUEUE_DEFAULTS.max_deliver,
+      'QueueSettings.visibility_ms': QUEUE_DEFAULTS.visibility_ms,
+      'QueueSettings.dedup_window_ms': QUEUE_DEFAULTS.dedup_window_ms,
+    };
+    for (const [name, value] of Object.entries(defaults)) {
+      const { defaultValue } = parseDoc(allDeclarations.find(({ path }) => path === name)?.doc ?? '');
+      expect(Number.parseInt(defaultValue.replaceAll(',', ''), 10), name).to.equal(value);
+    }
+  });
+});

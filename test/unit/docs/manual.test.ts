@@ -1,0 +1,77 @@
+/** Tests that the manual's pages are reachable from the README, and that their links and npm scripts exist. */
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { expect } from 'chai';
+import { projectRoot } from '../../mutations/project-files.js';
+
+const ROOT = projectRoot();
+const read = (path: string) => readFileSync(join(ROOT, path), 'utf8');
+const withoutCodeBlocks = (text: string) => text.replace(/^ *```[\s\S]*?^ *```/gm, '');
+
+const PAGES = [
+  'README.md',
+  ...['.github', 'configs', 'node', 'protocol', 'test', 'tui'].flatMap((directory) =>
+    readdirSync(join(ROOT, directory), { recursive: true, encoding: 'utf8' })
+      .filter((path) => path.endsWith('.md'))
+      .map((path) => join(directory, path)),
+  ),
+];
+
+/** Returns the relative links of a page, with paths relative to the project root. */
+function linksOf(page: string): { path: string; anchor: string | undefined }[] {
+  const prose = withoutCodeBlocks(read(page)).replace(/`[^`\n]*`/g, '');
+  return [...prose.matchAll(/\]\((?![a-z]+:)([^)#\s]*)(?:#([^)\s]*))?\)/g)].map(([, path, anchor]) => ({
+    path: path ? join(dirname(page), path) : page,
+    anchor,
+  }));
+}
+
+/** Returns the anchors that GitHub derives from a page's headings. GitHub numbers repeated headings. */
+function anchorsOf(page: string): string[] {
+  const slugs = [...withoutCodeBlocks(read(page)).matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
+    heading
+      .toLowerCase()
+      .replace(/[^\p{L}\p{N} _-]/gu, '')
+      .replaceAll(' ', '-'),
+  );
+  return slugs.map((slug, index) => {
+    const repeats = slugs.slice(0, index).filter((earlier) => earlier === slug).length;
+    return repeats === 0 ? slug : `${slug}-${repeats}`;
+  });
+}
+
+describe('manual', () => {
+  const { scripts, engines } = JSON.parse(read('package.json'));
+
+  for (const page of PAGES) {
+    it(`links from ${page} only to files and headings that exist`, () => {
+      const broken = linksOf(page).filter(
+        ({ path, anchor }) => !existsSync(join(ROOT, path)) || (anchor && !anchorsOf(path).includes(anchor)),
+      );
+      expect(broken.map(({ path, anchor = '' }) => `${path}#${anchor}`).join(' ')).to.equal('');
+    });
+
+    it(`mentions only existing npm scripts in ${page}`, () => {
+      const mentioned = [...read(page).matchAll(/npm run (?:-s )?([\w:]+)/g)].map(([, script]) => script);
+      expect(Object.keys(scripts)).to.include.members(mentioned);
+    });
+  }
+
+  it('makes every page reachable from the README', () => {
+    const reached = new Set(['README.md']);
+    for (const page of reached) for (const { path } of linksOf(page)) if (PAGES.includes(path)) reached.add(path);
+    expect(PAGES.filter((page) => !reached.has(page))).to.deep.equal([]);
+  });
+
+  it('names the Node.js versions that package.json accepts', () => {
+    const versions = [...engines.node.matchAll(/(\d+\.\d+)\.0/g)].map((match) => match[1]);
+    expect(versions).to.have.lengthOf(2);
+    for (const version of versions) expect(read('README.md')).to.include(version);
+  });
+
+  it('names the scripts that verify the guarantees', () => {
+    const all = PAGES.map(read).join();
+    for (const script of ['simulate', 'mutations', 'golden', 'test:python', 'ring'])
+      expect(all).to.include(`npm run ${script}`);
+  });
+});

@@ -1,0 +1,300 @@
+/**
+ * Property tests of the linearizability checker: it accepts every history of an atomic object, and agrees with a
+ * brute-force search on small histories.
+ */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { checkLinearizable } from '../../simulation/history/check.js';
+import {
+  type HistoryOperation,
+  HistoryRecorder,
+  isOk,
+  type OkOperation,
+  UNKNOWN_ENDING,
+} from '../../simulation/history/history.js';
+import { createLockModel, type LockInput, type LockOutput } from '../../simulation/history/lock.js';
+import type { SequentialModel } from '../../simulation/history/model.js';
+import { atMostOnceQueueModel, redeliveringQueueModel } from '../../simulation/history/queue.js';
+import type { QueueInput, QueueOutput } from '../../simulation/history/queue-facts.js';
+import { type RegisterInput, type RegisterOutput, registerModel } from '../../simulation/history/register.js';
+import { createSetModel, type SetInput, type SetOutput } from '../../simulation/history/set.js';
+import {
+  type VersionedKeyInput,
+  type VersionedValue,
+  versionedKeyModel,
+} from '../../simulation/history/versioned-key.js';
+import { anyHistorySteps, generateHistory } from '../../support/history/linearizable-histories.js';
+import {
+  canReplay,
+  createLockSpec,
+  isLinearizableByBruteForce,
+  queueSpec,
+  redeliveryQueueSpec,
+  registerSpec,
+  type SequentialSpec,
+  setSpec,
+  versionedKeySpec,
+} from '../../support/history/sequential-specs.js';
+
+/** A model under test, with its atomic reference object and generators for inputs and outputs. */
+interface ModelCase<S, A, I, O> {
+  readonly name: string;
+  model(): SequentialModel<S, I, O>;
+  readonly atomic: SequentialSpec<A, I, O>;
+  readonly input: fc.Arbitrary<I>;
+  /** Builds the input of the `n`-th call, given the outputs of earlier calls. */
+  buildInput(input: I, n: number, results: readonly O[]): I;
+  /** Generates an output for the input, which may be correct or incorrect. */
+  output(input: I): fc.Arbitrary<O>;
+  /** Maximum number of steps in a generated history, because long histories are slow to replay. Default: 300. */
+  readonly moves_max?: number;
+  /** Converts a history to the form in which the simulator would record it. */
+  toRecorded?(operations: readonly HistoryOperation<I, O>[]): readonly HistoryOperation<I, O>[];
+  /** Returns false for a history that the model does not support. */
+  isSupported?(operations: readonly HistoryOperation<I, O>[]): boolean;
+}
+
+function testModel<S, A, I, O>(modelCase: ModelCase<S, A, I, O>): void {
+  const { name, model, atomic, input, toRecorded = (operations) => operations } = modelCase;
+  it(`finds a linearization for every history of an atomic ${name}`, () => {
+    const schedule = anyHistorySteps(input, {
+      clients: 6,
+      moves_min: 0,
+      moves_max: modelCase.moves_max ?? 300,
+      trouble: 20,
+    });
+    fc.assert(
+      fc.property(schedule, (moves) => {
+        const result = checkLinearizable(model(), toRecorded(generateHistory(atomic, moves, 6, modelCase.buildInput)));
+        expect(result.verdict, result.explanation).to.equal('ok');
+        expect(canReplay(atomic, result.longest), 'the linearization replays on the atomic object').to.equal(true);
+      }),
+      { numRuns: 200 },
+    );
+  });
+
+  it(`agrees with a brute-force search on small valid and invalid histories of a ${name}`, () => {
+    const schedule = anyHistorySteps(input, { clients: 3, moves_min: 4, moves_max: 16, trouble: 30 });
+    const history = schedule.map((moves) => generateHistory(atomic, moves, 3, modelCase.buildInput));
+    const tampered = history.chain((operations) => {
+      const results = operations.map((operation) =>
+        isOk(operation) ? fc.option(modelCase.output(operation.input), { freq: 2 }) : fc.constant(null),
+      );
+      const changed = fc.tuple(...results).map((outputs) => operations.map((item, i) => withOutput(item, outputs[i])));
+      return fc.oneof(fc.constant(operations), changed).map(toRecorded);
+    });
+    const verdictCounts = { ok: 0, violation: 0, undecided: 0 };
+    fc.assert(
+      fc.property(tampered, (operations) => {
+        fc.pre(modelCase.isSupported?.(operations) ?? true);
+        const result = checkLinearizable(model(), operations);
+        expect(result.verdict).to.equal(isLinearizableByBruteForce(atomic, operations) ? 'ok' : 'violation');
+        verdictCounts[result.verdict]++;
+      }),
+      { numRuns: 1500 },
+    );
+    expect(Math.min(verdictCounts.ok, verdictCounts.violation), 'both verdicts occur').to.be.above(20);
+  });
+}
+
+function withOutput<I, O>(operation: HistoryOperation<I, O>, output: O | null | undefined): HistoryOperation<I, O> {
+  return isOk(operation) && output !== null && output !== undefined ? { ...operation, output } : operation;
+}
+
+const value = fc.constantFrom('x', 'y', 'z');
+const token = fc.integer({ min: 1, max: 4 });
+
+const queueInputs: Pick<ModelCase<unknown, unknown, QueueInput, QueueOutput>, 'input' | 'buildInput'> = {
+  input: fc.constantFrom<QueueInput>(
+    { op: 'enqueue', body: '' },
+    { op: 'enqueue', body: '' },
+    { op: 'dequeue' },
+    { op: 'dequeue', wait_ms: 5 },
+    { op: 'size' },
+  ),
+  buildInput: (input, n) => (input.op === 'enqueue' ? { op: 'enqueue', body: `b${n}` } : input),
+};
+
+describe('linearizability checker on generated histories', () => {
+  testModel({
+    ...queueInputs,
+    name: 'queue',
+    model: () => atMostOnceQueueModel,
+    atomic: queueSpec,
+    output: ({ op }): fc.Arbitrary<QueueOutput> => {
+      const id = fc.integer({ min: 1, max: 4 });
+      if (op === 'enqueue') return id;
+      return op === 'size'
+        ? fc.nat(3)
+        : fc.record({ id, body: fc.nat(5).map((n) => `b${n}`) }, { noNullPrototype: true });
+    },
+  });
+
+  testModel({
+    ...queueInputs,
+    name: 'queue with unconfirmed deliveries',
+    model: () => redeliveringQueueModel,
+    atomic: redeliveryQueueSpec,
+    moves_max: 80,
+    toRecorded: markUnconfirmedAsUnknown,
+    output: ({ op }): fc.Arbitrary<QueueOutput> => {
+      const id = fc.integer({ min: 1, max: 4 });
+      if (op === 'enqueue') return id;
+      if (op === 'size') return fc.nat(3);
+      const message = { id, body: fc.nat(5).map((n) => `b${n}`) };
+      const ended = fc.record({ ...message, ended: fc.constant<true>(true) }, { noNullPrototype: true });
+      return fc.oneof(fc.record(message, { noNullPrototype: true }), ended);
+    },
+  });
+
+  testModel({
+    name: 'register',
+    model: () => registerModel,
+    atomic: registerSpec,
+    input: fc.oneof(
+      fc.constant<RegisterInput>({ op: 'read' }),
+      fc.record({ op: fc.constant<'write'>('write'), value }),
+      fc.record({ op: fc.constant<'cas'>('cas'), expected: fc.option(value, { freq: 2 }), value }),
+    ),
+    buildInput: (input) => input,
+    output: ({ op }): fc.Arbitrary<RegisterOutput> => (op === 'cas' ? fc.boolean() : value),
+  });
+
+  const versionsInput = fc.constantFrom<VersionedKeyInput>(
+    { op: 'read' },
+    { op: 'write', value: null },
+    { op: 'write', value: '' },
+    { op: 'cas', expected: null, value: null },
+    { op: 'cas', expected: null, value: '' },
+  );
+  testModel({
+    name: 'key with versions',
+    model: () => versionedKeyModel,
+    atomic: versionedKeySpec,
+    input: versionsInput,
+    buildInput: (input, n, results) => {
+      const value = 'value' in input && input.value !== null ? `v${n}` : null;
+      if (input.op === 'cas') return { ...input, expected: results.at(-1)?.value ?? null, value };
+      return input.op === 'write' ? { ...input, value } : input;
+    },
+    output: (): fc.Arbitrary<VersionedValue> =>
+      fc.record({ value: fc.option(fc.nat(5).map((n) => `v${n}`)), version: fc.nat(4) }, { noNullPrototype: true }),
+  });
+
+  for (const may_expire of [false, true]) {
+    testModel({
+      name: may_expire ? 'lock that may expire' : 'lock',
+      model: () => createLockModel({ may_expire }),
+      atomic: createLockSpec(may_expire),
+      input: fc.oneof(
+        fc.constant<LockInput>({ op: 'acquire' }),
+        fc.record({ op: fc.constantFrom('release', 'check'), token }),
+      ),
+      buildInput: (input, _, results) => (input.op === 'release' ? releaseInput(input.token, results) : input),
+      output: ({ op }): fc.Arbitrary<LockOutput> => (op === 'acquire' ? token : fc.boolean()),
+      isSupported: (operations) => {
+        const issued = operations.filter(isOk).map(({ output }) => output);
+        return operations.every(({ input }) => input.op !== 'release' || issued.includes(input.token));
+      },
+    });
+  }
+
+  testModel({
+    name: 'set',
+    model: createSetModel,
+    atomic: setSpec,
+    input: fc.oneof(
+      fc.constant<SetInput>({ op: 'members' }),
+      fc.record({ op: fc.constantFrom('add', 'remove', 'contains'), member: value }),
+    ),
+    buildInput: (input) => input,
+    output: ({ op }): fc.Arbitrary<SetOutput> => (op === 'members' ? fc.subarray(['x', 'y', 'z']) : fc.boolean()),
+  });
+
+  it('detects two swapped dequeue results anywhere in a history', () => {
+    const schedule = anyHistorySteps(queueInputs.input, { clients: 6, moves_min: 100, moves_max: 600, trouble: 20 });
+    fc.assert(
+      fc.property(schedule, fc.nat(), fc.nat(), (moves, i, j) => {
+        const history = generateHistory(queueSpec, moves, 6, queueInputs.buildInput);
+        const messages = history.filter(isOk).filter(({ output }) => typeof output === 'object' && output !== null);
+        const first = messages[i % Math.max(1, messages.length)];
+        const later = messages.filter(({ called }) => first !== undefined && called > first.returned);
+        const second = later[j % Math.max(1, later.length)];
+        fc.pre(first !== undefined && second !== undefined);
+        expect(checkLinearizable(atMostOnceQueueModel, swapOutputs(history, first, second)).verdict).to.equal(
+          'violation',
+        );
+      }),
+      { numRuns: 200 },
+    );
+  });
+
+  it('checks thousands of operations with almost no backtracking', () => {
+    const options = { clients: 16, moves_min: 15_000, moves_max: 15_000, trouble: 10 };
+    const [schedule = []] = fc.sample(anyHistorySteps(queueInputs.input, options), { seed: 1, numRuns: 1 });
+    const history = generateHistory(queueSpec, schedule, options.clients, queueInputs.buildInput);
+    expect(history).to.have.length.above(4500);
+    const { verdict, steps } = checkLinearizable(atMostOnceQueueModel, history);
+    expect(verdict).to.equal('ok');
+    expect(steps).to.be.below(options.clients * history.length);
+  });
+
+  it('stays fast with hundreds of operations whose outcome is unknown', () => {
+    const recorder = new HistoryRecorder<QueueInput, QueueOutput>();
+    for (let i = 0; i < 300; i++) {
+      recorder.call('w', 'it', { op: 'enqueue', body: `lost ${i}` }, 0);
+      recorder.call('r', 'it', { op: 'dequeue' }, 0);
+    }
+    const results: [QueueInput, QueueOutput][] = [
+      [{ op: 'enqueue', body: 'a' }, 151],
+      [{ op: 'enqueue', body: 'b' }, 152],
+      [{ op: 'dequeue' }, { id: 152, body: 'b' }],
+      [{ op: 'dequeue' }, null],
+      [{ op: 'size' }, 40],
+    ];
+    for (const [input, output] of results) recorder.ok(recorder.call('c', 'it', input, 1), output, 1);
+    const valid = checkLinearizable(atMostOnceQueueModel, recorder.history());
+    expect(valid.verdict).to.equal('ok');
+    expect(valid.steps).to.be.below(300 * 300);
+    recorder.ok(recorder.call('c', 'it', { op: 'size' }, 1), 151, 1);
+    expect(checkLinearizable(atMostOnceQueueModel, recorder.history()).verdict).to.equal('violation');
+  });
+});
+
+// Builds a release with a token that was actually issued, or an acquire if no token was issued yet.
+function releaseInput(pick: number, results: readonly LockOutput[]): LockInput {
+  const issued = results.filter((answer) => typeof answer === 'number');
+  const token = issued[pick % Math.max(1, issued.length)];
+  return token === undefined ? { op: 'acquire' } : { op: 'release', token };
+}
+
+// A simulator run ends only when every message has a permanent receiver. These histories do not, so a delivery to an
+// ended session that was never redelivered counts as an unknown outcome. So does a rejected dequeue, which may have
+// reserved a message.
+function markUnconfirmedAsUnknown(
+  operations: readonly HistoryOperation<QueueInput, QueueOutput>[],
+): readonly HistoryOperation<QueueInput, QueueOutput>[] {
+  const messageOf = (item: HistoryOperation<QueueInput, QueueOutput>) =>
+    isOk(item) && typeof item.output === 'object' ? item.output : null;
+  const confirmed = operations.map(messageOf).filter((message) => message !== null && !message.ended);
+  const isLost = (item: HistoryOperation<QueueInput, QueueOutput>) => {
+    const message = messageOf(item);
+    if (item.ending === 'refused') return item.input.op === 'dequeue';
+    return message?.ended === true && !confirmed.some((other) => other?.id === message.id);
+  };
+  return operations.map((item) => {
+    const { client, object, input, call, called } = item;
+    return isLost(item) ? { client, object, input, call, called, ...UNKNOWN_ENDING } : item;
+  });
+}
+
+function swapOutputs<I, O>(
+  history: readonly HistoryOperation<I, O>[],
+  first: OkOperation<I, O>,
+  second: OkOperation<I, O>,
+): readonly HistoryOperation<I, O>[] {
+  return history.map((operation) => {
+    if (operation === first) return { ...first, output: second.output };
+    return operation === second ? { ...second, output: first.output } : operation;
+  });
+}

@@ -1,0 +1,208 @@
+/** Tests the simulator's work queue checker: which histories it accepts, and which violate a guarantee. */
+import { expect } from 'chai';
+import {
+  checkJobHistory,
+  type DeliveryRecord,
+  type JobHistory,
+  type ProduceRecord,
+  type WorkerAction,
+} from '../../simulation/job-checker.js';
+
+/**
+ * A message that is produced at 0 ms, delivered to Ann at 10 ms with a 1 s visibility timeout, and acknowledged at 20
+ * ms.
+ */
+const message: ProduceRecord = {
+  queue: 'jobs',
+  body: 'a',
+  priority: 4,
+  delay_ms: 0,
+  expire_ms: 0,
+  dedup: '',
+  asked: 0,
+  told: 1,
+  ending: 'ok',
+  id: 1,
+  duplicate: false,
+};
+const firstDelivery: DeliveryRecord = {
+  queue: 'jobs',
+  id: 1,
+  body: 'a',
+  delivery: 1,
+  failures: 0,
+  worker: 'Ann',
+  session: 11,
+  asked: 9,
+  told: 10,
+  visibility_ms: 1000,
+};
+const secondDelivery = (told: number): DeliveryRecord => ({
+  ...firstDelivery,
+  delivery: 2,
+  worker: 'Ben',
+  session: 12,
+  asked: told - 1,
+  told,
+});
+const workerRequest = (
+  what: WorkerAction['what'],
+  of: DeliveryRecord,
+  asked: number,
+  overrides: Partial<WorkerAction> = {},
+): WorkerAction => ({
+  what,
+  of,
+  ms: null,
+  effects: [],
+  asked,
+  told: asked + 1,
+  ending: 'ok',
+  late: false,
+  ...overrides,
+});
+
+function checkHistory(facts: Partial<JobHistory>) {
+  return checkJobHistory({
+    produces: [message],
+    deliveries: [firstDelivery],
+    actions: [workerRequest('ack', firstDelivery, 20)],
+    redrives: [],
+    limits: [],
+    drainedAt: 100_000,
+    hasEnded: () => false,
+    hasWallTimeSince: () => 0,
+    ...facts,
+  });
+}
+const violations = (facts: Partial<JobHistory>) => checkHistory(facts).violations.join();
+
+describe('work queue checker of the simulator', () => {
+  it('reports no violation if a message is delivered and acknowledged', () => {
+    expect(checkHistory({}))
+      .to.include({ lost: 0, unexpected: 0 })
+      .and.have.property('violations')
+      .that.deep.equals([]);
+  });
+
+  it('reports a produced message that was never acknowledged as lost, unless it expired', () => {
+    expect(violations({ actions: [] })).to.contain('is lost');
+    expect(violations({ produces: [{ ...message, expire_ms: 50 }], actions: [] })).to.equal('');
+    expect(violations({ produces: [{ ...message, expire_ms: 1e9 }], actions: [] })).to.contain('is lost');
+    expect(violations({ produces: [{ ...message, ending: 'unknown' }], deliveries: [], actions: [] })).to.equal('');
+  });
+
+  it('reports a delivery that no produce request explains', () => {
+    expect(checkHistory({ produces: [] })).to.include({ unexpected: 1 });
+    expect(violations({ produces: [{ ...message, ending: 'refused' }] })).to.contain('was never produced');
+    expect(violations({ produces: [{ ...message, delay_ms: 5000 }] })).to.contain('with a delay');
+    expect(violations({ deliveries: [firstDelivery, { ...firstDelivery, id: 2 }] })).to.contain('produced twice');
+  });
+
+  it('accepts a redelivery only if a timeout, nack, redrive or session end explains it', () => {
+    const deliverTwice = (told: number, ...words: WorkerAction[]) => {
+      const redelivery = secondDelivery(told);
+      return checkHistory({
+        deliveries: [firstDelivery, redelivery],
+        actions: [...words, workerRequest('ack', redelivery, told + 5)],
+      });
+    };
+    expect(deliverTwice(500).violations.join()).to.contain('while Ann had it');
+    expect(deliverTwice(1500).redeliveries).to.include({ timeout: 1 });
+    expect(deliverTwice(500, workerRequest('nack', firstDelivery, 20)).redeliveries).to.include({ nack: 1 });
+    expect(deliverTwice(500, workerRequest('nack', firstDelivery, 20, { ms: 5000 })).violations.join()).to.contain(
+      'while Ann had it',
+    );
+    expect(deliverTwice(1500, workerRequest('extend', firstDelivery, 20, { ms: 5000 })).violations.join()).to.contain(
+      'while Ann had it',
+    );
+    expect(deliverTwice(500, workerRequest('ack', firstDelivery, 20)).violations.join()).to.contain(
+      'after it had been acknowledged',
+    );
+    const deadAndRedriven = {
+      deliveries: [firstDelivery, secondDelivery(500)],
+      actions: [workerRequest('nack', firstDelivery, 20, { ms: 5000 }), workerRequest('ack', secondDelivery(500), 505)],
+      redrives: [{ queue: 'jobs', asked: 400 }],
+    };
+    expect(checkHistory(deadAndRedriven).redeliveries, 'the message had become a dead letter').to.include({
+      redriven: 1,
+    });
+    expect(
+      checkHistory({ deliveries: [firstDelivery, secondDelivery(500)], hasEnded: (session) => session === 11 })
+        .redeliveries,
+    ).to.include({
+      session: 1,
+    });
+  });
+
+  it("accepts a failure count for a worker's death only if the worker had no other message in flight", () => {
+    const hasEnded = (session: number) => session === 11;
+    const afterSessionEnd = (failures: number, deliveries: DeliveryRecord[], overrides: Partial<JobHistory> = {}) => {
+      const redelivery = { ...secondDelivery(500), failures };
+      const facts = {
+        deliveries: [...deliveries, redelivery],
+        actions: [workerRequest('ack', redelivery, 505)],
+        hasEnded,
+        ...overrides,
+      };
+      return violations({ ...facts, produces: [message, { ...message, body: 'b', ending: 'unknown', id: 2 }] });
+    };
+    const other = { ...firstDelivery, id: 2, body: 'b' };
+    expect(afterSessionEnd(1, [firstDelivery])).to.equal('');
+    expect(afterSessionEnd(1, []), 'no worker received delivery 1').to.contain('no worker received it');
+    expect(afterSessionEnd(0, [firstDelivery, other])).to.equal('');
+    expect(afterSessionEnd(1, [firstDelivery, other])).to.contain(
+      'jobs 1 was blamed for the death of Ann, which had other messages in flight',
+    );
+    expect(
+      afterSessionEnd(1, [firstDelivery, { ...other, visibility_ms: 100 }]),
+      'the other message had timed out',
+    ).to.equal('');
+    expect(
+      afterSessionEnd(1, [firstDelivery, other], { hasWallTimeSince: () => 1000 }),
+      'under the rules of an earlier release',
+    ).to.equal('');
+  });
+
+  it('allows only one worker to acknowledge a message and produce its follow-up messages', () => {
+    const redelivery = secondDelivery(1500);
+    const words = (...overrides: WorkerAction[]) =>
+      violations({ deliveries: [firstDelivery, redelivery], actions: overrides });
+    expect(words(workerRequest('ack', firstDelivery, 1600))).to.contain('acknowledged by Ann while Ben had it');
+    expect(
+      words(workerRequest('ack', redelivery, 1600), workerRequest('ack', firstDelivery, 1700, { late: true })),
+    ).to.equal('');
+    const slow = workerRequest('ack', firstDelivery, 1550, { late: true, told: 1700 });
+    expect(words(workerRequest('ack', redelivery, 1600), slow), 'the ack was in flight for a long time').to.equal('');
+    const [one, other] = [{ effects: ['b'] }, { effects: ['c'], late: true }];
+    expect(
+      words(workerRequest('ack', redelivery, 1600, one), workerRequest('ack', firstDelivery, 1700, other)),
+    ).to.contain('both times');
+  });
+
+  it('reports a stale receipt error for a message that the worker still had', () => {
+    const stale = workerRequest('ack', firstDelivery, 20, { ending: 'refused', code: 'STALE_RECEIPT' });
+    expect(violations({ actions: [stale] })).to.contain('Ann could not ack jobs 1, which it had');
+  });
+
+  it('checks delivery order, concurrency limits and deduplication', () => {
+    const other = { ...message, body: 'b', id: 2 };
+    const early = { ...firstDelivery, id: 2, body: 'b', asked: 3, told: 4 };
+    const actions = [workerRequest('ack', firstDelivery, 20), workerRequest('ack', early, 21)];
+    const both = { produces: [message, other], deliveries: [early, firstDelivery], actions };
+    expect(violations(both)).to.contain('was ahead of it');
+    expect(violations({ ...both, produces: [{ ...message, priority: 0 }, other] })).to.equal('');
+    expect(violations({ ...both, produces: [{ ...message, priority: 9 }, other] })).to.contain('was ahead of it');
+    const limits = [{ queue: 'jobs', most: 1, since: 0 }];
+    const late = { ...early, asked: 111, told: 112 };
+    const taken = { ...both, deliveries: [firstDelivery, late], limits };
+    const acks = [workerRequest('ack', firstDelivery, 500), workerRequest('ack', late, 501)];
+    expect(violations({ ...taken, actions: acks })).to.contain('above the concurrency limit');
+    expect(
+      violations({ ...taken, actions: [workerRequest('extend', firstDelivery, 20, { ms: 50 }), ...acks] }),
+      'the extend shortened the visibility timeout',
+    ).to.equal('');
+    const withDedupId = [message, other].map((one) => ({ ...one, dedup: 'order-7' }));
+    expect(violations({ ...both, produces: withDedupId })).to.contain('was not deduplicated');
+  });
+});

@@ -1,0 +1,129 @@
+/** Tests how a node acts as backup replica for other caches, and how it chooses a backup replica for its own writes. */
+import { expect } from 'chai';
+import { beforeEach, describe, it } from 'mocha';
+import { BackupReplication } from '../../../../node/cache/backup-replication.js';
+import { encodeBackupRecord } from '../../../../protocol/coherence/wire.js';
+import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
+import { SimulatedTime } from '../../../simulation/time.js';
+import { STUB_HOST, STUB_PEERS } from '../../../support/cache/backup-replication-stubs.js';
+
+describe('backup replication of cache writes', () => {
+  const OWN_SESSION = 2;
+  let openSessions: { id: number; node: string }[];
+  let hasLease: boolean;
+  let sentKinds: string[];
+  let recoveries: (readonly [group: string, owner: number])[];
+  /** Completes the most recent recovery request. */
+  let finishRecovery: () => void;
+  let replication: BackupReplication;
+  /** IDs of the connected members. `oldReleaseNodes` lists the members that run the previous release. */
+  let connectedNodes: string[];
+  let oldReleaseNodes: string[];
+  /** Owners whose records were to be flushed. `saveCallbacks` complete those flushes, as a success or a rejection. */
+  let savedOwners: number[];
+  let saveCallbacks: (() => void)[];
+
+  beforeEach(() => {
+    connectedNodes = ['n1', 'n3'];
+    oldReleaseNodes = [];
+    savedOwners = [];
+    saveCallbacks = [];
+    openSessions = [{ id: OWN_SESSION, node: 'n2' }];
+    hasLease = true;
+    sentKinds = [];
+    recoveries = [];
+    const host = {
+      ...STUB_HOST,
+      alarms: new TimerHeap(new SimulatedTime().createProcess('n2')),
+      session: { id: OWN_SESSION, state: 'open' as const },
+      hasLease: () => hasLease,
+      recover: (group: string, owner: number, _records: unknown, _written: unknown, done: () => void) => {
+        recoveries.push([group, owner]);
+        finishRecovery = done;
+      },
+      save: (owner: number, _records: unknown, _written: unknown, done: () => void) => {
+        savedOwners.push(owner);
+        saveCallbacks.push(done);
+      },
+    };
+    replication = new BackupReplication(host, {
+      ...STUB_PEERS,
+      self: 'n2',
+      sessions: (from) => openSessions.filter(({ id }) => id >= from),
+      isSessionOpen: (session) => openSessions.some(({ id }) => id === session),
+      connected: () => connectedNodes,
+      isUp: (node) => connectedNodes.includes(node),
+      nodeOf: (session) => (session === 1 ? 'n1' : undefined),
+      supportsShutdownQuery: (node) => !oldReleaseNodes.includes(node),
+      send: (_, { kind }) => sentKinds.push(kind),
+    });
+  });
+
+  const receiveRecord = (flushed: number, version: number) => {
+    const record = encodeBackupRecord({ value: Buffer.alloc(100), version, until_ms: Number.POSITIVE_INFINITY }, 0);
+    replication.receive('n1', { kind: 'record', owner: 1, backup: OWN_SESSION, flushed, key: 'k', record });
+  };
+
+  it('flushes the records of a disconnected owner once per disconnect, without retrying a rejected flush', () => {
+    receiveRecord(0, 1);
+    replication.onPeersChanged();
+    expect(savedOwners).to.deep.equal([]);
+    connectedNodes = ['n3'];
+    for (let i = 0; i < 2; i++) replication.onPeersChanged();
+    saveCallbacks[0]?.();
+    replication.onPeersChanged();
+    expect(savedOwners).to.deep.equal([1]);
+    for (const members of [['n1', 'n3'], ['n3']]) {
+      connectedNodes = members;
+      replication.onPeersChanged();
+    }
+    expect(savedOwners, 'the owner reconnected and disconnected again').to.deep.equal([1, 1]);
+  });
+
+  it('allows shutdown only after its flush has finished and no member needs the node', () => {
+    receiveRecord(0, 1);
+    connectedNodes = ['n3'];
+    replication.onPeersChanged();
+    expect([replication.canStop(), sentKinds]).to.deep.equal([false, ['kept', 'stopping']]);
+    replication.receive('n3', { kind: 'needed', needed: true });
+    saveCallbacks[0]?.();
+    expect(replication.canStop()).to.equal(false);
+    replication.receive('n3', { kind: 'needed', needed: false });
+    expect(replication.canStop()).to.equal(true);
+  });
+
+  it('does not delay shutdown for members on the previous release, which do not know the shutdown request', () => {
+    oldReleaseNodes = ['n1', 'n3'];
+    expect([replication.canStop(), sentKinds]).to.deep.equal([true, []]);
+  });
+
+  it('discards a record once it is in the Raft log, even while the session lease of the backup replica is uncertain', () => {
+    receiveRecord(0, 1);
+    expect(replication.records.bytes).to.be.above(100);
+    hasLease = false;
+    receiveRecord(1, 2);
+    expect([replication.records.bytes, sentKinds]).to.deep.equal([0, ['kept']]);
+  });
+
+  it('sends one recovery per shard and lost owner, even if the shard reports the cache lines in several messages', () => {
+    for (const key of ['a', 'b', 'c']) replication.recoverOrphans('s0', [[1, key]]);
+    replication.recoverOrphans('s1', [[1, 'd']]);
+    const firstRecoveries = [
+      ['s0', 1],
+      ['s1', 1],
+    ];
+    expect(recoveries).to.deep.equal(firstRecoveries);
+    finishRecovery();
+    replication.recoverOrphans('s1', [[1, 'd']]);
+    expect(recoveries, 'the shard repeats its request').to.deep.equal([...firstRecoveries, ['s1', 1]]);
+  });
+
+  it('keeps a backup replica whose cache has two sessions when either session ends', () => {
+    openSessions.push({ id: 3, node: 'n1' }, { id: 4, node: 'n1' });
+    replication.checkSessions();
+    expect(replication.backupNode).to.equal('n1');
+    openSessions.pop();
+    replication.chooseBackup();
+    expect(replication.backupNode).to.equal('n1');
+  });
+});

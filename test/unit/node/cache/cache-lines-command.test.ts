@@ -1,0 +1,34 @@
+/** Tests the `lines` command when nodes have more cached keys than fit in one response. */
+import { expect } from 'chai';
+import { describe, it } from 'mocha';
+import { parseCacheAdminRequest } from '../../../../node/cache/admin-requests.js';
+import { createContext, FakeCluster, runForResult } from '../../../support/tui/command-fakes.js';
+
+type LineRow = readonly [key: string, letter: string, version: number, backup: number];
+
+/** Creates a `lines` handler for a fake node that caches these keys, in insertion order. */
+function createLinesHandler(keys: readonly string[]) {
+  const rows = keys.map((key): LineRow => [key, 'S', 1, 0]);
+  return ({ argument }: { argument: Readonly<Record<string, unknown>> }) =>
+    parseCacheAdminRequest('lines', argument).response({ list: () => rows.values() } as never, '') as LineRow[];
+}
+
+describe('the `lines` command with truncated responses', () => {
+  it('lists a key either with every node that caches it, or not at all', async () => {
+    const keys = Array.from({ length: 1200 }, (_, index) => `k${1000 + index}`);
+    const nodes: Record<string, ReturnType<typeof createLinesHandler>> = {
+      n1: createLinesHandler(keys),
+      n2: createLinesHandler(keys.toReversed()),
+      n3: createLinesHandler(['a', 'z']),
+    };
+    const lines = (request: { options: { createLinesHandler: string }; argument: never }) =>
+      nodes[request.options.createLinesHandler]?.(request);
+    const rows = (await runForResult(createContext(new FakeCluster({ lines })), 'lines')) as {
+      key: string;
+      states: object;
+    }[];
+    expect(rows.map(({ key }) => key)).to.deep.equal(['a', ...keys.slice(0, 500)]);
+    expect(rows[0]?.states).to.deep.equal({ n3: 'S' });
+    for (const { key, states } of rows.slice(1)) expect(states, key).to.deep.equal({ n1: 'S', n2: 'S' });
+  });
+});

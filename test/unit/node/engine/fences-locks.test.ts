@@ -1,0 +1,207 @@
+/** Tests fencing with real locks: a holder's token is never rejected, and a request with a stale token gets no lock. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { encodeExpireEntry, encodeFencesEntry } from '../../../../node/engine/log-entries.js';
+import {
+  type CoordinationMachine,
+  createCoordinationMachine,
+  createShardMachine,
+} from '../../../../node/state-machine/create-machines.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { LOCK_MODES } from '../../../../protocol/schema/services/locks.js';
+import { openEntry } from '../../../support/services/entry-arbitraries.js';
+import { responseOf, TestReplica } from '../../../support/services/test-replica.js';
+
+const { s: S, x: X } = LOCK_MODES;
+
+interface AcquireOptions {
+  readonly wait_ms?: number;
+  readonly hold_ms?: number;
+  readonly delay_ms?: number;
+  readonly fence?: string;
+}
+
+/** The coordination group `c` with a few open sessions. Tracks each session's sequence number. */
+class LockFixture {
+  readonly group: CoordinationMachine = createCoordinationMachine();
+  readonly c = new TestReplica(this.group.machine);
+  /** IDs of the open sessions. */
+  readonly sessions: number[];
+  readonly #lanes = new Map<number, number>();
+
+  constructor(count: number) {
+    this.sessions = Array.from({ length: count }, () => this.#openSession());
+  }
+
+  /** Requests locks in `mode`, as owner 1 of a session. */
+  acquire(session: number, locks: readonly string[], mode: number, options: AcquireOptions = {}) {
+    const { wait_ms = 0, hold_ms = 0, delay_ms = 0, fence = '' } = options;
+    const requested = locks.map((name): [string, number] => [name, mode]);
+    const argument: ArgumentOf<'lock.acquire'> = [1, requested, wait_ms, hold_ms, delay_ms, 0, ''];
+    return this.c.run(session, this.#nextSequence(session), 'lock.acquire', argument, { fence });
+  }
+
+  release(session: number, lock: string) {
+    return this.c.run(session, this.#nextSequence(session), 'lock.release', [1, lock, 0, 0]);
+  }
+
+  convert(session: number, lock: string, mode: number, wait_ms = 0) {
+    return this.c.run(session, this.#nextSequence(session), 'lock.convert', [1, lock, mode, wait_ms, 0]);
+  }
+
+  find(session: number, lock: string, fence: string) {
+    return this.c.run(session, this.#nextSequence(session), 'lock.find', [lock], { fence });
+  }
+
+  /** Expires a session and opens a new session in its slot. */
+  replaceSession(session: number): void {
+    this.c.apply(encodeExpireEntry([session]));
+    this.sessions[this.sessions.indexOf(session)] = this.#openSession();
+  }
+
+  /** Returns [session, lock, token] for every current hold. */
+  held(): [number, string, number][] {
+    const rows = this.c.query('lock.list', ['*', 0, 500]) as [string, number, number, number, number, number[]][];
+    return rows.flatMap(([name, token, , , , sessions]) =>
+      sessions.map((session): [number, string, number] => [session, name, token]),
+    );
+  }
+
+  #openSession(): number {
+    return responseOf(this.c.apply(openEntry('cli', 10_000)).outcome) as number;
+  }
+
+  #nextSequence(session: number): number {
+    const lane = (this.#lanes.get(session) ?? 0) + 1;
+    this.#lanes.set(session, lane);
+    return lane;
+  }
+}
+
+const tokenOf = (outcome: unknown) => (outcome as [[string, number, number]])[0][2];
+
+describe('fencing in the coordination group', () => {
+  let fixture: LockFixture;
+  let a: number;
+  let b: number;
+  let other: number;
+
+  beforeEach(() => {
+    fixture = new LockFixture(3);
+    [a = 0, b = 0, other = 0] = fixture.sessions;
+  });
+
+  const acquireExclusive = (session: number, lock: string, fence = '') =>
+    responseOf(fixture.acquire(session, [lock], X, { fence }).outcome);
+
+  it("accepts the current holder's token, and rejects a previous holder's token", () => {
+    const first = tokenOf(acquireExclusive(a, 'guard'));
+    expect(acquireExclusive(a, 'data', `guard:${first}`)).to.be.an('array');
+    fixture.release(a, 'guard');
+    const second = tokenOf(acquireExclusive(b, 'guard'));
+    expect(responseOf(fixture.find(b, 'data', `guard:${second}`).outcome), 'a fenced read').to.be.an('array');
+    expect(responseOf(fixture.find(a, 'data', `guard:${first}`).outcome)).to.equal('FENCED');
+    expect(acquireExclusive(a, 'more', `guard:${first}`)).to.equal('FENCED');
+  });
+
+  it('rejects a token that is lower than all held tokens, even if no newer token of its lock was seen', () => {
+    const first = tokenOf(acquireExclusive(a, 'guard'));
+    fixture.release(a, 'guard');
+    acquireExclusive(b, 'data');
+    expect(acquireExclusive(a, 'more', `guard:${first}`)).to.equal('FENCED');
+  });
+
+  it('rejects all waiters with a stale token together, so that removing one does not grant the lock to another', () => {
+    const fenced = { wait_ms: 1000, fence: `guard:${tokenOf(acquireExclusive(a, 'guard'))}` };
+    fixture.acquire(other, ['data'], S);
+    // Both sessions wait for `data` with the same fence. Session b waits only because it must not overtake session a.
+    expect(responseOf(fixture.acquire(a, ['data'], X, fenced).outcome)).to.equal('PENDING');
+    expect(responseOf(fixture.acquire(b, ['data'], S, fenced).outcome)).to.equal('PENDING');
+    fixture.release(a, 'guard');
+    const next = tokenOf(acquireExclusive(other, 'guard'));
+    const { settled } = fixture.find(other, 'data', `guard:${next}`);
+    expect(settled.map(({ session, outcome }) => [session, responseOf(outcome)])).to.deep.equal([
+      [a, 'FENCED'],
+      [b, 'FENCED'],
+    ]);
+    expect(fixture.held().filter(([, lock]) => lock === 'data')).to.have.length(1);
+  });
+
+  it('grants the lock to the next waiter when a waiter with a stale token is rejected', () => {
+    const fenced = { wait_ms: 1000, fence: `guard:${tokenOf(acquireExclusive(a, 'guard'))}` };
+    fixture.acquire(other, ['data'], S);
+    fixture.acquire(a, ['data'], X, fenced);
+    expect(responseOf(fixture.acquire(b, ['data'], S, { wait_ms: 1000 }).outcome)).to.equal('PENDING');
+    fixture.release(a, 'guard');
+    const next = tokenOf(acquireExclusive(other, 'guard'));
+    const { settled } = fixture.find(other, 'data', `guard:${next}`);
+    const outcomes = new Map(settled.map(({ session, outcome }) => [session, responseOf(outcome)]));
+    expect(outcomes.get(a)).to.equal('FENCED');
+    expect(outcomes.get(b)).to.be.an('array');
+  });
+});
+
+/** One step of a random history: acquire, release or convert a lock, end a session, or advance time. */
+type LockAction = {
+  readonly do: 'acquire' | 'release' | 'convert' | 'end' | 'wait';
+  readonly sessionIndex: number;
+  readonly lock: number;
+  readonly mode: number;
+};
+
+const LOCKS = ['k1', 'k2', 'k3', 'k4'];
+const SESSIONS = 5;
+
+const lockActions = fc.array(
+  fc.record({
+    do: fc.constantFrom<LockAction['do'][]>(
+      'acquire',
+      'acquire',
+      'acquire',
+      'release',
+      'release',
+      'convert',
+      'wait',
+      'end',
+    ),
+    who: fc.nat(SESSIONS - 1),
+    lock: fc.nat(LOCKS.length - 1),
+    mode: fc.constantFrom(1, 2, 3),
+  }),
+  { maxLength: 60, size: 'max' },
+);
+
+describe('token low-water mark computed by the lock service', () => {
+  it("never causes a shard to reject a current holder's token, however late the shard receives the mark", () => {
+    let checked = 0;
+    fc.assert(
+      fc.property(lockActions, fc.array(fc.nat(8), { minLength: 60, maxLength: 60 }), (list, delays) => {
+        const fixture = new LockFixture(SESSIONS);
+        const s0 = new TestReplica(createShardMachine('s0'));
+        const floors: number[] = [];
+        let lane = 0;
+        list.forEach(({ do: action, who: sessionIndex, lock: lockIndex, mode }, i) => {
+          const session = fixture.sessions[sessionIndex] ?? 0;
+          const lock = LOCKS[lockIndex] ?? '';
+          if (action === 'acquire')
+            fixture.acquire(session, [lock], mode, { wait_ms: 50, hold_ms: mode === 2 ? 100 : 0, delay_ms: 40 });
+          else if (action === 'release') fixture.release(session, lock);
+          else if (action === 'convert') fixture.convert(session, lock, mode, 50);
+          else if (action === 'wait') fixture.c.advance(30);
+          else fixture.replaceSession(session);
+          floors.push(fixture.group.locks.lowestHeldToken(fixture.c.index));
+          // The shard receives a recent low-water mark, not always the newest.
+          s0.apply(encodeFencesEntry(floors[Math.max(0, i - (delays[i] ?? 0))] ?? 0));
+          for (const [, name, token] of fixture.held()) {
+            lane++;
+            const outcome = s0.execute(1, lane, 'queue.size', [], { fence: `${name}:${token}`, confirmed: lane - 1 });
+            expect(outcome, `${name}:${token} is held`).to.equal(0);
+            checked++;
+          }
+        });
+      }),
+      { numRuns: 150 },
+    );
+    expect(checked).to.be.above(1000);
+  });
+});

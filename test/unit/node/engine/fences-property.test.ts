@@ -1,0 +1,163 @@
+/** Property test of fencing: a holder that fences its reads and writes never overwrites a later holder's update. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { encodeFencesEntry } from '../../../../node/engine/log-entries.js';
+import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
+import { decode } from '../../../../protocol/encoding/codec.js';
+import { encodedValue, TestReplica } from '../../../support/services/test-replica.js';
+
+/**
+ * Number of successive holders of the lock. Each has its own session and token, and is unaware when it loses the lock.
+ */
+const HOLDERS = 5;
+const tokenOf = (holder: number) => 100 + 10 * holder;
+const sessionOf = (holder: number) => 11 + holder;
+
+/**
+ * One step of a random history:
+ * - step: the holder reads the queue size, or enqueues the size that it read as the next value.
+ * - repeat: the holder's last command arrives again.
+ * - lurk: a former holder starts a blocking dequeue.
+ * - floor: the token low-water mark rises to this holder's token.
+ */
+type HolderAction = { readonly do: 'step' | 'repeat' | 'lurk' | 'floor'; readonly holder: number };
+
+const holderActions = fc.array(
+  fc.record({
+    do: fc.constantFrom<HolderAction['do'][]>('step', 'step', 'step', 'step', 'repeat', 'lurk', 'floor'),
+    holder: fc.nat(HOLDERS - 1),
+  }),
+  { maxLength: 80, size: 'max' },
+);
+
+/** The values in the queue at the end, the number of successful writes, and how many values a blocked dequeue took. */
+interface RunResult {
+  readonly values: readonly number[];
+  readonly written: number;
+  readonly stolen: number;
+}
+
+/** Runs the steps on a real shard state machine. `fenced` selects which commands carry a fencing token. */
+function runSteps(
+  list: readonly HolderAction[],
+  fenced: { readonly reads: boolean; readonly writes: boolean },
+): RunResult {
+  const s0 = new TestReplica(createShardMachine('s0'));
+  const lanes = new Map<number, number>();
+  const last = new Map<number, () => void>();
+  /** The queue size that each holder has read but not yet written. A holder without an entry reads next. */
+  const sizesRead = new Map<number, number>();
+  /** Holders that are blocked in a dequeue, and therefore take no further steps. */
+  const blockedHolders = new Set<number>();
+  let written = 0;
+  let stolen = 0;
+  let floor = 0;
+
+  const run = (holder: number, send: (lane: number) => void) => {
+    const lane = (lanes.get(holder) ?? 0) + 1;
+    lanes.set(holder, lane);
+    last.set(holder, () => send(lane));
+    send(lane);
+  };
+  const fence = (holder: number, isFenced: boolean) => (isFenced ? `lock:${tokenOf(holder)}` : '');
+
+  const step = (holder: number) => {
+    if (blockedHolders.has(holder)) return;
+    const known = sizesRead.get(holder);
+    run(holder, (lane) => {
+      const session = sessionOf(holder);
+      if (known === undefined) {
+        const size = fenced.reads
+          ? s0.execute(session, lane, 'queue.size', [], { fence: fence(holder, true) })
+          : s0.query('queue.size', []);
+        if (!fenced.reads) s0.execute(session, lane, 'lane.confirm', [[]]);
+        if (typeof size === 'number') sizesRead.set(holder, size);
+        return;
+      }
+      const before = s0.query('queue.size', []);
+      const { outcome, settled } = s0.run(session, lane, 'queue.enqueue', [encodedValue(known)], {
+        fence: fence(holder, fenced.writes),
+      });
+      stolen += settled.filter((waiter) => waiter.outcome.form === 'result').length;
+      if (outcome?.form === 'result' && s0.query('queue.size', []) !== before) written++;
+      sizesRead.delete(holder);
+    });
+  };
+  const startBlockingDequeue = (holder: number) => {
+    if (blockedHolders.has(holder) || s0.query('queue.size', []) !== 0) return;
+    blockedHolders.add(holder);
+    run(holder, (lane) => {
+      s0.run(sessionOf(holder), lane, 'queue.dequeue', [1_000_000], { fence: fence(holder, fenced.writes) });
+    });
+  };
+
+  for (const { do: action, holder } of list) {
+    if (action === 'step') step(holder);
+    else if (action === 'repeat') last.get(holder)?.();
+    else if (action === 'lurk') startBlockingDequeue(holder);
+    else {
+      floor = Math.max(floor, tokenOf(holder));
+      s0.apply(encodeFencesEntry(floor));
+    }
+  }
+  const values: number[] = [];
+  for (let lane = 1; ; lane++) {
+    const message = s0.execute(99, lane, 'queue.dequeue', [0]);
+    if (!Array.isArray(message)) return { values, written, stolen };
+    values.push(decode(message[1] as Buffer) as number);
+  }
+}
+
+/** Returns true if each value equals its position, which means that every writer had seen all earlier writes. */
+function hasNoLostUpdate({ values }: RunResult): boolean {
+  return values.every((value, i) => value === i);
+}
+
+describe('successive lock holders that use fencing tokens', () => {
+  it('loses no update, even if commands arrive late, repeatedly or after the lock was lost', () => {
+    let updates = 0;
+    fc.assert(
+      fc.property(holderActions, (list) => {
+        const result = runSteps(list, { reads: true, writes: true });
+        expect(result.values).to.deep.equal(result.values.map((_, i) => i));
+        updates += result.written;
+      }),
+      { numRuns: 1000 },
+    );
+    // A run without writes would prove nothing.
+    expect(updates).to.be.above(1000);
+  });
+
+  for (const [name, fenced] of [
+    ['no command is fenced', { reads: false, writes: false }],
+    ['reads are not fenced', { reads: false, writes: true }],
+  ] as const)
+    it(`detects lost updates if ${name}, which validates the property test`, () => {
+      const found = fc.check(
+        fc.property(holderActions, (list) => hasNoLostUpdate(runSteps(list, fenced))),
+        { numRuns: 1000 },
+      );
+      expect(found.failed).to.equal(true);
+    });
+
+  it('delivers no value to a former holder that is still blocked in a dequeue', () => {
+    let writeCount = 0;
+    fc.assert(
+      fc.property(holderActions, (list) => {
+        // The first holder blocks at the start, and all other steps are by later holders.
+        const firstHolderBlocks: HolderAction = { do: 'lurk', holder: 0 };
+        const result = runSteps(
+          [firstHolderBlocks, ...list.filter(({ do: action, holder }) => action !== 'lurk' && holder > 0)],
+          {
+            reads: true,
+            writes: true,
+          },
+        );
+        expect(result.stolen).to.equal(0);
+        writeCount += result.written;
+      }),
+      { numRuns: 300 },
+    );
+    expect(writeCount).to.be.above(100);
+  });
+});

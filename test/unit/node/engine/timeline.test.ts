@@ -1,0 +1,197 @@
+/** Tests a Raft group's wall-clock timeline, which follows the clocks of a majority and never runs backwards. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { encodeTickEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
+import { Tables } from '../../../../node/engine/tables/tables.js';
+import { WallClockTimeline } from '../../../../node/engine/timeline.js';
+import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
+
+/** The wall-clock time at cluster time 0. */
+const EPOCH = 1_700_000_000_000;
+const HOUR = 3_600_000;
+const YEAR = 365 * 24 * HOUR;
+
+describe('wall-clock timeline of a Raft group', () => {
+  let timeline: WallClockTimeline;
+  let index: number;
+  /** Cluster time of the last entry. */
+  let lastEntryTime: number;
+  /** Applies an entry that has no timestamp. */
+  const applyPlainEntry = (time: number) => {
+    index++;
+    lastEntryTime = time;
+  };
+  const applyTimestamp = (time: number, wall: number, set = false) => {
+    const before = lastEntryTime;
+    applyPlainEntry(time);
+    timeline.applyTimestamp(wall, set, before, { index, term: 1, time });
+  };
+
+  beforeEach(() => {
+    timeline = new WallClockTimeline(new Tables());
+    index = 0;
+    lastEntryTime = 0;
+  });
+
+  it('equals cluster time until the first timestamp entry, and continues from there without a jump', () => {
+    expect([timeline.hasTimestamp, timeline.dateAt(500), timeline.clusterTimeOf(500)]).to.deep.equal([false, 500, 500]);
+    applyTimestamp(1000, EPOCH);
+    expect([timeline.hasTimestamp, timeline.dateAt(1000), timeline.dateAt(1500), timeline.lastJump]).to.deep.equal([
+      true,
+      1000,
+      1500,
+      0,
+    ]);
+  });
+
+  it('includes cluster downtime, during which cluster time does not advance', () => {
+    applyTimestamp(1000, EPOCH);
+    applyTimestamp(1100, EPOCH + 8 * HOUR);
+    expect([timeline.dateAt(1100), timeline.lastJump]).to.deep.equal([1000 + 8 * HOUR, 2]);
+    expect(timeline.clusterTimeOf(timeline.dateAt(1100) + 50)).to.equal(1150);
+  });
+
+  it('follows the wall clocks if cluster time ran too fast and no entry has used the later time', () => {
+    applyTimestamp(0, EPOCH);
+    applyTimestamp(21_000, EPOCH + 20_000);
+    expect(timeline.dateAt(21_000)).to.equal(20_000);
+  });
+
+  it('slows down instead of going backwards if it is ahead of the wall clocks, until they catch up', () => {
+    applyTimestamp(0, EPOCH);
+    applyPlainEntry(10_000);
+    applyTimestamp(10_000, EPOCH + 9000);
+    expect([timeline.dateAt(10_000), timeline.dateAt(14_000)]).to.deep.equal([10_000, 13_200]);
+    expect([timeline.dateAt(15_000), timeline.dateAt(16_000)], 'caught up').to.deep.equal([14_000, 15_000]);
+    expect([13_200, 15_000].map((date) => timeline.clusterTimeOf(date))).to.deep.equal([14_000, 16_000]);
+  });
+
+  it('ignores a forward clock step that is flagged as one, and any backward step of more than an hour', () => {
+    applyTimestamp(0, EPOCH);
+    applyTimestamp(1000, EPOCH + 24 * HOUR, true);
+    expect(timeline.dateAt(1000)).to.equal(1000);
+    applyPlainEntry(2000);
+    applyTimestamp(2000, EPOCH - HOUR);
+    expect(timeline.dateAt(2000)).to.equal(2000);
+    applyTimestamp(3000, EPOCH - HOUR + 1000);
+    expect(timeline.dateAt(3000)).to.equal(3000);
+  });
+
+  it('follows cluster time while the wall-clock time is unknown, and continues without a jump once it is known', () => {
+    applyTimestamp(0, EPOCH);
+    applyTimestamp(1000, 0);
+    expect(timeline.dateAt(5000)).to.equal(5000);
+    applyTimestamp(5000, EPOCH + HOUR);
+    expect(timeline.dateAt(5000), 'deadlines set while the time was unknown must not fire early').to.equal(5000);
+    applyTimestamp(6000, EPOCH + 2 * HOUR);
+    expect(timeline.dateAt(6000)).to.equal(5000 + HOUR);
+  });
+
+  it('predicts the wall-clock time of the next entry without changing its own state', () => {
+    applyTimestamp(0, EPOCH);
+    expect([timeline.previewDate(100, 0, EPOCH + HOUR), timeline.previewDate(100, 0, 0)]).to.deep.equal([HOUR, 100]);
+    expect(timeline.dateAt(100)).to.equal(100);
+  });
+
+  it('is monotonic for any clock readings, and converts a future wall-clock time to the exact cluster time', () => {
+    const wall = fc.oneof(fc.nat(4 * EPOCH), fc.integer({ min: EPOCH - 2 * HOUR, max: EPOCH + 2 * HOUR }));
+    const step = fc.record({ counted: fc.nat(HOUR), wall: fc.option(wall), set: fc.boolean() });
+    fc.assert(
+      fc.property(fc.array(step), fc.nat(HOUR), (steps, ahead) => {
+        const subject = new WallClockTimeline(new Tables());
+        let time = 0;
+        let date = 0;
+        steps.forEach(({ counted, wall: told, set }, i) => {
+          const before = time;
+          time += counted;
+          if (told !== null) subject.applyTimestamp(told, set, before, { index: i + 1, term: 1, time });
+          expect(subject.dateAt(time)).to.be.at.least(date + Math.floor(0.8 * counted));
+          date = subject.dateAt(time);
+          const when = subject.clusterTimeOf(date + ahead);
+          expect(subject.dateAt(when)).to.be.at.least(date + ahead);
+          if (when > time) expect(subject.dateAt(when - 1)).to.be.below(date + ahead);
+        });
+      }),
+    );
+  });
+
+  it('matches real time exactly if the clocks are accurate', () => {
+    const step = fc.record({ stopped: fc.nat(HOUR), counted: fc.nat(HOUR) });
+    fc.assert(
+      fc.property(fc.array(step), (steps) => {
+        const subject = new WallClockTimeline(new Tables());
+        let time = 0;
+        let realTime = 0;
+        subject.applyTimestamp(EPOCH, false, 0, { index: 1, term: 1, time });
+        steps.forEach(({ stopped, counted }, i) => {
+          const before = time;
+          time += counted;
+          realTime += counted + stopped;
+          subject.applyTimestamp(EPOCH + realTime, false, before, { index: i + 2, term: 1, time });
+          expect(subject.dateAt(time)).to.equal(realTime);
+        });
+      }),
+    );
+  });
+
+  it("never advances faster than real time if real time is within each entry's uncertainty range", () => {
+    const step = fc.record({ stopped: fc.nat(100_000), counted: fc.nat(100_000), slow: fc.nat(2), fast: fc.nat(2) });
+    fc.assert(
+      fc.property(fc.array(step), fc.nat(30_000), (steps, unit) => {
+        const subject = new WallClockTimeline(new Tables());
+        let time = 0;
+        let wall = EPOCH;
+        subject.applyTimestamp(wall, false, 0, { index: 1, term: 1, time });
+        steps.forEach(({ stopped, counted, slow, fast }, i) => {
+          const [before, date, spread] = [time, subject.dateAt(time), subject.spread];
+          time += counted;
+          wall += counted + stopped;
+          subject.applyTimestamp(
+            wall - slow * unit,
+            false,
+            before,
+            { index: i + 2, term: 1, time },
+            (slow + fast) * unit,
+          );
+          expect(subject.dateAt(time) - date).to.be.within(counted + stopped - spread - slow * unit, counted + stopped);
+        });
+      }),
+    );
+  });
+
+  it('follows the slower clock if a faster clock drives cluster time', () => {
+    timeline.applyTimestamp(EPOCH, false, 0, { index: 1, term: 1, time: 0 }, 2000);
+    timeline.applyTimestamp(EPOCH + HOUR, false, 0, { index: 2, term: 1, time: HOUR + 3000 }, 5000);
+    expect(timeline.dateAt(HOUR + 3000)).to.equal(HOUR);
+  });
+
+  it('restores the clock uncertainty from stored rows', () => {
+    const tables = new Tables();
+    createShardMachine('s0', tables).applyEntry(encodeTimestampEntry(EPOCH - 50_000, false, 50_000), {
+      index: 1,
+      term: 1,
+      time: 0,
+      version: 4,
+    });
+    const copy = createShardMachine('s0');
+    for (const [key, value] of tables.rows()) copy.loadRow(key, value);
+    copy.onRestored(0);
+    copy.applyEntry(encodeTimestampEntry(EPOCH + 1000, false), { index: 2, term: 1, time: 1000, version: 4 });
+    expect([copy.timeline.dateAt(1000), copy.timeline.spread]).to.deep.equal([1000, 0]);
+  });
+
+  it('is updated by timestamp entries in the state machine, and restored from stored rows', () => {
+    const tables = new Tables();
+    const machine = createShardMachine('s0', tables);
+    const apply = (bytes: Buffer, time: number) => machine.applyEntry(bytes, { index: ++index, term: 1, time });
+    apply(encodeTimestampEntry(EPOCH, false), 0);
+    apply(encodeTimestampEntry(EPOCH + YEAR, false), 10);
+    apply(encodeTickEntry(), 20);
+    expect(machine.timeline.dateAt(machine.time)).to.equal(YEAR + 10);
+    expect([machine.ignoredEntries, machine.rowsVersion]).to.deep.equal([0, 4]);
+    const copy = createShardMachine('s0');
+    for (const [key, value] of tables.rows()) copy.loadRow(key, value);
+    copy.onRestored(machine.time);
+    expect(copy.timeline.dateAt(30)).to.equal(YEAR + 20);
+  });
+});

@@ -1,0 +1,67 @@
+/** Tests the garbage collection of chunks that no file references, and their grace period. */
+import { expect } from 'chai';
+import { describe, it } from 'mocha';
+import { GarbageCollector } from '../../../../node/files/garbage-collector.js';
+import { GracePeriods } from '../../../../node/files/grace-periods.js';
+import { MaintenanceScheduler } from '../../../../node/files/maintenance-scheduler.js';
+import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
+import { VirtualTime } from '../../../support/virtual-time.js';
+
+const KEEP_MS = 3000;
+
+describe('chunk garbage collection', () => {
+  it('aborts a pass if cluster time jumps, because a file stored since then may reference the chunks', () => {
+    const chunks = new Set(Array.from({ length: 5000 }, (_, i) => `${i}`.padStart(32, '-')));
+    const store = {
+      chunkCount: chunks.size,
+      hashes: () => chunks.keys(),
+      remove: (chunk: string) => chunks.delete(chunk),
+      compact() {},
+    };
+    const names = { chunks: 0, behind: () => [] };
+    const tasks: (() => void)[] = [];
+    const results: (number | null)[] = [];
+    let time = KEEP_MS;
+    const host = {
+      metadata: () => names as never,
+      clusterTime: () => time,
+      defer: (task: () => void) => tasks.push(task),
+    };
+    const collector = new GarbageCollector(host, { store } as never, new GracePeriods(KEEP_MS), KEEP_MS);
+    const run = () => collector.collect((unneeded) => results.push(unneeded));
+    run();
+    const remaining = chunks.size;
+    time += KEEP_MS;
+    tasks.shift()?.();
+    expect([results, remaining > 0, chunks.size]).to.deep.equal([[null], true, remaining]);
+    run();
+    while (tasks.length > 0) tasks.shift()?.();
+    expect([results[1], chunks.size]).to.deep.equal([remaining, 0]);
+  });
+
+  it('waits for the grace period after a node starts, even if its cluster time then jumps far ahead', () => {
+    const clock = new VirtualTime();
+    const timers = new TimerHeap(clock);
+    let time = 0;
+    const runs: number[] = [];
+    const collector = {
+      collect(done: (unneeded: number) => void) {
+        runs.push(clock.now());
+        done(0);
+      },
+    };
+    const host = { metadata: () => ({ fileAfter: () => undefined }) as never, clusterTime: () => time };
+    const scheduler = new MaintenanceScheduler(host, timers, collector as never, { scrubAll() {} } as never, KEEP_MS);
+    scheduler.start();
+    clock.after(KEEP_MS / 100, () => {
+      time = 100 * KEEP_MS;
+    });
+    for (let i = 1; i < 10; i++)
+      clock.after((i * KEEP_MS) / 5, () => {
+        time += KEEP_MS / 5;
+      });
+    clock.pass(2 * KEEP_MS);
+    expect(runs).to.have.length(1);
+    expect(runs[0]).to.be.within(KEEP_MS, 1.5 * KEEP_MS);
+  });
+});

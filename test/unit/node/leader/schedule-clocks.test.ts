@@ -1,0 +1,309 @@
+/**
+ * Tests schedules under the rules of release 0.3.0: late runs, clock corrections, and leaders that lack a time zone.
+ */
+import { expect } from 'chai';
+import { decodeEntry, encodePlanEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
+import { CronPlanner } from '../../../../node/leader/cron-planner.js';
+import { findCronProblem } from '../../../../node/requests/cron-check.js';
+import { QueueService } from '../../../../node/services/queues/queues.js';
+import { TimeZone, UnknownTimeZoneError } from '../../../../protocol/cron/time-zone.js';
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { ArgumentOf, ResultOf } from '../../../../protocol/schema/operations.js';
+import { createQueueShard, PRODUCER } from '../../../support/services/queue-shard-fixture.js';
+
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+const DAY = 24 * HOUR;
+const MIDNIGHT = Date.parse('2027-01-05T00:00:00Z');
+const NIGHTLY = '0 3 * * *';
+
+/** Creates a shard and its leader, with the wall clock at `start` ms after `MIDNIGHT`. */
+function createLedShard(start: number, version = 4) {
+  const { replica, ask } = createQueueShard({}, true);
+  const { machine } = replica;
+  const proposals: Buffer[] = [];
+  const problems: string[] = [];
+  const leader = {
+    raft: { isEstablishedLeader: true, term: 1, id: 's0' },
+    get applied() {
+      return replica.index;
+    },
+    wall: MIDNIGHT + start,
+    time: 0,
+    stopped: null,
+    machine,
+    findOutdated: () => (version < 4 ? 'n3' : ''),
+    propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
+      proposals.push(Buffer.concat([Buffer.of(kind), payload])),
+  };
+  const planner = new CronPlanner(leader as never, ({ problem }) => problems.push(problem));
+  const apply = (entry: Buffer) =>
+    machine.applyEntry(entry, { index: ++replica.index, term: 1, time: replica.time, version });
+  /** Runs the leader until nothing is due or unplanned. */
+  const settle = () => {
+    for (let iteration = 0; iteration < 30; iteration++) {
+      planner.onIterationEnd(replica.time + iteration);
+      for (const entry of proposals.splice(0)) apply(entry);
+      if (machine.deadline(replica.time, leader.wall) <= replica.time) apply(encodeTimestampEntry(leader.wall, false));
+    }
+  };
+  const advanceClocks = (cluster_ms: number, wall: number, isSet: boolean) => {
+    replica.time += cluster_ms;
+    leader.wall += wall;
+    apply(encodeTimestampEntry(leader.wall, isSet));
+    settle();
+  };
+  const argumentOf = (
+    when: string | number,
+    timezone = '',
+    skipMissed = false,
+    name = 's',
+  ): ArgumentOf<'queue.schedule'> =>
+    typeof when === 'string'
+      ? [name, encode(0), 4, when, timezone, 0, skipMissed]
+      : [name, encode(0), 4, '', '', when, skipMissed];
+  const listed = () => (replica.query('queue.schedules', ['', 1], 'jobs') as ResultOf<'queue.schedules'>)[0];
+  advanceClocks(0, 0, false);
+  return {
+    replica,
+    ask,
+    apply,
+    problems,
+    /** Lets the leader propose one entry, and returns the names of the schedules in it. */
+    planOnce() {
+      planner.onIterationEnd(replica.time);
+      const entry = decodeEntry(proposals.pop() ?? Buffer.of());
+      return entry?.kind === 'wallPlan' ? entry.plans.map(([, name]) => name) : [];
+    },
+    store: (...args: Parameters<typeof argumentOf>) => ask(PRODUCER, 'queue.schedule', argumentOf(...args)),
+    set(...args: Parameters<typeof argumentOf>) {
+      ask(PRODUCER, 'queue.schedule', argumentOf(...args));
+      settle();
+    },
+    check: (...args: Parameters<typeof argumentOf>) => findCronProblem(leader as never, 'jobs', argumentOf(...args)),
+    pass: (ms: number) => advanceClocks(ms, ms, false),
+    /** Sets the clocks forward, or back if `ms` is negative. */
+    jump: (ms: number) => advanceClocks(0, ms, true),
+    elect(newVersion = version) {
+      version = newVersion;
+      leader.raft.term++;
+      advanceClocks(0, 0, false);
+    },
+    jobs: () => replica.query('queue.size', [], 'jobs'),
+    next: () => listed()?.[7],
+    problem: () => listed()?.[8],
+  };
+}
+
+describe('late runs of a schedule', () => {
+  for (const when of ['* * * * * *', 1000]) {
+    it(`are all produced after a delay of up to 5 s (${when})`, () => {
+      const { set, pass, jobs, next } = createLedShard(0);
+      set(when);
+      pass(4200);
+      expect([jobs(), next()]).to.deep.equal([4, 800]);
+    });
+
+    it(`are coalesced into one run after a delay of over 5 s, or under the rules before 0.3.0 (${when})`, () => {
+      for (const [version, delay] of [
+        [4, 30_200],
+        [3, 4200],
+      ] as const) {
+        const { set, pass, jobs, next } = createLedShard(0, version);
+        set(when);
+        pass(delay);
+        expect([jobs(), next()]).to.deep.equal([1, 800]);
+      }
+    });
+  }
+
+  it('are coalesced into one run if the interval is shorter than a second', () => {
+    const { set, pass, jobs } = createLedShard(0);
+    set(10);
+    pass(1000);
+    expect(jobs()).to.equal(1);
+  });
+
+  it('are not lost if the cluster stops between a run and the planning of the next run', () => {
+    const { set, apply, pass, jobs } = createLedShard(2 * HOUR);
+    set(NIGHTLY);
+    apply(encodeTimestampEntry(MIDNIGHT + 3 * HOUR, false));
+    pass(DAY + 2 * HOUR);
+    expect(jobs()).to.equal(2);
+  });
+});
+
+describe('a schedule that runs every second', () => {
+  it('is planned before other schedules that have no next run time yet', () => {
+    const { set, store, apply, planOnce } = createLedShard(0);
+    set('* * * * * *', '', false, 'pulse');
+    for (const name of ['a', 'z']) store(NIGHTLY, '', false, name);
+    apply(encodeTimestampEntry(MIDNIGHT + 1000, false));
+    expect(planOnce()).to.deep.equal(['pulse', 'z', 'a']);
+  });
+});
+
+describe('a cron schedule when the wall clock jumps', () => {
+  it('runs at its time of day after a jump forward, while an interval schedule is unaffected', () => {
+    const { set, jump, pass, jobs } = createLedShard(-4 * HOUR);
+    set(NIGHTLY);
+    set(HOUR, '', false, 'interval');
+    jump(7 * HOUR - 1000);
+    expect(jobs()).to.equal(0);
+    pass(1000);
+    expect(jobs()).to.equal(1);
+  });
+
+  it('runs once for all times that a jump passes, or in skip mode not at all if over a minute late', () => {
+    for (const [skipMissed, late, expected] of [
+      [false, 10 * DAY, 1],
+      [true, MINUTE + 1, 0],
+      [true, MINUTE, 1],
+    ] as const) {
+      const { set, jump, jobs, next } = createLedShard(0);
+      set(NIGHTLY, '', skipMissed);
+      jump(3 * HOUR + late);
+      expect([jobs(), next()]).to.deep.equal([expected, DAY - (late % DAY)]);
+    }
+  });
+
+  it('does not run early after a jump back', () => {
+    for (const back of [30_000, HOUR]) {
+      const { set, jump, pass, jobs } = createLedShard(3 * HOUR - 1000);
+      set(NIGHTLY);
+      jump(-back);
+      pass(back + 999);
+      expect(jobs()).to.equal(0);
+      pass(1);
+      expect(jobs()).to.equal(1);
+    }
+  });
+
+  it('runs at a time that recurs after a jump back, if it has not yet run at that time', () => {
+    const { set, jump, next } = createLedShard(4 * HOUR);
+    set(NIGHTLY);
+    jump(-2 * HOUR);
+    expect(next()).to.equal(HOUR);
+  });
+
+  for (const [title, cron, back, expected] of [
+    ['repeats no run after a jump back of up to a minute', '* * * * * *', MINUTE, MINUTE + 1000],
+    ['does not repeat a nightly run after a jump back of up to 3 hours', NIGHTLY, 3 * HOUR, DAY + 3 * HOUR],
+    ['does not repeat an hourly run after a jump back of minutes', '@hourly', 5 * MINUTE, HOUR + 5 * MINUTE],
+    ['does not pause an every-minute schedule after a jump back of an hour', '* * * * *', HOUR, MINUTE],
+    ['runs again after a jump back of more than 3 hours', NIGHTLY, 7 * HOUR, 7 * HOUR],
+    ['resumes after the correction of a clock that was years ahead', NIGHTLY, 1000 * DAY + HOUR, HOUR],
+  ] as const)
+    it(title, () => {
+      const { set, jump, pass, elect, jobs, next } = createLedShard(3 * HOUR - 1000);
+      set(cron);
+      pass(1000);
+      jump(-back);
+      expect([jobs(), next()]).to.deep.equal([1, expected]);
+      pass(expected - 500);
+      elect();
+      expect([jobs(), next()], 'after a leader change').to.deep.equal([1, 500]);
+      pass(500);
+      expect(jobs()).to.equal(2);
+    });
+
+  it('still runs at its planned time while the wall-clock time is unknown', () => {
+    const { set, apply, replica, jobs } = createLedShard(2 * HOUR);
+    set(NIGHTLY);
+    apply(encodeTimestampEntry(0, false));
+    expect(replica.machine.deadline()).to.equal(replica.time + HOUR);
+    replica.advance(HOUR);
+    expect(jobs()).to.equal(1);
+  });
+});
+
+describe('a cron schedule created by release 0.2.0', () => {
+  it('follows the wall clock after the cluster switches to the rules of 0.3.0', () => {
+    const { set, elect, jump, jobs, next } = createLedShard(0, 3);
+    set(NIGHTLY);
+    elect(4);
+    expect(next()).to.equal(3 * HOUR);
+    jump(3 * HOUR);
+    expect(jobs()).to.equal(1);
+  });
+
+  it('is reactivated after the upgrade if a leader that lacked its time zone had ended it', () => {
+    const { store, apply, replica, elect, next } = createLedShard(0, 3);
+    store(NIGHTLY, 'Europe/Berlin');
+    apply(encodePlanEntry(MIDNIGHT, [['jobs', 's', replica.index, 0]]));
+    expect(next()).to.equal(null);
+    elect(4);
+    expect(next()).to.equal(2 * HOUR);
+  });
+
+  it('keeps its run times if 0.2.0 misparsed its expression, reports the problem, and can be set again unchanged', () => {
+    const { set, elect, check, next, problem, problems } = createLedShard(0, 3);
+    set('0 12 * * ? *');
+    elect(4);
+    expect(next()).to.equal(12 * MINUTE);
+    expect(problem()).to.contain('AWS').and.to.equal(problems.at(-1));
+    expect(check('0 12 * * ? *')).to.equal(undefined);
+    expect(check('0 13 * * ? *')).to.contain('AWS');
+  });
+
+  it('rejects the syntax `0/15` while a 0.2.0 member could become leader', () => {
+    expect(createLedShard(0, 3).check('0/15 * * * *')).to.contain('n3');
+    expect(createLedShard(0).check('0/15 * * * *')).to.equal(undefined);
+  });
+});
+
+describe('a leader that does not know the time zone of a schedule', () => {
+  const { fromName } = TimeZone;
+  const hideTimeZones = () => {
+    TimeZone.fromName = (name) => {
+      if (name === '') return fromName(name);
+      throw new UnknownTimeZoneError(name);
+    };
+  };
+  const restoreTimeZones = () => {
+    TimeZone.fromName = fromName;
+  };
+  afterEach(restoreTimeZones);
+
+  for (const [version, zone] of [
+    [3, 'Africa/Accra'],
+    [4, 'Africa/Dakar'],
+  ] as const)
+    it(`produces the planned run, logs the problem once, and leaves planning to a later leader (rules version ${version})`, () => {
+      const { set, elect, pass, jobs, next, problem, problems } = createLedShard(0, version);
+      set(NIGHTLY, zone);
+      hideTimeZones();
+      elect();
+      pass(3 * HOUR);
+      pass(DAY + HOUR);
+      expect([jobs(), next(), problems.length]).to.deep.equal([1, null, 1]);
+      expect(problems[0]).to.contain(`${zone} is unknown`);
+      expect(problem()).to.equal(version === 4 ? problems[0] : undefined);
+      restoreTimeZones();
+      elect();
+      expect([jobs(), next(), problem()]).to.deep.equal([version === 4 ? 2 : 1, 23 * HOUR, undefined]);
+    });
+});
+
+describe('queue listing', () => {
+  const names = ({ replica }: ReturnType<typeof createLedShard>) =>
+    (replica.query('queue.list', ['', '', 10]) as ResultOf<'queue.list'>).map(([name]) => name);
+
+  it('includes an empty queue until its last schedule is removed', () => {
+    const leader = createLedShard(0);
+    for (const name of ['a', 'b', 'a']) leader.set(NIGHTLY, '', false, name);
+    leader.ask(PRODUCER, 'queue.unschedule', ['a']);
+    expect(names(leader)).to.deep.equal(['jobs']);
+    leader.ask(PRODUCER, 'queue.unschedule', ['b']);
+    expect(names(leader)).to.deep.equal([]);
+    expect(leader.replica.machine.service(QueueService)?.schedules.hasPlanned).to.equal(false);
+  });
+
+  it('includes a queue whose only setting is `keep_ms`', () => {
+    const leader = createLedShard(0);
+    leader.ask(PRODUCER, 'queue.keep', [HOUR]);
+    expect(names(leader)).to.deep.equal(['jobs']);
+    leader.ask(PRODUCER, 'queue.keep', [0]);
+    expect(names(leader)).to.deep.equal([]);
+  });
+});

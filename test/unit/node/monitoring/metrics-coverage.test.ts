@@ -1,0 +1,559 @@
+/** Tests that every node metric increases when its event occurs, using scenarios in a small simulated cluster. */
+import { expect } from 'chai';
+import { toProposal } from '../../../../node/replicas/replica.js';
+import { hashToString } from '../../../../node/services/files/rows.js';
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { METRIC_PREFIX, METRICS, type MetricName } from '../../../../protocol/schema/metrics.js';
+import { OPERATIONS } from '../../../../protocol/schema/operations.js';
+import { FileClient, sha256 } from '../../../simulation/file-client.js';
+import type { SimulationOptions } from '../../../simulation/nodes.js';
+import {
+  EnqueueLoad,
+  expectFailure,
+  makeLeader,
+  RawClient,
+  STEP_TIMEOUT_MS,
+  waitForLeader,
+} from '../../../simulation/scenario-helpers.js';
+import { SoftwareFaults } from '../../../simulation/software-faults.js';
+import { MetricsWatchingCluster } from '../../../support/node/metrics-watching-cluster.js';
+import { LOGIN_METRICS, PROCESS_METRICS } from '../../../support/node/process-metrics.js';
+import { alterLastByte } from '../../../support/storage/stored-rows.js';
+
+const SEED = 1;
+
+/** By metric kind, the suffix of the series that shows an increase. */
+const SERIES_SUFFIXES: Partial<Record<string, string>> = { histogram: '_count', summary: '_count' };
+
+/** Options for a log with small segments that is compacted early. */
+const SMALL_LOG: SimulationOptions = {
+  segment_bytes: 64 << 10,
+  budgets: { memory_budget: 1 << 20, log_budget: 256 << 10 },
+};
+
+interface MetricScenario {
+  readonly options?: SimulationOptions;
+  /** Runs the scenario. Except in the first scenario, the cluster is already up and n1 leads both Raft groups. */
+  readonly run: (cluster: MetricsWatchingCluster) => Promise<unknown>;
+  readonly increases: readonly MetricName[];
+}
+
+const SCENARIOS: Record<string, MetricScenario> = {
+  'three nodes are bootstrapped': {
+    run: async (cluster) => {
+      cluster.start(...cluster.ids);
+      await waitForLeader(cluster, 'c');
+      await waitForLeader(cluster, 's0');
+      await cluster.advance(500);
+    },
+    increases: [
+      'up',
+      'uptime_seconds',
+      'turn_seconds',
+      'term',
+      'leads',
+      'voters_to_spare',
+      'has_leader',
+      'voters',
+      'version_info',
+      'elections_started_total',
+      'elections_won_total',
+      'leader_changes_total',
+      'entries_applied_total',
+      'commit_index',
+      'applied_index',
+      'durable_index',
+      'last_index',
+      'first_index',
+      'log_runs',
+      'uncommitted_bytes',
+      'messages_held',
+      'appends_in_flight',
+      'log_cache_bytes',
+      'disk_append_seconds',
+      'disk_sync_seconds',
+      'disk_batch_bytes',
+      'disk_log_bytes',
+      'disk_space',
+      'member_up',
+      'member_received_bytes_total',
+      'member_received_frames_total',
+      'member_sent_bytes_total',
+      'member_sent_frames_total',
+      'member_outgoing_bytes',
+      'connections_silent',
+    ],
+  },
+  'a client enqueues, dequeues and queries the size': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      const queue = client.queue();
+      await cluster.result(Promise.all([queue.enqueue('x'), queue.enqueue('y'), queue.dequeue(), queue.size()]));
+      // Send more reads than the cache keepalives that may have been waiting at the start, so that the gauge rises.
+      await cluster.result(Promise.all(Array.from({ length: 4 }, () => queue.size())));
+      const waiting = [queue.dequeue(), queue.dequeue({ wait_ms: 100 })];
+      await cluster.result(Promise.all(waiting));
+    },
+    increases: [
+      'slowest_seconds',
+      'commands_total',
+      'command_seconds',
+      'reads_total',
+      'read_seconds',
+      'client_requests',
+      'commands_waiting',
+      'reads_waiting',
+      'reads_unconfirmed',
+      'proposal_entries',
+      'proposed_bytes_total',
+      'sessions',
+      'lanes',
+      'lane_bytes',
+      'queue_messages',
+      'queues',
+      'queue_bytes',
+      'queue_waiters',
+      'client_connections',
+      'client_connections_total',
+      'client_received_bytes_total',
+      'client_received_frames_total',
+      'client_sent_bytes_total',
+      'client_sent_frames_total',
+      'client_outgoing_bytes',
+    ],
+  },
+  'workers complete, fail, time out and reject jobs, and one worker dies': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      const produce = (dedup: string, expire_ms = 0) =>
+        cluster.result(client.command('queue.produce', [[[encode(1), 0, 4, dedup, expire_ms]], 0]));
+      const consume = (from = client, visibility_ms = 0) =>
+        cluster.result(from.command('queue.consume', [1, 0, visibility_ms, false]));
+      const ack = (id: number, delivery: number) => cluster.result(client.command('queue.ack', [[[id, delivery]], []]));
+      await produce('once');
+      await produce('once');
+      await consume();
+      await cluster.result(client.command('queue.nack', [1, 1, 0, false]));
+      await consume(client, 50);
+      await cluster.advance(200);
+      await consume();
+      await ack(1, 2);
+      await cluster.result(client.command('queue.reject', [1, 3, '']));
+      await cluster.result(client.command('queue.redrive', [0]));
+      await consume(await cluster.result(cluster.client('b', { ttl_ms: 1000 })));
+      cluster.killClient('b');
+      await cluster.advance(3000);
+      await consume();
+      await ack(1, 5);
+      await produce('', 50);
+      await cluster.advance(200);
+    },
+    increases: [
+      'queue_dedup_ids',
+      'queue_states',
+      'queue_oldest_seconds',
+      'queue_depth',
+      'queue_oldest_message_seconds',
+      'queue_dead_letters',
+      'queue_produced_total',
+      'queue_duplicates_total',
+      'queue_deliveries_total',
+      'queue_redeliveries_total',
+      'queue_acknowledged_total',
+      'queue_failures_total',
+      'queue_dead_total',
+      'queue_redriven_total',
+      'queue_expired_total',
+      'queue_stale_receipts_total',
+      'queue_wait_seconds',
+      'queue_process_seconds',
+    ],
+  },
+  'there are more queues than the limit for per-queue metrics': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      await cluster.result(Promise.all(Array.from({ length: 101 }, (_, i) => client.queue(`q${i}`).enqueue('x'))));
+    },
+    increases: ['queues_omitted'],
+  },
+  'a client cannot reach the leader': {
+    run: async (cluster) => {
+      const [leader = ''] = cluster.leaders('s0');
+      cluster.network.block('far', leader);
+      const client = await cluster.result(cluster.client('far'));
+      await cluster.result(client.queue().enqueue('x', { timeout_ms: 20_000 }));
+    },
+    increases: ['client_connections_led'],
+  },
+  'a command has a stale fencing token': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      await cluster.result(client.queue().enqueue('x', { fence: 'deploy:9' }));
+      const stale = client.queue().enqueue('y', { fence: 'deploy:5' });
+      await cluster.result(stale.catch(() => {}));
+    },
+    increases: ['fence_marks', 'fenced_total'],
+  },
+  'clients contend for locks, with timeouts, a deadlock, a revocation and a crash': {
+    run: async (cluster) => {
+      const a = await cluster.result(cluster.client('a'));
+      const b = await cluster.result(cluster.client('b', { ttl_ms: 1000 }));
+      const [contextA, contextB] = [a.lockContext(), b.lockContext()];
+      const ignore = () => {};
+      await cluster.result(Promise.all([contextA.acquire('p'), contextB.acquire(['q', 'r'])]));
+      await cluster.result(contextA.acquire('r', { wait_ms: 0 }).catch(ignore));
+      await cluster.result(contextA.acquire('r', { wait_ms: 100 }).catch(ignore));
+      await cluster.result(Promise.all([contextA.acquire('q').catch(ignore), contextB.acquire('p').catch(ignore)]));
+      await cluster.result(a.lock('short').acquire({ hold_ms: 50 }));
+      await cluster.advance(200);
+      await cluster.result(b.command('lock.revoke', ['p', 0]));
+      await cluster.result(a.command('sem.set', ['pool', 1]));
+      await cluster.result(a.semaphore('pool').acquire());
+      await cluster.result(a.semaphore('pool').acquire(1, { wait_ms: 100 }).catch(ignore));
+      cluster.killClient('b');
+      await cluster.advance(3000);
+    },
+    increases: [
+      'locks',
+      'lock_holds',
+      'lock_held',
+      'lock_waiters',
+      'lock_news',
+      'lock_acquires_total',
+      'lock_wait_seconds',
+      'lock_hold_seconds',
+      'lock_deadlocks_total',
+      'lock_timeouts_total',
+      'lock_revoked_total',
+      'lock_held_too_long_total',
+      'lock_holders_lost_total',
+      'lock_contended_seconds',
+      'lock_contended_requests',
+      'semaphores',
+      'semaphore_holders',
+      'semaphore_waiters',
+    ],
+  },
+  'caches read, write, recall and evict cache lines, and an owner dies with its backup replica': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
+      const cache = client.cache<string>();
+      const set = (value: string, node: string) => cluster.result(cache.set('city', value, { node }));
+      const get = (node: string) => cluster.result(cache.get('city', { node }));
+      await set('first', 'n2');
+      await get('n2');
+      await get('n3');
+      await set('second', 'n2');
+      await cluster.result(client.admin('evict', { key: 'city' }, { node: 'n2' }));
+      // Wait until n2 has found a backup replica and has named it in a flush.
+      await cluster.advance(3000);
+      for (const value of ['third', 'fourth']) await set(value, 'n2');
+      const [[, , , backup] = []] = cluster.node('n2').cache.host.controller.list('city');
+      const killed = cluster.ids.filter((id) => id === 'n2' || cluster.node(id).cache.host.session.id === backup);
+      for (const id of killed) cluster.kill(id);
+      // Restart the nodes one at a time: the cache line is an orphan until its backup replica is also known to be gone.
+      cluster.start('n2');
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}cache_orphans`), STEP_TIMEOUT_MS);
+      cluster.start(...killed.filter((id) => id !== 'n2'));
+      await get(cluster.ids.find((id) => !killed.includes(id)) ?? '');
+    },
+    increases: [
+      'cache_hits_total',
+      'cache_misses_total',
+      'cache_writes_total',
+      'cache_invalidations_total',
+      'cache_write_backs_total',
+      'cache_evictions_total',
+      'cache_transitions_total',
+      'cache_lines',
+      'cache_keys',
+      'cache_holds',
+      'cache_orphans',
+      'cache_waiting_bytes',
+      'cache_waited_for',
+      'cache_recalls_total',
+      'cache_losses_total',
+    ],
+  },
+  'a file is written while a node is down, a chunk is corrupted, and an unreferenced chunk is collected': {
+    options: { files: { keep_ms: 1000 } },
+    run: async (cluster) => {
+      const client = await FileClient.connect(cluster);
+      const data = Buffer.from('bytes');
+      cluster.kill('n3');
+      await client.put('x', data, 'n1');
+      cluster.start('n3');
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}file_chunks_fetched_total`), STEP_TIMEOUT_MS);
+      const { file, offset } = cluster.node('n1').files.store.locate(hashToString(sha256(data))) ?? {
+        file: '',
+        offset: 0,
+      };
+      cluster.disk('n1').flip(`/n1/files/${file}`, 8 * offset);
+      await client.admin('n1', 'verify', {});
+      await client.stage(Buffer.from('of no file'), 'n1');
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}file_chunks_removed_total`), STEP_TIMEOUT_MS);
+    },
+    increases: [
+      'files',
+      'file_chunks',
+      'file_chunk_bytes',
+      'file_versions_missing',
+      'file_chunks_fetched_total',
+      'file_fetched_bytes_total',
+      'file_chunks_damaged_total',
+      'file_chunks_removed_total',
+    ],
+  },
+  "a session's first command reaches a shard leader that does not know the session yet": {
+    run: async (cluster) => {
+      await makeLeader(cluster, 'n2', 's0');
+      const client = await cluster.result(cluster.client('a'));
+      cluster.network.block('n1', 'n2');
+      const enqueued = client.queue().enqueue('x');
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}commands_parked`), STEP_TIMEOUT_MS);
+      cluster.network.heal();
+      await cluster.result(enqueued);
+    },
+    increases: ['commands_parked', 'commands_parked_bytes'],
+  },
+  'a client stops sending keepalives': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a', { ttl_ms: 1000 }));
+      await cluster.result(client.queue().enqueue('x'));
+      await cluster.advance(2000);
+      cluster.killClient('a');
+      await cluster.advance(2000);
+    },
+    increases: ['keepalives_total', 'sessions_expired_total'],
+  },
+  'the leader is partitioned and loses its links': {
+    run: async (cluster) => {
+      const old = 'n1';
+      cluster.isolate(old);
+      await waitForLeader(cluster, 's0', old);
+      await cluster.until(() => !cluster.leaders('s0').includes(old), STEP_TIMEOUT_MS);
+      cluster.kill('n2');
+      await cluster.advance(100);
+    },
+    increases: ['leaderships_lost_total', 'member_links_lost_total'],
+  },
+  'a command arrives during a leadership transfer': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      const load = new EnqueueLoad(cluster, client, { depth: 32, pause_ms: 0 });
+      await load.waitForAcks(20);
+      for (const id of ['n2', 'n3', 'n1', 'n2']) {
+        await makeLeader(cluster, id, 's0');
+        await load.waitForAcks(20);
+      }
+      await load.stop();
+    },
+    increases: ['proposals_refused_total'],
+  },
+  'a client sends a request for an unknown Raft group': {
+    run: async (cluster) => {
+      const connection = await new RawClient(cluster, 'n1').waitUntilConnected();
+      const { number } = OPERATIONS['queue.size'];
+      const body = Buffer.from([0x90]);
+      const read = { kind: 'read', correlation: 1, deadline_ms: 1000, group: 's9', name: '', fence: '' } as const;
+      await connection.request({ ...read, operation: number, body });
+    },
+    increases: ['requests_refused_total'],
+  },
+  'a node joins': {
+    run: async (cluster) => {
+      cluster.join('n4');
+      await cluster.until(() => cluster.map?.member('n4') !== undefined, STEP_TIMEOUT_MS);
+    },
+    increases: ['members', 'member_names'],
+  },
+  'an entry of a newer version is committed': {
+    run: async (cluster) => {
+      const leader = cluster.replica('n1', 's0');
+      leader?.propose(toProposal(Buffer.from([255, 1])), null);
+      await cluster.until(() => cluster.convergedIndex('s0') === leader?.raft.log.last, STEP_TIMEOUT_MS);
+    },
+    increases: ['entries_ignored_total'],
+  },
+  'a member needs a snapshot because the log was compacted while it was down': {
+    options: SMALL_LOG,
+    run: async (cluster) => {
+      cluster.kill('n3');
+      await overflowLog(cluster);
+      cluster.start('n3');
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}snapshots_sent_total`), STEP_TIMEOUT_MS);
+    },
+    increases: [
+      'checkpoint_seconds',
+      'checkpoint_bytes',
+      'checkpoint_index',
+      'dirty_bytes',
+      'base_bytes',
+      'message_memory_bytes',
+      'message_bodies_bytes',
+      'message_index_bytes',
+      'snapshots_sending',
+      'snapshot_chunks',
+      'snapshots_sent_total',
+      'snapshot_sent_bytes_total',
+      'snapshots_receiving',
+      'snapshots_installed_total',
+      'snapshot_received_bytes_total',
+    ],
+  },
+  'leadership changes during a snapshot transfer': {
+    options: SMALL_LOG,
+    run: async (cluster) => {
+      cluster.kill('n3');
+      await overflowLog(cluster);
+      let sentGroup = '';
+      cluster.onSnapshot((from, to, group) => {
+        sentGroup = group;
+        cluster.network.block(from, to);
+        cluster.network.block(to, from);
+      });
+      cluster.start('n3');
+      await cluster.until(() => sentGroup !== '', STEP_TIMEOUT_MS);
+      await makeLeader(cluster, 'n2', sentGroup);
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}snapshots_declined_total`), STEP_TIMEOUT_MS);
+    },
+    increases: ['snapshots_unsent_total', 'snapshots_declined_total'],
+  },
+  'a checkpoint is due and the disk is full': {
+    // Large segments give the log enough space, so the checkpoint is the first to hit the full disk.
+    options: { ...SMALL_LOG, segment_bytes: 1 << 20 },
+    run: async (cluster) => {
+      cluster.disk('n3').faults.setFreeSpace(0);
+      await overflowLog(cluster);
+      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}base_full`), STEP_TIMEOUT_MS);
+    },
+    increases: ['base_full', 'client_request_bytes', 'request_bytes'],
+  },
+  'a node has lost its log': {
+    run: async (cluster) => {
+      cluster.kill('n3');
+      cluster.machine('n3').recordCorruption();
+      cluster.machine('n3').erase('/n3/log');
+      cluster.start('n3');
+      await cluster.until(
+        () => cluster.isUp('n3') && cluster.replica('n3', 's0')?.raft.isRepairing === false,
+        STEP_TIMEOUT_MS,
+      );
+    },
+    increases: ['repairing', 'damage_found_total'],
+  },
+  'an operation throws on one replica': {
+    options: { injectsBugs: true },
+    run: async (cluster) => {
+      const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
+      faults.throwIn('queue.produce', 'n3');
+      await cluster.result(faults.client.queue().produce('x'));
+      await faults.waitUntilStopped('s0', 'n3');
+    },
+    increases: ['replica_stopped'],
+  },
+  'a read throws': {
+    options: { injectsBugs: true },
+    run: async (cluster) => {
+      const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
+      faults.throwIn('queue.size', ...cluster.ids);
+      await expectFailure(cluster, faults.client.queue().size());
+    },
+    increases: ['internal_errors_total'],
+  },
+  'a row of one replica is altered': {
+    options: { injectsBugs: true },
+    run: async (cluster) => {
+      const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
+      await cluster.result(faults.client.queue().enqueue(20));
+      await faults.compare('s0');
+      await faults.restartWithAlteredRow(['n3'], 's0', 'messages', alterLastByte);
+      await faults.compare('s0');
+      await faults.waitUntilStopped('s0', 'n3');
+      await faults.waitUntilStopped('s0');
+    },
+    increases: ['replica_comparisons_total', 'replicas_differ', 'replica_rebuilds_total'],
+  },
+  'a client records a complete backup': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      await cluster.result(client.command('backup.done', [Math.floor(cluster.wallTime)]));
+    },
+    increases: ['last_backup_time_seconds'],
+  },
+  'a user is created': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      await cluster.result(client.command('user.set', ['ann', [['operate', '', '']], 0, null, 0]));
+    },
+    increases: ['users'],
+  },
+  'a node restarts and replays its log': {
+    run: async (cluster) => {
+      cluster.kill('n3');
+      cluster.start('n3');
+      await cluster.until(() => (cluster.replica('n3', 's0')?.applied ?? 0) > 0, STEP_TIMEOUT_MS);
+    },
+    increases: ['disk_runs_read_total'],
+  },
+};
+
+/** Enqueues enough data to trigger log compaction. */
+async function overflowLog(cluster: MetricsWatchingCluster): Promise<void> {
+  const client = await cluster.result(cluster.client('a'));
+  const body = 'x'.repeat(8000);
+  for (let i = 0; i < 10; i++)
+    await cluster.result(Promise.all(Array.from({ length: 10 }, () => client.queue().enqueue(body))));
+}
+
+describe('node metrics', () => {
+  it('covers every metric in a scenario here, in the process metric tests or in the login tests', () => {
+    const tested = [
+      ...Object.values(SCENARIOS).flatMap(({ increases }) => increases),
+      ...PROCESS_METRICS,
+      ...LOGIN_METRICS,
+    ];
+    expect([...tested].sort()).to.deep.equal(Object.keys(METRICS).sort());
+  });
+
+  Object.entries(SCENARIOS).forEach(([scenario, { run, increases, options }], position) => {
+    describe(`metrics that increase when ${scenario}`, () => {
+      let grown: ReadonlySet<string>;
+
+      before(async () => {
+        const cluster = new MetricsWatchingCluster(SEED, { disk_ms: position > 0 ? 0.2 : 40, ...options });
+        if (position > 0) {
+          cluster.start(...cluster.ids);
+          await makeLeader(cluster, 'n1', 'c', 's0');
+        }
+        cluster.watchMetrics(increases);
+        await run(cluster);
+        grown = cluster.increased;
+      });
+
+      for (const name of increases)
+        it(name, () => {
+          expect([...grown]).to.include(`${METRIC_PREFIX}${name}${SERIES_SUFFIXES[METRICS[name].kind] ?? ''}`);
+        });
+    });
+  });
+
+  it('adds series for a member that joins, and removes them when it leaves', async () => {
+    const cluster = new MetricsWatchingCluster(SEED);
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', 'c', 's0');
+    const memberUpRows = () =>
+      cluster
+        .node('n1')
+        .metrics.rows('concord_member_up')
+        .map(([, { peer }, up]) => `${peer} ${up}`);
+    expect(memberUpRows()).to.have.members(['n2 1', 'n3 1']);
+    cluster.join('n4');
+    await cluster.until(() => memberUpRows().includes('n4 1'), STEP_TIMEOUT_MS);
+    const client = await cluster.result(cluster.client('a'));
+    await cluster.result(client.command('member.leave', ['n4']));
+    await cluster.until(() => memberUpRows().length === 2, STEP_TIMEOUT_MS);
+    expect(memberUpRows()).to.have.members(['n2 1', 'n3 1']);
+  });
+});

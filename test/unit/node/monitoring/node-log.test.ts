@@ -1,0 +1,113 @@
+/** Tests a node's log output: levels, destinations, rotation, and a blocked or closed standard output. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { expect } from 'chai';
+import { openNodeLog } from '../../../../node/monitoring/log.js';
+import { validateLogDestination } from '../../../../node/monitoring/log-destination.js';
+import { until } from '../../../support/until.js';
+
+describe('node log output', () => {
+  let directory: string;
+  const read = (name: string) =>
+    fs.existsSync(join(directory, name)) ? fs.readFileSync(join(directory, name), 'utf8') : '';
+  const events = (name: string) => [...read(name).matchAll(/"msg":"(.*?)"/g)].map(([, event]) => event);
+
+  beforeEach(() => {
+    directory = fs.mkdtempSync(join(tmpdir(), 'node-log-'));
+  });
+  afterEach(() => fs.rmSync(directory, { recursive: true }));
+
+  for (const [log_level, expected] of [
+    ['info', ['role', 'peer down', 'internal error', 'audit']],
+    ['warn', ['peer down', 'internal error', 'audit']],
+    ['error', ['internal error', 'audit']],
+  ] as const)
+    it(`writes audit records, and events at level ${log_level} or above`, () => {
+      const log = openNodeLog(directory, 'n1', { log_level });
+      for (const event of ['role', 'peer down', 'internal error', 'audit']) log.event(event, {});
+      log.flush();
+      expect(events('node.log')).to.deep.equal(expected);
+    });
+
+  it('names the log_file setting in the error if the file cannot be opened', () => {
+    expect(() => openNodeLog(directory, 'n1', { log_file: join(directory, 'no/such.log') })).to.throw(
+      /such.log.*log_file/,
+    );
+  });
+
+  it('rejects a destination that is a directory, or is in a missing directory other than the data directory', () => {
+    const data = join(directory, 'data');
+    const missing = join(directory, 'no/such.log');
+    expect(() => validateLogDestination(tmpdir(), '/var/lib/concord')).to.throw(/is a directory/);
+    expect(() => validateLogDestination(missing, data)).to.throw(/create the directory/);
+    expect(() => openNodeLog(directory, 'n1', { log_file: missing })).to.throw(/create the directory/);
+    validateLogDestination(join(data, 'my.log'), data);
+  });
+
+  it('logs a warning to the old file if reopening the path fails', async () => {
+    const log = openNodeLog(directory, 'n1');
+    fs.renameSync(join(directory, 'node.log'), join(directory, 'node.log.1'));
+    fs.mkdirSync(join(directory, 'node.log'));
+    log.reopen();
+    await until('the warning is written', () => events('node.log.1').includes('log not reopened'));
+  });
+
+  it('writes to a new file after the old one was moved and the log reopened', async () => {
+    const log = openNodeLog(directory, 'n1');
+    log.event('before', {});
+    log.flush();
+    fs.renameSync(join(directory, 'node.log'), join(directory, 'node.log.1'));
+    log.reopen();
+    log.event('after', {});
+    await until('the new file has the line', () => events('node.log').length === 1);
+    expect(events('node.log.1')).to.deep.equal(['before']);
+  });
+
+  it('replaces the .old file when the file reaches its maximum size', async () => {
+    fs.writeFileSync(join(directory, 'node.log.old'), 'oldest\n');
+    fs.writeFileSync(join(directory, 'node.log'), 'older\n'.repeat(30));
+    openNodeLog(directory, 'n1', { log_file_bytes: 200 }).event('new', {});
+    await until('the line is written', () => events('node.log').length === 1);
+    expect(read('node.log')).not.to.contain('older');
+    expect(read('node.log.old')).to.equal('older\n'.repeat(30));
+  });
+
+  describe('in a child process @long', () => {
+    /** Spawns a process that runs the code `before`, opens the log, and then runs the code `body`. */
+    function spawnWithLog(body: string, before = '', settings = {}) {
+      const program = `
+        const { openNodeLog } = await import(${JSON.stringify(import.meta.resolve('../../../../node/monitoring/log.js'))});
+        ${before};
+        const log = openNodeLog(${JSON.stringify(directory)}, 'n1', ${JSON.stringify(settings)});
+        ${body}`;
+      return spawn(process.execPath, ['--input-type=module', '-e', program], { stdio: ['ignore', 'pipe', 'inherit'] });
+    }
+    const LOG_ONE_LINE = "log.event('starting', {}); log.flush()";
+
+    it('writes to standard output if that is the systemd journal', async () => {
+      const journal = `const { dev, ino } = (await import('node:fs')).fstatSync(1, { bigint: true });
+        process.env.JOURNAL_STREAM = dev + ':' + ino`;
+      expect(await text(spawnWithLog(LOG_ONE_LINE, journal).stdout)).to.contain('"msg":"starting"');
+      expect(fs.readdirSync(directory)).to.deep.equal([]);
+    });
+
+    it('writes to node.log if the systemd variables are only inherited', async () => {
+      const inherited = "Object.assign(process.env, { JOURNAL_STREAM: '8:1', SYSTEMD_EXEC_PID: process.ppid })";
+      expect(await text(spawnWithLog(LOG_ONE_LINE, inherited).stdout)).to.equal('');
+      expect(events('node.log')).to.deep.equal(['starting']);
+    });
+
+    for (const state of ['blocked', 'closed'])
+      it(`lets the process run and exit if standard output is ${state}`, async () => {
+        const flood = `setInterval(() => { for (let i = 0; i < 100; i++) log.event('x'.repeat(1000), {}); }, 10);
+          setTimeout(() => { log.flush(); process.exit(0); }, 900)`;
+        const child = spawnWithLog(flood, '', { log_file: 'stdout' });
+        if (state === 'closed') child.stdout.destroy();
+        expect(await once(child, 'exit')).to.deep.equal([0, null]);
+      });
+  });
+});

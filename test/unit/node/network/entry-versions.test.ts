@@ -1,0 +1,41 @@
+/** Tests which members block new features because they may run an older release. */
+import { expect } from 'chai';
+import { findOutdatedMember } from '../../../../node/network/entry-versions.js';
+
+describe('detection of members that run an older release', () => {
+  const outdated = (said: Record<string, number>, bootIds: Record<string, string>, ...votes: string[]) =>
+    findOutdatedMember(
+      ['n2', 'n3'],
+      { announced: new Map(Object.entries(said)), bootIds, relayed: new Map() },
+      2,
+      (id) => votes.includes(id),
+    );
+
+  it('reports an outdated non-voter, because any Raft group can move to it', () => {
+    expect(outdated({ n2: 2, n3: 1 }, {}, 'n2')).to.equal('n3');
+    expect(outdated({ n2: 2, n3: 2 }, {}, 'n2', 'n3')).to.equal('');
+  });
+
+  it('reports a member of unknown version only if it is a voter in the Raft group', () => {
+    expect(outdated({ n2: 2 }, {}, 'n2', 'n3')).to.equal('n3');
+    expect(outdated({ n2: 2 }, {}, 'n2')).to.equal('');
+  });
+
+  it('does not report a member whose boot ID an earlier process of this node recorded', () => {
+    expect(outdated({ n2: 2 }, { n3: '7-00cc' }, 'n2', 'n3')).to.equal('');
+    expect(outdated({ n2: 2, n3: 1 }, { n3: '7-00cc' }), 'unless the member was downgraded').to.equal('n3');
+  });
+
+  it('reports a member whose recorded boot ID predates the required version', () => {
+    const outdated = (start: string) =>
+      findOutdatedMember(['n3'], { announced: new Map(), bootIds: { n3: start }, relayed: new Map() }, 3, () => true);
+    expect([outdated('7-000000cc'), outdated('8-000000cc-3')]).to.deep.equal(['n3', '']);
+  });
+
+  it('accepts the version that other nodes report for a member, unless the member itself reported an older one', () => {
+    const relayed = new Map([['n3', 2]]);
+    const outdated = (said: [string, number][]) =>
+      findOutdatedMember(['n3'], { announced: new Map(said), bootIds: {}, relayed }, 2, () => true);
+    expect([outdated([]), outdated([['n3', 1]])]).to.deep.equal(['', 'n3']);
+  });
+});

@@ -1,0 +1,131 @@
+/** Tests how a node schedules requests fairly among its users. */
+import { expect } from 'chai';
+import { FairScheduler, UserShare } from '../../../../node/network/fair-scheduler.js';
+
+/** Maximum requests in flight for one user while other users are active. */
+const IN_FLIGHT_MAX = 64;
+
+describe('fair scheduling of requests among users', () => {
+  let now: number;
+  let greedy: UserShare;
+  let modest: UserShare;
+  let started: number;
+  let timers: { readonly at: number; readonly task: () => void }[];
+
+  beforeEach(() => {
+    now = 1000;
+    timers = [];
+    const after = (delay_ms: number, task: () => void) => {
+      timers.push({ at: now + delay_ms, task });
+      return { cancel() {} };
+    };
+    const scheduler = new FairScheduler({ now: () => now, after, defer: (task) => task() });
+    greedy = new UserShare(scheduler);
+    modest = new UserShare(scheduler);
+    started = 0;
+  });
+
+  function submit(count: number, bytes = 0): void {
+    for (let i = 0; i < count; i++)
+      if (greedy.tryAcquire(bytes)) started++;
+      else greedy.enqueue(bytes, () => ++started > 0);
+  }
+
+  function advance(ms: number): void {
+    for (const end = now + ms; now < end; ) {
+      now++;
+      for (const timer of timers.splice(0))
+        if (timer.at <= now) timer.task();
+        else timers.push(timer);
+    }
+  }
+
+  it('does not limit the only active user', () => {
+    submit(5000, 10_000);
+    expect(started).to.equal(5000);
+  });
+
+  it('limits a user while another user has a request in flight, however long that request takes', () => {
+    expect(modest.tryAcquire(0)).to.equal(true);
+    now += 60_000;
+    submit(5000);
+    expect(started).to.equal(IN_FLIGHT_MAX);
+    greedy.release(10, 0);
+    expect(started).to.equal(IN_FLIGHT_MAX + 10);
+  });
+
+  it('limits a user while another user was recently active', () => {
+    modest.tryAcquire(0);
+    modest.release(1, 0);
+    now += 50;
+    submit(100);
+    expect(started).to.equal(IN_FLIGHT_MAX);
+    now += 100;
+    greedy.release(1, 0);
+    expect(started, 'alone again').to.equal(100);
+  });
+
+  it('limits the bytes in flight, and runs an oversized request on its own', () => {
+    modest.tryAcquire(0);
+    submit(3, 300_000);
+    expect(started).to.equal(1);
+    greedy.release(1, 300_000);
+    expect(started).to.equal(2);
+  });
+
+  it("starts a user's requests in FIFO order, even if a later request would fit", () => {
+    modest.tryAcquire(0);
+    submit(IN_FLIGHT_MAX);
+    const order: string[] = [];
+    greedy.enqueue(0, () => order.push('first') > 0);
+    greedy.release(1, 0);
+    greedy.enqueue(0, () => order.push('second') > 0);
+    expect(greedy.tryAcquire(0), 'a new request does not overtake the second request').to.equal(false);
+    greedy.release(1, 0);
+    expect(order).to.deep.equal(['first', 'second']);
+  });
+
+  it('reserves no capacity for cancelled requests', () => {
+    modest.tryAcquire(0);
+    submit(IN_FLIGHT_MAX);
+    for (let i = 0; i < 10; i++) greedy.enqueue(0, () => false);
+    submit(1);
+    greedy.release(1, 0);
+    expect(started).to.equal(IN_FLIGHT_MAX + 1);
+  });
+
+  it("starts a request after a short delay even if the user's large request in flight never ends", () => {
+    modest.tryAcquire(0);
+    submit(1, 1_000_000);
+    submit(1);
+    expect(started).to.equal(1);
+    advance(60);
+    expect(started).to.equal(2);
+  });
+
+  it('does not delay a user with a light load because of their own stalled requests', () => {
+    modest.tryAcquire(0);
+    for (let i = 1; i <= 1000; i++) {
+      advance(1);
+      submit(1);
+      expect(started).to.equal(i);
+    }
+  });
+
+  it("grants only the guaranteed rate while none of the user's requests ends", () => {
+    modest.tryAcquire(0);
+    submit(5000);
+    advance(100);
+    expect(started).to.equal(11 * IN_FLIGHT_MAX);
+  });
+
+  it("grants nothing extra while the user's requests end faster than the guaranteed rate", () => {
+    modest.tryAcquire(0);
+    submit(50_000);
+    for (let i = 0; i < 100; i++) {
+      advance(1);
+      greedy.release(IN_FLIGHT_MAX / 2, 0);
+    }
+    expect(started).to.equal(IN_FLIGHT_MAX + (100 * IN_FLIGHT_MAX) / 2);
+  });
+});

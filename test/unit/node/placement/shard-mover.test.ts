@@ -1,0 +1,56 @@
+/**
+ * Tests that a shard's leader moves the shard to the nodes in the cluster map and reports completion, even when idle.
+ */
+import { expect } from 'chai';
+import { ShardMover } from '../../../../node/placement/shard-mover.js';
+import type { Configuration, Members } from '../../../../node/raft/types.js';
+import type { Replica } from '../../../../node/replicas/replica.js';
+import { ClusterMapFixture } from '../../../support/services/cluster-map-fixture.js';
+
+const configurationOf = (...voters: string[]): Configuration => ({ voters, outgoing: [], learners: [] });
+
+describe("shard move on the shard's leader", () => {
+  it('detects the committed final configuration by polling, and reports it until the cluster map records the move', () => {
+    const coordination = new ClusterMapFixture().bootstrap(1);
+    coordination.join('n4');
+    coordination.place(['s0', 1, ['n1', 'n2', 'n4'], '']);
+    let committed = configurationOf('n1', 'n2', 'n3');
+    const targets: Members[] = [];
+    const raft = {
+      id: 's0',
+      isLeader: true,
+      commit: 9,
+      log: { last: 9 },
+      configurationAt: () => committed,
+      setTargetMembers: (to: Members) => targets.push(to),
+    };
+    const reports: (readonly (readonly [string, number])[])[] = [];
+    const mover = new ShardMover({
+      self: 'n1',
+      now: () => 0,
+      map: () => coordination.map,
+      shards: () => [{ raft } as unknown as Replica],
+      timeInRole: () => 0,
+      canLead: () => true,
+      refreshMap: (done) => done(true),
+      reportSettled: (shards) => reports.push(shards),
+    });
+    /** Runs the mover only at its own deadline, as on a node with no other activity. */
+    const runAtDeadline = () => {
+      const due = mover.deadline();
+      if (due < Number.POSITIVE_INFINITY) mover.onIterationEnd(due);
+      return due;
+    };
+
+    runAtDeadline();
+    expect([targets.at(-1), reports]).to.deep.equal([{ voters: ['n1', 'n2', 'n4'], learners: [] }, []]);
+    committed = configurationOf('n1', 'n2', 'n4');
+    runAtDeadline();
+    expect(reports).to.deep.equal([[['s0', 2]]]);
+    runAtDeadline();
+    expect(reports, 'the first report may have been lost').to.have.length(2);
+    coordination.settle('s0', 2);
+    runAtDeadline();
+    expect([runAtDeadline(), reports.length]).to.deep.equal([Number.POSITIVE_INFINITY, 2]);
+  });
+});

@@ -1,0 +1,54 @@
+/** Tests when a leader logs the wall-clock time, and what the timestamp entry contains. */
+import { expect } from 'chai';
+import { decodeEntry } from '../../../../node/engine/log-entries.js';
+import { RULES_V3, RULES_V4 } from '../../../../node/engine/rules.js';
+import { TimestampProposer } from '../../../../node/replicas/timestamp-proposer.js';
+
+const NOON = 1_700_000_000_000;
+
+describe('timestamp proposer', () => {
+  let proposer: TimestampProposer;
+  const observe = (wall: number, spread = 0) => proposer.sample(1, { wall, spread, time: 0 }, 0);
+
+  beforeEach(() => {
+    proposer = new TimestampProposer();
+  });
+
+  it('detects a clock step if the clocks jump forward by a second', () => {
+    observe(NOON);
+    observe(NOON + 1000);
+    expect(proposer.hasJumped).to.equal(true);
+  });
+
+  it('detects no clock step if the time moves within the uncertainty range', () => {
+    observe(NOON - 50_000, 50_000);
+    observe(NOON);
+    expect(proposer.hasJumped).to.equal(false);
+  });
+
+  it('requests an entry before the next batch if only the clock uncertainty has changed', () => {
+    proposer.onProposed(observe(NOON));
+    expect([proposer.isEntryNeeded(observe(NOON)), proposer.isEntryNeeded(observe(NOON, 2000))]).to.deep.equal([
+      false,
+      true,
+    ]);
+  });
+
+  it('requests an immediate entry only if the clock uncertainty is smaller than the logged uncertainty', () => {
+    observe(NOON, 5000);
+    expect([0, 5000, 50_000].map((logged) => proposer.isUrgent(logged))).to.deep.equal([false, false, true]);
+  });
+
+  it('keeps the last clock uncertainty while the clocks disagree', () => {
+    observe(NOON, 5000);
+    expect(observe(0)).to.deep.equal({ wall: NOON, spread: 5000, time: 0 });
+  });
+
+  it('logs a time with an uncertainty as unknown until all members support entry version 4', () => {
+    const reading = observe(NOON, 5000);
+    expect([RULES_V3, RULES_V4].map((version) => decodeEntry(proposer.encodeEntry(reading, version)))).to.deep.equal([
+      { kind: 'date', wall: 0, isClockReset: false },
+      { kind: 'date', wall: NOON, isClockReset: false, spread: 5000 },
+    ]);
+  });
+});

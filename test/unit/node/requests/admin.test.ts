@@ -1,0 +1,296 @@
+/** Tests that a node responds to every admin request, whether the data comes from memory or from disk. */
+import { expect } from 'chai';
+import { encodeFirstCommandEntry } from '../../../../node/engine/log-entries.js';
+import { toProposal } from '../../../../node/replicas/replica.js';
+import { AdminHandler } from '../../../../node/requests/admin.js';
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
+import { commandEnvelope } from '../../../support/services/test-replica.js';
+
+interface LogRow {
+  readonly index: number;
+  readonly term: number;
+  readonly kind: string;
+  readonly session: number | null;
+  readonly command: string;
+  readonly bytes: number;
+  readonly on: string[];
+}
+
+describe('admin requests', () => {
+  let env: GroupsFixture;
+  let client: RecordingClient;
+  let admins: Map<string, AdminHandler>;
+  let diskReads: number;
+  /** First indexes of the entry batches that the Raft log compacts before they can be read. */
+  let compactedIndexes: Set<number>;
+  let checkpoint: number;
+  let correlation: number;
+
+  function startCluster(ids: readonly string[], log_cache_bytes_max?: number): void {
+    env = new GroupsFixture(ids, log_cache_bytes_max === undefined ? {} : { log_cache_bytes_max });
+    admins = new Map(ids.map((self) => [self, createAdmin(self)]));
+    env.onIteration = () => {
+      for (const handler of admins.values()) handler.checkTransfers(env.now);
+    };
+    client = new RecordingClient();
+    diskReads = 0;
+    compactedIndexes = new Set();
+    checkpoint = 0;
+    correlation = 0;
+    env.makeLeader('n1', 's0');
+    env.makeLeader('n1', 'c');
+  }
+
+  function createAdmin(self: string): AdminHandler {
+    return new AdminHandler({
+      handleInvitation: () => {},
+      handleCertificate: () => {},
+      handleBackup: () => {},
+      compare: () => {},
+      skip: () => {},
+      reportException: (_, error) => {
+        throw error;
+      },
+      self,
+      now: () => env.now,
+      replica: (group) => env.node(self).replica(group),
+      notLeaderError: (replica) => env.notLeaderError(replica),
+      loadBatch: (run, done) => {
+        diskReads++;
+        done(compactedIndexes.has(run.first) ? null : (run.location as Buffer));
+      },
+      checkpointIndex: () => checkpoint,
+      status: () => ({ node: self }),
+      sessions: () => ['rows'],
+      metrics: (pattern) => [[`metric ${pattern}`, {}, 1]],
+      ring: (name) => ({ name }),
+      handleCache: (word, argument, _, done) => done({ word, ...argument }),
+      handleFiles: () => {
+        throw new Error('unexpected admin request for files');
+      },
+      wake: () => {},
+    });
+  }
+
+  beforeEach(() => startCluster(['n1', 'n2', 'n3']));
+
+  function sendRequest(
+    requestName: string,
+    argument: unknown = null,
+    options: { node?: string; deadline_ms?: number } = {},
+  ): number {
+    const { node = 'n1', deadline_ms = 1000 } = options;
+    admins
+      .get(node)
+      ?.handle(client, { kind: 'admin', correlation: ++correlation, deadline_ms, word: requestName, argument });
+    env.runUntilIdle();
+    return correlation;
+  }
+
+  function responseTo(requestId: number): unknown {
+    return client.outcomes[requestId];
+  }
+
+  function errorTextOf(requestId: number): string {
+    const failure = client.failure(requestId);
+    return `${failure?.code}: ${failure?.message}`;
+  }
+
+  it('rejects an unknown request or an invalid argument, and states the reason', () => {
+    expect(errorTextOf(sendRequest('dance'))).to.equal('UNKNOWN_COMMAND: unknown admin request dance');
+    expect(errorTextOf(sendRequest('log', { group: 's9', count: 1 }))).to.equal(
+      'NO_SUCH_GROUP: this node has no Raft group s9',
+    );
+    for (const argument of [null, 7, [], { group: 's0' }, { group: 's0', count: -1 }, { group: 5, count: 1 }])
+      expect(errorTextOf(sendRequest('log', argument)), JSON.stringify(argument)).to.match(/^INVALID: log: /);
+    expect(errorTextOf(sendRequest('transfer', { group: 's0' }))).to.match(/^INVALID: transfer: /);
+  });
+
+  it('serves `status` on any node, but `sessions` only on the leader of the coordination group', () => {
+    expect(responseTo(sendRequest('status', null, { node: 'n2' }))).to.deep.equal({ node: 'n2' });
+    expect(responseTo(sendRequest('sessions'))).to.deep.equal(['rows']);
+    expect(responseTo(sendRequest('sessions', null, { node: 'n2' }))).to.equal('NOT_LEADER');
+  });
+
+  it('accepts a queue name for `ring`, and defaults to all members', () => {
+    expect(responseTo(sendRequest('ring', { name: 'jobs' }, { node: 'n3' }))).to.deep.equal({ name: 'jobs' });
+    expect(responseTo(sendRequest('ring'))).to.deep.equal({ name: '' });
+    expect(errorTextOf(sendRequest('ring', { name: 5 }))).to.match(/^INVALID: ring: /);
+  });
+
+  it('accepts a pattern for `metrics`, and defaults to all metrics', () => {
+    expect(responseTo(sendRequest('metrics', { pattern: 'disk_*' }, { node: 'n3' }))).to.deep.equal([
+      ['metric disk_*', {}, 1],
+    ]);
+    expect(responseTo(sendRequest('metrics', {}))).to.deep.equal([['metric ', {}, 1]]);
+    expect(responseTo(sendRequest('metrics'))).to.deep.equal([['metric ', {}, 1]]);
+    for (const pattern of [7, 'x'.repeat(256), ['a']])
+      expect(errorTextOf(sendRequest('metrics', { pattern })), `${pattern}`).to.match(/^INVALID: metrics: /);
+  });
+
+  describe('the `log` request', () => {
+    let session: number;
+    /** Index of the no-op entry that began the current term. */
+    let noopIndex: number;
+
+    function appendEntries(): void {
+      noopIndex = env.replica('n1', 's0').raft.log.last;
+      session = env.openSession('n1');
+      for (let lane = 1; lane <= 5; lane++) {
+        const body = encode('x'.repeat(100 * lane));
+        const entry = encodeFirstCommandEntry(session, commandEnvelope('s0', session, lane, 'queue.enqueue', [body]));
+        env.replica('n1', 's0').propose(toProposal(entry), null);
+        env.runUntilIdle();
+      }
+      env.advance(200);
+    }
+
+    const readLog = (argument: object, node = 'n1') =>
+      responseTo(sendRequest('log', { group: 's0', ...argument }, { node })) as LogRow[];
+    /** Returns the indexes of the listed log entries, relative to the term's no-op entry. */
+    const listIndexes = (count: number, from?: number) =>
+      readLog(from === undefined ? { count } : { count, from: noopIndex + from }).map(({ index }) => index - noopIndex);
+
+    it('lists the last log entries, or the entries from a given index', () => {
+      appendEntries();
+      expect(listIndexes(6)).to.deep.equal([0, 1, 2, 3, 4, 5]);
+      expect(listIndexes(2)).to.deep.equal([4, 5]);
+      expect(listIndexes(2, 3)).to.deep.equal([3, 4]);
+      expect(listIndexes(9, 5)).to.deep.equal([5]);
+      expect(listIndexes(9, 6)).to.deep.equal([]);
+      expect(listIndexes(0)).to.deep.equal([]);
+      expect(readLog({ count: 1000 })).to.have.length(noopIndex + 5);
+      expect(readLog({ count: 1, from: 0 })[0]?.index).to.equal(1);
+    });
+
+    it('describes each entry and lists the nodes on which the leader knows it to be durable', () => {
+      appendEntries();
+      const [first, second] = readLog({ count: 6 });
+      const { term } = env.replica('n1', 's0').raft;
+      expect(first).to.deep.include({
+        index: noopIndex,
+        term,
+        kind: 'noop',
+        session: null,
+        bytes: 0,
+        on: ['n1', 'n2', 'n3'],
+      });
+      expect(second).to.deep.include({ index: noopIndex + 1, term, kind: 'command', session });
+      expect(second?.command).to.contain('enqueue');
+      env.stalled.add('n2/s0');
+      env.replica('n1', 's0').propose(toProposal(Buffer.from([20])), null);
+      env.runUntilIdle();
+      expect(readLog({ count: 1 })[0]?.on).to.deep.equal(['n1', 'n3']);
+    });
+
+    it('lists only the follower itself as holding an entry when sent to a follower', () => {
+      appendEntries();
+      expect(readLog({ count: 1 }, 'n2')[0]?.on).to.deep.equal(['n2']);
+    });
+
+    it('reads entries from disk if they are no longer cached in memory', () => {
+      appendEntries();
+      const fromMemory = readLog({ count: 100 });
+      expect(diskReads).to.equal(0);
+      startCluster(['n1', 'n2', 'n3'], 0);
+      appendEntries();
+      const fromDisk = readLog({ count: 100 });
+      expect(diskReads).to.be.above(3);
+      const summarize = (rows: LogRow[]) =>
+        rows.map(({ index, kind, command, bytes }) => ({ index, kind, command, bytes }));
+      expect(summarize(fromDisk)).to.deep.equal(summarize(fromMemory));
+    });
+
+    it('reports the compacted entries and the checkpoint that replaces them', () => {
+      appendEntries();
+      const { raft } = env.replica('n1', 's0');
+      checkpoint = noopIndex + 3;
+      raft.compact(noopIndex + 2, checkpoint);
+      const [compactedRow, ...remainingRows] = readLog({ count: 1000 });
+      expect(compactedRow).to.deep.equal({
+        index: noopIndex + 2,
+        term: raft.term,
+        kind: 'released',
+        session: null,
+        command: `entries up to ${noopIndex + 2} were compacted; the checkpoint at ${noopIndex + 3} replaces them`,
+        bytes: 0,
+        on: [],
+      });
+      expect(remainingRows.map(({ index }) => index - noopIndex)).to.deep.equal([3, 4, 5]);
+      // A request for a few entries inside the compacted range returns the first entries that still exist.
+      expect(listIndexes(2, 1)).to.deep.equal([2, 3, 4]);
+      expect(listIndexes(2, 3)).to.deep.equal([3, 4]);
+      expect(listIndexes(3)).to.deep.equal([3, 4, 5]);
+    });
+
+    it('responds even if entries are compacted while they are being read', () => {
+      startCluster(['n1', 'n2', 'n3'], 0);
+      appendEntries();
+      const { raft } = env.replica('n1', 's0');
+      for (let index = noopIndex; index <= noopIndex + 2; index++) compactedIndexes.add(index);
+      expect(readLog({ count: 6 }).map(({ index, kind }) => [index - noopIndex, kind])).to.deep.equal(
+        [3, 4, 5].map((index) => [index, 'command']),
+      );
+      raft.compact(noopIndex + 2, noopIndex + 2);
+      checkpoint = noopIndex + 2;
+      expect(readLog({ count: 6 }).map(({ kind }) => kind)).to.deep.equal([
+        'released',
+        'command',
+        'command',
+        'command',
+      ]);
+    });
+
+    it('returns at most 500 entries per response', () => {
+      for (let i = 0; i < 600; i++) env.replica('n1', 's0').propose(toProposal(Buffer.from([20])), null);
+      env.runUntilIdle();
+      const rows = readLog({ count: 2 ** 40 });
+      expect([rows.length, rows.at(-1)?.index]).to.deep.equal([500, env.replica('n1', 's0').raft.log.last]);
+    });
+  });
+
+  describe('the `transfer` request', () => {
+    const transfer = (to: string, options: { node?: string; deadline_ms?: number; group?: string } = {}) =>
+      sendRequest('transfer', { group: options.group ?? 's0', to }, options);
+
+    it('responds once the target is leader, and transfers leadership of only the named Raft group', () => {
+      const term = env.replica('n1', 's0').raft.term;
+      const requestId = transfer('n2');
+      expect(responseTo(requestId)).to.deep.equal({ group: 's0', from: 'n1', to: 'n2', term: term + 1 });
+      expect(env.replica('n2', 's0').raft.isLeader).to.equal(true);
+      expect(env.replica('n1', 'c').raft.isLeader).to.equal(true);
+    });
+
+    it('rejects a request to a follower, a target that is the leader or unknown, and a concurrent transfer', () => {
+      expect(errorTextOf(transfer('n2', { node: 'n2' }))).to.match(/^NOT_LEADER: n1/);
+      expect(errorTextOf(transfer('n1'))).to.match(/^ALREADY: n1/);
+      expect(errorTextOf(transfer('n9'))).to.match(/^TRANSFER_FAILED: n9 cannot lead s0 now/);
+      expect(errorTextOf(transfer('n2', { group: 's9' }))).to.match(/^NO_SUCH_GROUP/);
+      env.unreachable.add('n2/s0');
+      const first = transfer('n2');
+      expect(errorTextOf(transfer('n3'))).to.match(/^TRANSFER_FAILED/);
+      expect(responseTo(first)).to.equal(undefined);
+    });
+
+    it('fails if the target does not become leader in time, and the old leader keeps leading', () => {
+      env.unreachable.add('n2/s0');
+      const requestId = transfer('n2', { deadline_ms: 300 });
+      expect(admins.get('n1')?.deadline()).to.equal(env.now + 300);
+      env.advance(290);
+      expect(responseTo(requestId)).to.equal(undefined);
+      env.advance(20);
+      expect(errorTextOf(requestId)).to.match(/^TRANSFER_FAILED: n2 did not become leader of s0 in time/);
+      expect(admins.get('n1')?.deadline()).to.equal(Number.POSITIVE_INFINITY);
+      env.advance(1000);
+      expect(env.replica('n1', 's0').raft.isLeader).to.equal(true);
+    });
+
+    it('fails after the maximum duration of a leadership transfer, even if the client deadline is longer', () => {
+      env.unreachable.add('n2/s0');
+      const requestId = transfer('n2', { deadline_ms: 4_000_000_000 });
+      env.advance(10_000);
+      expect(responseTo(requestId)).to.equal('TRANSFER_FAILED');
+    });
+  });
+});

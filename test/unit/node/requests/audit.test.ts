@@ -1,0 +1,158 @@
+/** Tests the audit log: which requests are logged, what a line contains, and its rate limits. */
+import { expect } from 'chai';
+import { FAULT_COMMANDS } from '../../../../node/faults/injection.js';
+import type { Client } from '../../../../node/network/client.js';
+import { type AuditLine, AuditLog } from '../../../../node/requests/audit.js';
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { ConcordError } from '../../../../protocol/errors.js';
+import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
+import { hashSecret } from '../../../../protocol/secrets/secret.js';
+import { type Envelope, encodeEnvelope } from '../../../../protocol/wire/envelope.js';
+import type { Message } from '../../../../protocol/wire/messages.js';
+import { FakeEnv } from '../../../support/client/fake-env.js';
+
+const ADDRESS = '127.0.0.1:5000';
+const SECRET_RANDOM_PART = 'R'.repeat(43);
+const SECRET = `bob@concord/${SECRET_RANDOM_PART}`;
+const CLIENT = { number: 1, user: 'ann', address: ADDRESS, respond() {} } as unknown as Client;
+const SUCCESS_RESPONSE: Message = { kind: 'answer', correlation: 1, value: null };
+const FORBIDDEN = new ConcordError('FORBIDDEN');
+
+function createEnvelope(name: OperationName, argument: unknown, resourceName = ''): Envelope {
+  const header = { group: 'c', session: 7, lane: 1, confirmed: 0, deadline_ms: 1, fence: '', principal: 'ann' };
+  return { ...header, name: resourceName, operation: OPERATIONS[name].number, body: encode(argument) };
+}
+
+const createAdminRequest = (requestName: string, argument: unknown = {}): Message => ({
+  kind: 'admin',
+  correlation: 1,
+  deadline_ms: 1,
+  word: requestName,
+  argument,
+});
+const createFailure = (code: string, definite: boolean): Message => ({
+  kind: 'failure',
+  correlation: 1,
+  code,
+  message: '',
+  definite,
+  details: {},
+});
+
+describe('the audit log', () => {
+  let env: FakeEnv;
+  let lines: AuditLine[];
+  let audit: AuditLog;
+
+  beforeEach(() => {
+    env = new FakeEnv();
+    lines = [];
+    audit = new AuditLog(env.scheduler, (_, line) => lines.push(line));
+  });
+
+  it('covers every operation that can require the `operate` permission', () => {
+    // Also finds a permission that depends on the argument, which the audit log cannot derive automatically.
+    const names = Object.keys(OPERATIONS) as OperationName[];
+    const privileged = names.filter((name) => {
+      const { needs } = OPERATIONS[name];
+      return [[], ['cache:n1', 10_000]].some((argument) => {
+        try {
+          return needs(encode(argument), 'cache').some((need) => 'level' in need && need.level === 'operate');
+        } catch {
+          return false;
+        }
+      });
+    });
+    expect(privileged).to.include.members(['user.set', 'user.page', 'member.leave', 'lock.revoke', 'session.open']);
+    for (const name of privileged)
+      audit.logRejection(
+        CLIENT,
+        { kind: 'command', correlation: 1, envelope: encodeEnvelope(createEnvelope(name, [])) },
+        FORBIDDEN,
+      );
+    expect(lines.map(({ action }) => action)).to.deep.equal(privileged);
+    lines.length = 0;
+    for (const name of privileged) audit.watchCommand(CLIENT, createEnvelope(name, [])).respond(SUCCESS_RESPONSE);
+    const routine = privileged.filter((name) => !lines.some(({ action }) => action === name));
+    expect(routine).to.have.members(['session.open', 'file.holds']);
+  });
+
+  it('covers admin requests that change something, but not monitoring', () => {
+    const requestNames = [
+      ...FAULT_COMMANDS.filter((requestName) => requestName !== 'faults'),
+      'transfer',
+      'skip',
+      'compare',
+      'invited',
+    ];
+    for (const requestName of [...requestNames, 'status', 'metrics', 'faults', 'cache'])
+      audit.watch(CLIENT, createAdminRequest(requestName)).respond(SUCCESS_RESPONSE);
+    expect(lines.map(({ action }) => action)).to.deep.equal(requestNames);
+  });
+
+  it('logs the start of a backup, but not the requests that read its data', () => {
+    for (const argument of [{ group: 's0' }, { reading: 1 }])
+      audit.watch(CLIENT, createAdminRequest('backup', argument)).respond(SUCCESS_RESPONSE);
+    expect(lines.map(({ action, target }) => [action, target])).to.deep.equal([['backup', 's0']]);
+  });
+
+  it('does not audit ordinary commands, or a client that closes its own session', () => {
+    expect(audit.watchCommand(CLIENT, createEnvelope('queue.enqueue', [Buffer.from('1')]))).to.equal(CLIENT);
+    expect(audit.watchCommand(CLIENT, createEnvelope('session.close', [7]))).to.equal(CLIENT);
+    expect(audit.watchCommand(CLIENT, createEnvelope('session.close', [8]))).not.to.equal(CLIENT);
+  });
+
+  it('logs a retried command once', () => {
+    for (const response of [createFailure('NOT_LEADER', true), SUCCESS_RESPONSE, SUCCESS_RESPONSE])
+      audit.watchCommand(CLIENT, createEnvelope('queue.clear', ['dead', 0], 'jobs')).respond(response);
+    const expectedFields = { action: 'queue.clear', target: 'jobs', detail: 'jobs: purge dead', request: 'c/7/1' };
+    expect(lines).to.deep.equal([{ user: 'ann', address: ADDRESS, ...expectedFields, outcome: 'ok', suppressed: 0 }]);
+  });
+
+  it('logs an indefinite error as an unknown outcome', () => {
+    audit.watchCommand(CLIENT, createEnvelope('lock.revoke', ['k', 0])).respond(createFailure('NOT_LEADER', false));
+    expect(lines.map(({ outcome }) => outcome)).to.deep.equal(['unknown']);
+  });
+
+  it('never logs a secret, hash or private key', () => {
+    const hash = hashSecret(SECRET);
+    audit.watchCommand(CLIENT, createEnvelope('user.set', [SECRET, null, 1, hash, 0])).respond(SUCCESS_RESPONSE);
+    audit
+      .watch(
+        CLIENT,
+        createAdminRequest('certificate', {
+          cert: SECRET_RANDOM_PART,
+          key: SECRET_RANDOM_PART,
+          ca: SECRET_RANDOM_PART,
+        }),
+      )
+      .respond(SUCCESS_RESPONSE);
+    for (const credential of [SECRET, SECRET_RANDOM_PART])
+      audit.logFailedLogin(ADDRESS, Buffer.from(credential), new ConcordError('LOGIN_FAILED'));
+    expect(lines.map(({ user }) => user)).to.deep.equal(['ann', 'ann', 'bob', null]);
+    for (const sensitive of [SECRET_RANDOM_PART, hash.toString('hex'), hash.toString('base64'), String([...hash])])
+      expect(JSON.stringify(lines)).not.to.include(sensitive);
+  });
+
+  it('limits login failures per host, and logs how many it suppressed', async () => {
+    const fail = (address: string) =>
+      audit.logFailedLogin(address, Buffer.from(SECRET), new ConcordError('LOGIN_FAILED'));
+    for (let port = 1; port <= 100; port++) fail(`127.0.0.1:${port}`);
+    fail('127.0.0.2:1');
+    expect(lines).to.have.length(11);
+    await env.pass(11_000);
+    expect(lines.at(-1)).to.include({ action: 'login', outcome: 'suppressed', suppressed: 90 });
+    fail(ADDRESS);
+    expect(lines).to.have.length(13);
+  });
+
+  it('rate-limits log lines for forbidden actions, but never for successful actions', () => {
+    for (let i = 0; i < 150; i++) audit.logRejection(CLIENT, createAdminRequest('fill'), FORBIDDEN);
+    audit.watch(CLIENT, createAdminRequest('heal')).respond(SUCCESS_RESPONSE);
+    audit.close();
+    expect(lines.slice(100).map(({ outcome, suppressed }) => [outcome, suppressed])).to.deep.equal([
+      ['ok', 0],
+      ['suppressed', 50],
+    ]);
+  });
+});

@@ -1,0 +1,328 @@
+/**
+ * Tests how a node proposes client commands: immediate rejections, parking until the session is known, and deadlines.
+ */
+import { expect } from 'chai';
+import type { Replica } from '../../../../node/replicas/replica.js';
+import { CommandHandler } from '../../../../node/requests/commands.js';
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { ErrorCode } from '../../../../protocol/errors.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
+import { TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
+import { encodeEnvelope } from '../../../../protocol/wire/envelope.js';
+import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
+import { commandEnvelope, encodeArgument, responseOf } from '../../../support/services/test-replica.js';
+
+const BODY = Buffer.from([1]);
+
+describe('command submission', () => {
+  let env: GroupsFixture;
+  let commands: CommandHandler;
+  let client: RecordingClient;
+  let isDiskFull: boolean;
+  let correlation: number;
+
+  // n1 leads shard s0. Group `c` is led by n2, or by n1 in a single-node cluster.
+  function startCluster(ids: readonly string[]): void {
+    env = new GroupsFixture(ids);
+    env.makeLeader('n1', 's0');
+    env.makeLeader(ids[1] ?? 'n1', 'c');
+    const groups = env.node('n1');
+    commands = new CommandHandler(
+      {
+        now: () => env.now,
+        notLeader: (replica) => env.notLeaderError(replica),
+        lacksSpace: () => isDiskFull,
+        verify: () => false,
+      },
+      groups,
+    );
+    env.onIteration = () => commands.retry();
+  }
+
+  beforeEach(() => {
+    client = new RecordingClient();
+    isDiskFull = false;
+    correlation = 0;
+    startCluster(['n1', 'n2', 'n3']);
+  });
+
+  /** Sends a command to n1 and returns its correlation ID. */
+  function send<N extends OperationName>(
+    session: number,
+    lane: number,
+    name: N,
+    argument: ArgumentOf<N>,
+    options: { group?: string; deadline_ms?: number; name?: string } = {},
+  ): number {
+    const { group = 's0', deadline_ms = 5000, name: resourceName = '' } = options;
+    const header = { group, session, lane, confirmed: 0, deadline_ms, name: resourceName, fence: '', principal: '' };
+    const envelope = encodeEnvelope({
+      ...header,
+      operation: OPERATIONS[name].number,
+      body: encodeArgument(name, argument),
+    });
+    commands.submit(client, { kind: 'command', correlation: ++correlation, envelope });
+    env.runUntilIdle();
+    return correlation;
+  }
+
+  const enqueue = (session: number, lane: number, options: { group?: string; deadline_ms?: number } = {}) =>
+    send(session, lane, 'queue.enqueue', [BODY], options);
+
+  /** Opens a session that n1 does not know, because n1's replica of `c` is partitioned until `catchUp`. */
+  function openUnknownSession(): number {
+    env.unreachable.add('n1/c');
+    return env.openSession('n2');
+  }
+
+  function catchUp(): void {
+    env.unreachable.delete('n1/c');
+    env.runUntil(() => commands.parkedCount === 0);
+  }
+
+  function responseTo(correlationId: number): unknown {
+    return client.outcomes[correlationId];
+  }
+
+  function expectDefiniteError(correlationId: number, code: ErrorCode): void {
+    expect(responseTo(correlationId)).to.equal(code);
+    expect(client.failure(correlationId)?.definite, 'the error is definite').to.equal(true);
+  }
+
+  it('replaces a command whose argument is out of range with lane.void, so that later commands run', () => {
+    const session = env.openSession('n2');
+    env.advance(200);
+    const schedule = (lane: number, priority: number, cron: string) =>
+      send(session, lane, 'queue.schedule', ['a', BODY, priority, cron, '', cron === '' ? 1000 : 0, false]);
+    const sent = [enqueue(session, 1), schedule(2, 10, ''), schedule(3, 4, '0 0 30 2 *'), enqueue(session, 4)];
+    const retries = [schedule(2, 10, ''), schedule(1, 10, '')];
+    env.advance(200);
+    expect(sent.map(responseTo)).to.deep.equal([1, 'INVALID', 'INVALID', 2]);
+    expect(retries.map(responseTo), 'a command that has run keeps its response').to.deep.equal(['INVALID', 1]);
+    const schedules = OPERATIONS['queue.schedules'].number;
+    expect(responseOf(env.replica('n1', 's0').machine.read(schedules, encode(['', 10])))).to.deep.equal([]);
+  });
+
+  it('executes commands and responds with their results', () => {
+    const session = env.openSession('n2');
+    env.advance(200);
+    expect(responseTo(enqueue(session, 1))).to.equal(1);
+    expect(responseTo(enqueue(session, 2))).to.equal(2);
+  });
+
+  it('delays lane.confirm to batch it with the next command, and proposes it alone after 10 ms', () => {
+    const session = env.openSession('n2');
+    env.advance(200);
+    enqueue(session, 1);
+    const { log } = (env.node('n1').replica('s0') as Replica).raft;
+    const before = log.last;
+    const held = send(session, 2, 'lane.confirm', [[]]);
+    expect([log.last, responseTo(held)]).to.deep.equal([before, undefined]);
+    enqueue(session, 3);
+    expect(log.batchAt(log.last)).to.include({ first: before + 1, count: 2 });
+    const alone = send(session, 4, 'lane.confirm', [[]]);
+    expect(commands.deadline() - env.now).to.be.within(0, 10);
+    env.advance(20);
+    expect([held, alone].map(responseTo)).to.deep.equal([null, null]);
+  });
+
+  it('rejects a malformed envelope with INVALID, and a command for an unknown Raft group with NO_SUCH_GROUP', () => {
+    commands.submit(client, { kind: 'command', correlation: 7, envelope: Buffer.from('nonsense') });
+    expectDefiniteError(7, 'INVALID');
+    expectDefiniteError(enqueue(1, 1, { group: 's9' }), 'NO_SUCH_GROUP');
+  });
+
+  it("rejects a command on a follower with NOT_LEADER and the leader's address", () => {
+    const rejected = send(0, 0, 'session.open', ['x', 1000], { group: 'c' });
+    expectDefiniteError(rejected, 'NOT_LEADER');
+    expect(client.failure(rejected)?.details).to.deep.equal({ leader: 'n2', address: 'n2:1' });
+  });
+
+  it('proposes line.take only if the session of its backup replica is known, so that its expiry can be detected', () => {
+    const [cache, backup] = [env.openSession('n2'), env.openSession('n2')];
+    env.advance(200);
+    const withUnknownBackup = send(cache, 1, 'line.take', [TAKE_MODE.X, 1_000_000], { name: 'city', deadline_ms: 50 });
+    env.advance(60);
+    expectDefiniteError(withUnknownBackup, 'DEADLINE');
+    const taken = responseTo(send(cache, 1, 'line.take', [TAKE_MODE.X, backup], { name: 'city' }));
+    expect((taken as unknown[])[3]).to.equal(backup);
+  });
+
+  it('rejects a command of an expired session with an indefinite SESSION_EXPIRED error', () => {
+    const session = env.openSession('n2');
+    env.advance(30_000);
+    expect(env.node('n1').sessions.isOpen(session)).to.equal(false);
+    expect(client.failure(enqueue(session, 1))).to.include({ code: 'SESSION_EXPIRED', definite: false });
+  });
+
+  describe('session that the node does not know yet', () => {
+    it('parks commands until the session is known, then runs them in sequence order', () => {
+      const session = openUnknownSession();
+      const sent = [1, 2, 3].map((lane) => enqueue(session, lane));
+      expect([client.outcomes, commands.parkedCount]).to.deep.equal([{}, 3]);
+      catchUp();
+      expect(sent.map((id) => client.outcomes[id])).to.deep.equal([1, 2, 3]);
+    });
+
+    it('copies parked commands, so that reusing the receive buffer does not change them', () => {
+      const session = openUnknownSession();
+      const sent = [1, 2].map((lane) => {
+        const chunk = commandEnvelope('s0', session, lane, 'queue.enqueue', [Buffer.from([lane])]);
+        commands.submit(client, { kind: 'command', correlation: ++correlation, envelope: chunk });
+        chunk.fill(0xff);
+        return correlation;
+      });
+      catchUp();
+      expect(sent.map(responseTo)).to.deep.equal([1, 2]);
+      // Without this pause, the next command would be delayed briefly to be batched with another.
+      env.advance(10);
+      const taken = [3, 4].map((lane) => responseTo(send(session, lane, 'queue.dequeue', [0])));
+      expect(taken).to.deep.equal([
+        [1, Buffer.from([1])],
+        [2, Buffer.from([2])],
+      ]);
+    });
+
+    it('rejects a parked command with DEADLINE if the session is still unknown at the deadline', () => {
+      const session = openUnknownSession();
+      const [short, long] = [enqueue(session, 1, { deadline_ms: 50 }), enqueue(session, 2, { deadline_ms: 100_000 })];
+      expect(commands.deadline()).to.equal(env.now + 50);
+      env.advance(40);
+      expect(client.outcomes).to.deep.equal({});
+      env.advance(20);
+      expectDefiniteError(short, 'DEADLINE');
+      expect([client.outcomes[long], commands.parkedCount]).to.deep.equal([undefined, 1]);
+    });
+
+    it('rejects a parked command with DEADLINE if the session becomes known only after the deadline', () => {
+      const session = openUnknownSession();
+      const late = enqueue(session, 1, { deadline_ms: 50 });
+      env.onIteration = () => {};
+      env.unreachable.delete('n1/c');
+      env.runUntil(() => env.node('n1').sessions.isOpen(session));
+      env.advance(100);
+      env.onIteration = () => commands.retry();
+      env.runUntilIdle();
+      expectDefiniteError(late, 'DEADLINE');
+      expect(env.replica('n1', 's0').machine.hasLane(session)).to.equal(false);
+    });
+
+    it('rejects parked commands immediately when the node loses leadership', () => {
+      const session = openUnknownSession();
+      const parked = enqueue(session, 1, { deadline_ms: 100_000 });
+      const { raft } = env.replica('n1', 's0');
+      raft.transferLeadership('n3', env.now);
+      env.runUntil(() => raft.leader === 'n3');
+      expect(responseTo(parked)).to.be.oneOf(['NOT_LEADER', 'NO_LEADER']);
+    });
+
+    it('rejects commands with OVERLOADED once the parked commands exceed the count or byte limit', () => {
+      const session = openUnknownSession();
+      env.onIteration = () => {};
+      const sendUntilOverloaded = (body: Buffer) => {
+        const envelope = encodeEnvelope({
+          ...{ group: 's0', session, lane: 1, confirmed: 0, deadline_ms: 5000, name: '', fence: '', principal: '' },
+          operation: OPERATIONS['queue.enqueue'].number,
+          body: encode([body]),
+        });
+        let sent = 0;
+        while (client.responses.length === 0 && sent < 1_000_000)
+          commands.submit(client, { kind: 'command', correlation: ++sent, envelope });
+        expectDefiniteError(sent, 'OVERLOADED');
+        return sent;
+      };
+      expect(sendUntilOverloaded(BODY)).to.equal(16_385);
+      expect(commands.parkedCount).to.equal(16_384);
+      env.advance(5000);
+      commands.retry();
+      expect([commands.parkedCount, commands.parkedBytes]).to.deep.equal([0, 0]);
+      client.responses.length = 0;
+      expect(sendUntilOverloaded(Buffer.alloc(900_000)), 'byte limit of 64 MiB').to.equal(75);
+    });
+  });
+
+  it('fails in-flight commands immediately with an indefinite error when the node loses leadership', () => {
+    const session = env.openSession('n2');
+    env.advance(200);
+    enqueue(session, 1);
+    for (const id of ['n2', 'n3']) env.stalled.add(`${id}/s0`);
+    const lost = enqueue(session, 2);
+    expect(responseTo(lost)).to.equal(undefined);
+    env.replica('n1', 's0').raft.resign('for the test', env.now);
+    env.runUntilIdle();
+    expect(client.failure(lost)).to.include({ code: 'NO_LEADER', definite: false });
+    const after = enqueue(session, 3);
+    expect(client.failure(after)).to.include({ code: 'NO_LEADER', definite: true });
+  });
+
+  it('rejects commands that need disk space with NO_SPACE on a full disk, and runs other commands', () => {
+    const session = env.openSession('n2');
+    env.advance(200);
+    enqueue(session, 1);
+    isDiskFull = true;
+    expectDefiniteError(enqueue(session, 2), 'NO_SPACE');
+    expect((responseTo(send(session, 2, 'queue.dequeue', [0])) as unknown[])[0]).to.equal(1);
+    const acknowledge = (lane: number, ...followUps: [string, Buffer, number, number][]) =>
+      send(session, lane, 'queue.ack', [[[1, 1]], followUps]);
+    expectDefiniteError(acknowledge(3, ['', BODY, 0, 4]), 'NO_SPACE');
+    expect(responseTo(acknowledge(3)), 'a plain ack only frees space').to.deep.equal([[1, 1]]);
+    isDiskFull = false;
+    expect(responseTo(enqueue(session, 4))).to.equal(2);
+  });
+
+  it('announces a proposed cache command to the replica before it is applied, but not a rejected one', () => {
+    const session = env.openSession('n2');
+    env.advance(200);
+    const announced: string[] = [];
+    const replica = env.node('n1').replica('s0');
+    if (replica !== undefined) replica.recallLinesEarly = ({ name }) => void announced.push(name);
+    send(session, 1, 'line.take', [TAKE_MODE.X, 0], { name: 'proposed' });
+    isDiskFull = true;
+    expectDefiniteError(send(session, 2, 'line.write', [BODY, 0, null], { name: 'refused' }), 'NO_SPACE');
+    expect(announced).to.deep.equal(['proposed']);
+  });
+
+  it("rejects a command with UNKNOWN_COMMAND while a member's release does not support it", () => {
+    const session = env.openSession('n2');
+    env.advance(200);
+    env.supportedVersion = 1;
+    expect(responseTo(enqueue(session, 1)), 'a command that the old release supports runs').to.equal(1);
+    const rejected = send(session, 2, 'queue.take', [0]);
+    expectDefiniteError(rejected, 'UNKNOWN_COMMAND');
+    expect(client.failure(rejected)?.message).to.equal(
+      'n3 is not known to run a release that supports this command: upgrade that node first',
+    );
+    env.supportedVersion = 2;
+    expect(responseTo(send(session, 2, 'queue.take', [0]))).to.deep.equal([1, BODY]);
+    env.supportedVersion = 1;
+    const after = responseTo(send(session, 3, 'queue.take', [0]));
+    expect(
+      after,
+      'the state already has an unconfirmed delivery, which the old release does not support either',
+    ).to.equal(null);
+  });
+
+  it('parks session.close for a cache session that is logged but not yet applied, then leaves that session to expire by its TTL', () => {
+    startCluster(['n1']);
+    const session = env.openSession('n1');
+    env.stalled.add('n1/c');
+    env.openSession('n1', 3000, 'cache:n2');
+    const cache = env.replica('n1', 'c').raft.log.last;
+    const closed = send(session, 1, 'session.close', [cache], { group: 'c' });
+    env.stalled.delete('n1/c');
+    env.runUntil(() => commands.parkedCount === 0);
+    const { sessions } = env.node('n1');
+    expect([responseTo(closed), sessions.isOpen(cache), sessions.isExpiring(cache)]).to.deep.equal([true, true, true]);
+    expect(responseTo(send(session, 2, 'session.close', [1_000_000], { group: 'c' })), 'unknown session').to.equal(
+      false,
+    );
+  });
+
+  it('opens and closes sessions on a full disk, because a client needs a session to free space', () => {
+    startCluster(['n1']);
+    const session = env.openSession('n1');
+    isDiskFull = true;
+    expect(responseTo(send(0, 0, 'session.open', ['x', 1000], { group: 'c' }))).to.be.a('number');
+    expect(responseTo(send(session, 1, 'session.close', [session], { group: 'c' }))).to.equal(true);
+  });
+});

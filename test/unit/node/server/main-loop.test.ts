@@ -1,0 +1,198 @@
+/**
+ * Tests the main loop: input that arrives together shares one iteration, and pending input is read before a timeout
+ * counts.
+ */
+import { expect } from 'chai';
+import { MainLoop } from '../../../../node/server/main-loop.js';
+import type { Scheduler } from '../../../../protocol/platform/env.js';
+import { VirtualTime } from '../../../support/virtual-time.js';
+
+/** A manually stepped event loop. A task that is deferred in one phase runs in the next phase. */
+class ManualEventLoop implements Scheduler {
+  #timers: (() => void)[] = [];
+  #deferred: (() => void)[] = [];
+
+  time = 0;
+
+  now(): number {
+    return this.time;
+  }
+  after(_delay_ms: number, task: () => void): { cancel(): void } {
+    this.#timers.push(task);
+    return {
+      cancel: () => {
+        this.#timers = this.#timers.filter((timer) => timer !== task);
+      },
+    };
+  }
+  defer(task: () => void): void {
+    this.#deferred.push(task);
+  }
+  timers(): void {
+    for (const task of this.#timers.splice(0)) task();
+  }
+  runDeferred(): void {
+    for (const task of this.#deferred.splice(0)) task();
+  }
+}
+
+describe('main loop iteration', () => {
+  let time: VirtualTime;
+  let iteration: MainLoop;
+  let events: string[];
+  /** `deadline` is returned at the end of an iteration. `nextDeadline` replaces it at the next tick. */
+  let deadline: number;
+  let nextDeadline: number;
+  let onEnd: () => void;
+
+  beforeEach(() => {
+    time = new VirtualTime();
+    events = [];
+    deadline = Number.POSITIVE_INFINITY;
+    nextDeadline = Number.POSITIVE_INFINITY;
+    onEnd = () => {};
+    iteration = new MainLoop(time, {
+      tick: (now) => {
+        events.push(`tick ${now}`);
+        deadline = nextDeadline;
+        nextDeadline = Number.POSITIVE_INFINITY;
+      },
+      endIteration: (now, responsesOnly) => {
+        events.push(`${responsesOnly ? 'answers' : 'end'} ${now}`);
+        onEnd();
+        return deadline;
+      },
+    });
+  });
+
+  it('ends once, asynchronously, for all input that has arrived', () => {
+    for (let i = 0; i < 5; i++) iteration.wake();
+    expect(events).to.deep.equal([]);
+    time.settle();
+    expect(events).to.deep.equal(['end 0']);
+  });
+
+  it('reports whether only responses are pending', () => {
+    iteration.wakeForResponses();
+    time.settle();
+    iteration.wakeForResponses();
+    iteration.wake();
+    iteration.wakeForResponses();
+    time.settle();
+    iteration.wakeForResponses();
+    time.settle();
+    expect(events).to.deep.equal(['answers 0', 'end 0', 'answers 0']);
+  });
+
+  it('runs again if it is woken while ending', () => {
+    onEnd = () => {
+      onEnd = () => {};
+      iteration.wake();
+    };
+    iteration.wake();
+    time.settle();
+    expect(events).to.deep.equal(['end 0', 'end 0']);
+  });
+
+  it('ticks at the deadline, and then waits for the next deadline', () => {
+    deadline = 100;
+    iteration.wake();
+    time.settle();
+    nextDeadline = 250;
+    time.pass(99);
+    expect(events).to.deep.equal(['end 0']);
+    time.pass(1);
+    expect(events).to.deep.equal(['end 0', 'tick 100', 'end 100']);
+    time.pass(1000);
+    expect(events.slice(3)).to.deep.equal(['tick 250', 'end 250']);
+  });
+
+  it('reschedules its timer if an iteration returns an earlier deadline', () => {
+    deadline = 1000;
+    iteration.wake();
+    time.settle();
+    deadline = 200;
+    iteration.wake();
+    time.pass(200);
+    expect(events).to.include('tick 200');
+  });
+
+  it('does not tick early if the deadline has moved later', () => {
+    deadline = 100;
+    iteration.wake();
+    time.settle();
+    for (let at = 10; at <= 90; at += 10) {
+      time.pass(10);
+      deadline = at + 100;
+      iteration.wake();
+      time.settle();
+    }
+    events = [];
+    time.pass(99);
+    expect(events).to.deep.equal([]);
+    time.pass(1);
+    expect(events).to.deep.equal(['tick 190', 'end 190']);
+  });
+
+  it('ticks immediately if the deadline has already passed', () => {
+    time.pass(50);
+    deadline = 20;
+    iteration.wake();
+    time.settle();
+    time.pass(1);
+    expect(events).to.deep.equal(['end 50', 'tick 50', 'end 50']);
+  });
+
+  describe('after an event loop stall', () => {
+    let loop: ManualEventLoop;
+
+    beforeEach(() => {
+      loop = new ManualEventLoop();
+      const endIteration = () => {
+        events.push('end');
+        return 100;
+      };
+      iteration = new MainLoop(loop, { tick: () => events.push('tick'), endIteration });
+      iteration.wake();
+      loop.runDeferred();
+      events = [];
+      // The timer is overdue, and a heartbeat is waiting in a socket.
+      loop.time = 500;
+      loop.timers();
+    });
+
+    it('reads pending input before it handles the timeout', () => {
+      expect(events).to.deep.equal([]);
+      events.push('heartbeat');
+      loop.runDeferred();
+      loop.runDeferred();
+      expect(events.slice(0, 2)).to.deep.equal(['heartbeat', 'tick']);
+    });
+
+    it('yields twice, so that input that is read one phase later still precedes the tick', () => {
+      loop.runDeferred();
+      events.push('heartbeat');
+      loop.runDeferred();
+      loop.runDeferred();
+      expect(events).to.deep.equal(['heartbeat', 'tick', 'end']);
+    });
+
+    it('does nothing if it is stopped between the timer and the deadline check', () => {
+      iteration.stop();
+      loop.runDeferred();
+      loop.runDeferred();
+      expect(events).to.deep.equal([]);
+    });
+  });
+
+  it('does nothing after it is stopped', () => {
+    deadline = 100;
+    iteration.wake();
+    time.settle();
+    iteration.wake();
+    iteration.stop();
+    iteration.wake();
+    time.pass(1000);
+    expect(events).to.deep.equal(['end 0']);
+  });
+});

@@ -1,0 +1,60 @@
+/** Tests how a node responds to clients before it has loaded its state and caught up. */
+import { expect } from 'chai';
+import type { ClientConnection } from '../../../../node/network/clients.js';
+import { type RequestHandlers, serveRequest } from '../../../../node/requests/dispatch.js';
+import { ConcordError } from '../../../../protocol/errors.js';
+import { OPERATIONS } from '../../../../protocol/schema/operations.js';
+import type { MessageOf } from '../../../../protocol/wire/messages.js';
+import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
+
+describe('a node that has just started', () => {
+  const READ: MessageOf<'chunk_read'> = {
+    kind: 'chunk_read',
+    correlation: 1,
+    deadline_ms: 1000,
+    hash: Buffer.alloc(32),
+    fetch: true,
+  };
+  const WRITE: MessageOf<'chunk_write'> = {
+    kind: 'chunk_write',
+    correlation: 1,
+    hash: Buffer.alloc(32),
+    data: Buffer.from('a file'),
+    spread: true,
+  };
+
+  /** Returns the node's response to a chunk request. */
+  function respondTo(message: typeof READ | typeof WRITE, notReadyError: ConcordError | null): unknown {
+    const client = Object.assign(new RecordingClient(), { login: null, beginRequest() {}, tryStart: () => true });
+    const files = { serve: () => client.respond({ kind: 'answer', correlation: 1, value: 'served' }) };
+    serveRequest(
+      { checkFilesReady: () => notReadyError, files } as unknown as RequestHandlers,
+      client as unknown as ClientConnection,
+      message,
+    );
+    return client.outcomes[1];
+  }
+
+  it('rejects chunk requests until it has caught up, so that clients try another node', () => {
+    const catchingUp = new ConcordError('NO_LEADER', 'n1 is catching up');
+    expect([respondTo(READ, catchingUp), respondTo(READ, null)]).to.deep.equal(['NO_LEADER', 'served']);
+    // After NO_LEADER, a client would send the chunk to the same node again.
+    expect([respondTo(WRITE, catchingUp), respondTo(WRITE, null)]).to.deep.equal(['TOO_FEW_COPIES', 'served']);
+  });
+
+  it('does not redirect a queue to another shard until its own state is loaded', () => {
+    const fixture = new GroupsFixture(['n1'], {}, 2);
+    const operation = OPERATIONS['queue.dequeue'].number;
+    const redirectedNames = () =>
+      ['a', 'b', 'c', 'd'].filter((name) =>
+        fixture.node('n1').checkRouting({ group: 's0', operation, name, body: Buffer.alloc(0) }),
+      );
+    const others = redirectedNames();
+    expect(others, 'some queues belong to s1').to.not.deep.equal([]);
+    const replica = fixture.replica('n1', 's0');
+    replica.suspend(replica.machine);
+    expect(redirectedNames()).to.deep.equal([]);
+    replica.resume(replica.applied);
+    expect(redirectedNames()).to.deep.equal(others);
+  });
+});

@@ -1,0 +1,288 @@
+/**
+ * Compares a shard's cache service with a reference model under random operations, and checks that replicas converge.
+ */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { encodeSweepEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
+import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../../../../node/state-machine/group-machine.js';
+import { decode, encode } from '../../../../../protocol/encoding/codec.js';
+import { TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
+import { CacheLineModel, type LineRequest } from '../../../../support/cache/cache-line-model.js';
+import { rebuildingTable } from '../../../../support/services/rebuilding-table.js';
+import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
+import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+
+const KEY = 'city';
+const SESSIONS = [1, 2, 3, 4];
+const EPOCH = 1_000_000;
+
+type Step =
+  | { readonly do: 'ask'; readonly of: number; readonly asked: LineRequest }
+  | {
+      readonly do: 'give';
+      readonly of: number;
+      readonly keep: 0 | 1 | 2;
+      readonly backup: number;
+      readonly value: number | null | undefined;
+      readonly ahead: number;
+      readonly stale: boolean;
+    }
+  | { readonly do: 'save'; readonly of: number; readonly owner: number; readonly ahead: number }
+  | { readonly do: 'recover'; readonly of: number; readonly owner: number; readonly ahead: number }
+  | { readonly do: 'sweep'; readonly sessions: readonly number[] }
+  | { readonly do: 'void'; readonly at: number }
+  | { readonly do: 'wait'; readonly ms: number }
+  /** The majority's wall clock is `ahead` ms ahead of the time that the shard has counted. */
+  | { readonly do: 'date'; readonly ahead: number };
+
+const session = fc.constantFrom(...SESSIONS);
+const backup = fc.constantFrom(0, 0, ...SESSIONS);
+const value = fc.option(fc.nat(9), { nil: null });
+const asked: fc.Arbitrary<LineRequest> = fc.oneof(
+  { weight: 3, arbitrary: fc.record({ kind: fc.constantFrom('S' as const, 'E' as const, 'X' as const), backup }) },
+  fc.record({
+    kind: fc.constant('write' as const),
+    value,
+    ifVersion: fc.option(fc.nat(3), { nil: null }),
+    expire: fc.constantFrom(0, 5),
+  }),
+  fc.constant<LineRequest>({ kind: 'read' }),
+);
+const step: fc.Arbitrary<Step> = fc.oneof(
+  { weight: 5, arbitrary: fc.record({ do: fc.constant('ask' as const), of: session, asked }) },
+  {
+    weight: 6,
+    arbitrary: fc.record({
+      do: fc.constant('give' as const),
+      of: session,
+      keep: fc.constantFrom(0 as const, 1 as const, 2 as const),
+      backup,
+      value: fc.option(value, { nil: undefined }),
+      // Version offset. The version that the backup replica has already persisted may be newer.
+      ahead: fc.constantFrom(1, 1, 1, 0, -1),
+      stale: fc.integer({ min: 0, max: 9 }).map((n) => n === 0),
+    }),
+  },
+  {
+    weight: 2,
+    arbitrary: fc.record({ do: fc.constant('save' as const), of: session, owner: session, ahead: fc.nat(3) }),
+  },
+  {
+    weight: 2,
+    arbitrary: fc.record({ do: fc.constant('recover' as const), of: session, owner: session, ahead: fc.nat(2) }),
+  },
+  {
+    weight: 1,
+    arbitrary: fc.record({
+      do: fc.constant('sweep' as const),
+      sessions: fc.uniqueArray(session, { minLength: 1, maxLength: 2 }),
+    }),
+  },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('void' as const), at: fc.nat(9) }) },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('wait' as const), ms: fc.integer({ min: 1, max: 6 }) }) },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('date' as const), ahead: fc.nat(6) }) },
+);
+
+const encodeValue = (number: number | null): Buffer | null => (number === null ? null : encode(number));
+
+/** Decodes the values in an outcome to numbers. */
+function decodeOutcome(outcome: unknown): unknown {
+  if (Buffer.isBuffer(outcome)) return decode(outcome);
+  return Array.isArray(outcome) ? outcome.map(decodeOutcome) : outcome;
+}
+
+/** Applies each step to both the real shard and the model, and compares the results. */
+class ShardAndModel {
+  readonly real: TestReplica;
+  readonly model = new CacheLineModel();
+  readonly #lanes = new Map<number, number>();
+  /**
+   * Current session ID of each of the four slots. IDs are never reused, so a slot gets a new ID when its session ends.
+   */
+  readonly #ids = new Map(SESSIONS.map((item) => [item, item]));
+  #nextSessionId = 5;
+  /** Wall-clock time at cluster time 0, or 0 before the first timestamp entry. */
+  #wallOffset = 0;
+  #moved = 0;
+
+  constructor(real: TestReplica) {
+    this.real = real;
+  }
+
+  idOf(of: number): number {
+    return this.#ids.get(of) ?? 0;
+  }
+
+  applyStep(item: Step): void {
+    const { real, model } = this;
+    if (item.do === 'wait') real.time += item.ms;
+    if (item.do === 'date' && this.#wallOffset > 0 && item.ahead > 0) {
+      this.#wallOffset += item.ahead;
+      this.#moved = real.index + 1;
+    }
+    if (item.do === 'date') this.#wallOffset ||= EPOCH;
+    model.beginEntry(real.index + 1, real.time + Math.max(0, this.#wallOffset - EPOCH), this.#moved);
+    switch (item.do) {
+      case 'ask':
+        this.#submit(this.idOf(item.of), item.asked);
+        break;
+      case 'give': {
+        const id = this.idOf(item.of);
+        const held = model.holds.find((hold) => hold.session === id)?.grant ?? 1;
+        const grant = item.stale ? held - 1 : held;
+        const record =
+          item.value === undefined ? null : ([item.value, Math.max(1, model.version + item.ahead)] as const);
+        const payload = record === null ? null : ([encodeValue(record[0]), record[1], 0, []] as const);
+        const backupId = this.idOf(item.backup);
+        const applied = real.run(id, this.#nextSequence(id), 'line.give', [
+          [KEY, grant, item.keep, backupId, payload as never],
+        ]);
+        this.#expectMatch(applied, [model.give(id, grant, item.keep, backupId, record)]);
+        break;
+      }
+      case 'save': {
+        const [id, owner] = [this.idOf(item.of), this.idOf(item.owner)];
+        const record = [8, model.version + item.ahead] as const;
+        const payload = [KEY, [encode(8), record[1], 0, []]] as const;
+        const applied = real.run(id, this.#nextSequence(id), 'line.save', [owner, [payload as never]]);
+        this.#expectMatch(applied, model.save(id, owner, record));
+        break;
+      }
+      case 'recover': {
+        const [id, owner] = [this.idOf(item.of), this.idOf(item.owner)];
+        const record = [7, model.version + item.ahead] as const;
+        const payload = [KEY, [encode(7), record[1], 0, []]] as const;
+        const applied = real.run(id, this.#nextSequence(id), 'line.recover', [owner, true, [payload as never]]);
+        this.#expectMatch(applied, model.recover(id, owner, record));
+        break;
+      }
+      case 'sweep': {
+        const ended = item.sessions.map((of) => this.idOf(of));
+        // The leader sweeps a session without a lane in this shard only if the shard is waiting for that session to
+        // end.
+        const known = new Set(real.machine.sessions());
+        const applied = real.apply(encodeSweepEntry(1_000_000 + real.index, ended));
+        model.sweep(ended.filter((id) => known.has(id)));
+        for (const of of item.sessions) this.#ids.set(of, this.#nextSessionId++);
+        this.#expectMatch(applied, undefined);
+        break;
+      }
+      case 'void': {
+        const waiting = model.waiting[item.at];
+        if (waiting === undefined || waiting.session === 0) return void this.#expectMatch(real.advance(0), undefined);
+        const applied = real.run(waiting.session, waiting.lane, 'lane.void', []);
+        model.abandon(waiting.session, waiting.lane);
+        this.#expectMatch(applied, 'VOID');
+        break;
+      }
+      case 'date':
+        this.#expectMatch(real.apply(encodeTimestampEntry(this.#wallOffset + real.time, false)), undefined);
+        break;
+      case 'wait':
+        this.#expectMatch(real.advance(0), undefined);
+        break;
+    }
+  }
+
+  #submit(id: number, request: LineRequest): void {
+    const { real, model } = this;
+    const lane = this.#nextSequence(id);
+    const target = { name: KEY };
+    const applied =
+      request.kind === 'read'
+        ? real.run(id, lane, 'line.read', [], target)
+        : request.kind === 'write'
+          ? real.run(
+              id,
+              lane,
+              'line.write',
+              [
+                encodeValue(request.value),
+                request.expire,
+                request.ifVersion === null ? null : ['version', request.ifVersion],
+              ],
+              target,
+            )
+          : real.run(id, lane, 'line.take', [TAKE_MODE[request.kind], this.idOf(request.backup)], target);
+    const resolved = 'backup' in request ? { ...request, backup: this.idOf(request.backup) } : request;
+    this.#expectMatch(applied, model.submit(id, lane, resolved));
+  }
+
+  #nextSequence(id: number): number {
+    const lane = (this.#lanes.get(id) ?? 0) + 1;
+    this.#lanes.set(id, lane);
+    return lane;
+  }
+
+  #expectMatch(applied: ApplyResult, expected: unknown): void {
+    const { real, model } = this;
+    expect(decodeOutcome(responseOf(applied.outcome))).to.deep.equal(expected);
+    expect(
+      applied.settled.map(({ session: of, lane, outcome }) => [of, lane, decodeOutcome(responseOf(outcome))]),
+    ).to.deep.equal(model.settled);
+    const payload = applied.notices.map((notice) =>
+      'recall' in notice
+        ? ['recall', notice.session, notice.recall[1], notice.recall[2]]
+        : ['orphan', notice.session, notice.orphan[0]],
+    );
+    expect(payload).to.deep.equal(model.notifications);
+    const row = real.query('line.find', [], KEY) as unknown[] | null;
+    if (row === null) expect(model.state).to.deep.equal([0, 0, 0, [], 0]);
+    else {
+      expect(row.slice(1, 6)).to.deep.equal(model.state);
+      expect(row[0]).to.equal(model.version);
+    }
+  }
+}
+
+describe('shard cache service under random operations', () => {
+  it('returns the same results as the reference model', () => {
+    fc.assert(
+      fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
+        const pair = new ShardAndModel(new TestReplica(createShardMachine('s0')));
+        for (const item of steps) pair.applyStep(item);
+      }),
+      { numRuns: 150 },
+    );
+  });
+
+  it('reaches the same state on all replicas, including one restored from rows', () => {
+    fc.assert(
+      fc.property(fc.array(step, { maxLength: 60, size: 'max' }), fc.nat(60), (steps, restart) => {
+        const log: [Buffer, number, ApplyResult][] = [];
+        const first = new TestReplica(createShardMachine('s0'));
+        const apply = first.apply.bind(first);
+        first.apply = (entry) => {
+          const applied = apply(entry);
+          log.push([entry, first.time, applied]);
+          return applied;
+        };
+        const pair = new ShardAndModel(first);
+        for (const item of steps) pair.applyStep(item);
+        const shuffled = createShardMachine('s0', new Tables(rebuildingTable));
+        let tables = new Tables();
+        let restarted = createShardMachine('s0', tables);
+        log.forEach(([entry, time, applied], i) => {
+          if (i === restart) {
+            const rows = rowsOf(tables);
+            tables = new Tables();
+            restarted = createShardMachine('s0', tables);
+            loadRows(rows, tables);
+            restarted.onRestored(log[i - 1]?.[1] ?? 0);
+          }
+          const at = { index: i + 1, term: 1, time };
+          expect(shuffled.applyEntry(entry, at)).to.deep.equal(applied);
+          expect(restarted.applyEntry(entry, at)).to.deep.equal(applied);
+        });
+        for (const other of [shuffled, restarted]) {
+          expect(other.fingerprint()).to.equal(first.machine.fingerprint());
+          expect(other.deadline()).to.equal(first.machine.deadline());
+          expect(other.resourceUsage()).to.deep.equal(first.machine.resourceUsage());
+        }
+      }),
+      { numRuns: 40 },
+    );
+  });
+});

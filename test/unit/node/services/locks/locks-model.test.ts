@@ -1,0 +1,263 @@
+/**
+ * Compares the lock service with a reference model under random operations, and checks its invariants after every step.
+ */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { LOCK_EVENT_KINDS } from '../../../../../protocol/schema/services/locks.js';
+import {
+  type CommandHandle,
+  LockGroup,
+  type LockSession,
+  modeLetter,
+} from '../../../../support/services/lock-fixture.js';
+import { LockModel } from '../../../../support/services/lock-model.js';
+
+type Step =
+  | {
+      readonly do: 'ask';
+      readonly party: number;
+      readonly owner: number;
+      readonly locks: [string, number][];
+      readonly wait: number;
+      readonly hold: number;
+      readonly delay: number;
+      readonly birth: number;
+      readonly convert: boolean;
+    }
+  | {
+      readonly do: 'release';
+      readonly party: number;
+      readonly owner: number;
+      readonly lock: string;
+      readonly count: number;
+      readonly stale: boolean;
+    }
+  | { readonly do: 'revoke'; readonly lock: string; readonly after: number }
+  | { readonly do: 'cancel'; readonly which: number }
+  | { readonly do: 'end'; readonly parties: number[] }
+  | { readonly do: 'nothing' };
+
+const LOCKS = ['a', 'b', 'c', 'd', 'e', 'f', 'g'];
+const party = fc.nat(3);
+const owner = fc.constantFrom(1, 1, 2);
+const lock = fc.constantFrom(...LOCKS.slice(0, 3));
+const mode = fc.constantFrom(1, 1, 2, 3, 3);
+const requestedLocks = fc.uniqueArray(fc.tuple(lock, mode), { minLength: 1, maxLength: 3, selector: ([name]) => name });
+const ask = fc.record({
+  do: fc.constant('ask' as const),
+  party,
+  owner,
+  locks: requestedLocks,
+  wait: fc.constantFrom(0, 5, 30, 30, 100),
+  hold: fc.constantFrom(0, 0, 0, 8),
+  delay: fc.constantFrom(0, 0, 6),
+  birth: fc.constantFrom(0, 0, 0, 5, 1000),
+  convert: fc.constantFrom(false, false, false, true),
+});
+const step: fc.Arbitrary<Step> = fc.oneof(
+  { weight: 12, arbitrary: ask },
+  {
+    weight: 6,
+    arbitrary: fc.record({
+      do: fc.constant('release' as const),
+      party,
+      owner,
+      lock,
+      count: fc.constantFrom(0, 0, 1, 2),
+      stale: fc.constantFrom(false, false, false, true),
+    }),
+  },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('revoke' as const), lock, after: fc.constantFrom(0, 4) }) },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('cancel' as const), which: fc.nat(5) }) },
+  {
+    weight: 1,
+    arbitrary: fc.record({
+      do: fc.constant('end' as const),
+      parties: fc.uniqueArray(party, { minLength: 1, maxLength: 2 }),
+    }),
+  },
+  { weight: 1, arbitrary: fc.constant<Step>({ do: 'nothing' }) },
+);
+/** Many owners that only acquire and wait, which produces dense wait-for graphs. */
+const contendedSteps = fc.array(
+  fc.record({
+    do: fc.constant('ask' as const),
+    party,
+    owner: fc.integer({ min: 1, max: 5 }),
+    locks: fc.uniqueArray(fc.tuple(fc.constantFrom(...LOCKS), mode), {
+      minLength: 1,
+      maxLength: 3,
+      selector: ([name]) => name,
+    }),
+    wait: fc.constant(1000),
+    hold: fc.constant(0),
+    delay: fc.constant(0),
+    birth: fc.constant(0),
+    convert: fc.constantFrom(false, false, false, true),
+  }),
+  { maxLength: 100, size: 'max' },
+);
+/** Each step is paired with the delay before it, in ms. */
+const steps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 1, 3, 7)), { maxLength: 120, size: 'max' });
+
+/** Applies each step to both the real lock service and the model, and compares the results. */
+class ServiceAndModel {
+  readonly group = new LockGroup();
+  readonly model = new LockModel();
+  readonly sessions: LockSession[] = [];
+  /** Commands that returned PENDING and have not settled yet. */
+  readonly pending = new Map<string, CommandHandle>();
+  readonly #highestTokens = new Map<string, number>();
+
+  constructor() {
+    for (let i = 0; i < 4; i++) this.sessions.push(this.group.openSession());
+  }
+
+  applyStep([step, ms]: [Step, number]): void {
+    const { group, model, sessions } = this;
+    group.c.time += ms;
+    model.beginEntry(group.c.index + 1, group.c.time);
+    group.settled.clear();
+    switch (step.do) {
+      case 'ask': {
+        const client = this.#sessionAt(step.party);
+        const [first = ['a', 1]] = step.locks;
+        const real = step.convert
+          ? client.run('lock.convert', [step.owner, ...first, step.wait, step.birth])
+          : client.run('lock.acquire', [step.owner, step.locks, step.wait, step.hold, step.delay, step.birth, '']);
+        const overrides = step.convert ? { hold: 0, delay: 0, locks: [first] } : {};
+        const reported = model.acquire({ ...step, session: client.session, lane: client.lane, ...overrides });
+        expect(toModelOutcome(real)).to.deep.equal(reported);
+        if (reported === 'PENDING') this.pending.set(real.key, real);
+        break;
+      }
+      case 'release': {
+        const client = this.#sessionAt(step.party);
+        const found = group.lock(step.lock);
+        const token = step.stale ? (found?.token ?? 7) - 1 : 0;
+        const real = client.release(step.lock, { owner: step.owner, token, count: step.count });
+        expect(real.status).to.deep.equal(model.release(client.session, step.owner, step.lock, token, step.count));
+        break;
+      }
+      case 'revoke':
+        expect(this.#sessionAt(0).revoke(step.lock, step.after).status).to.deep.equal(
+          model.revoke(step.lock, step.after),
+        );
+        break;
+      case 'cancel': {
+        const request = [...this.pending.values()][step.which];
+        const client = sessions.find(({ session }) => request?.key.startsWith(`${session}/`));
+        if (request === undefined || client === undefined) {
+          group.wait(0);
+          break;
+        }
+        // Deadlines are processed first, so the request may have settled already.
+        const alreadySettled = model.settled.find(([key]) => key === request.key);
+        const outcome = client.cancel(request);
+        if (alreadySettled === undefined) {
+          expect(outcome).to.equal('VOID');
+          model.cancel(request.key);
+          this.pending.delete(request.key);
+        }
+        break;
+      }
+      case 'end': {
+        const ended = step.parties.map((i) => this.#sessionAt(i));
+        group.expire(...ended);
+        model.endSessions(ended.map(({ session }) => session));
+        for (const [key] of this.pending)
+          if (ended.some(({ session }) => key.startsWith(`${session}/`))) this.pending.delete(key);
+        this.#compare();
+        for (const item of ended) {
+          model.beginEntry(group.c.index + 1, group.c.time);
+          group.settled.clear();
+          sessions[sessions.indexOf(item)] = group.openSession();
+          this.#compare();
+        }
+        return;
+      }
+      case 'nothing':
+        group.wait(0);
+        break;
+    }
+    this.#compare();
+  }
+
+  /** Compares the lock events, ends all sessions, and checks that no lock state remains. */
+  close(): void {
+    for (const { session } of this.sessions) {
+      const reported = this.sessions.find((item) => item.session === session)?.pollEvents().status as unknown[][];
+      expect(reported.map(([, ...row]) => row)).to.deep.equal(this.model.events.get(session) ?? []);
+    }
+    this.group.expire(...this.sessions);
+    this.group.wait(1000);
+    expect(this.group.usage()).to.deep.equal({});
+    expect(this.group.coordination.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
+    expect(this.group.locks.lowestHeldToken(500)).to.equal(501);
+  }
+
+  #sessionAt(i: number): LockSession {
+    return this.sessions[i] as LockSession;
+  }
+
+  #compare(): void {
+    const { group, model } = this;
+    const real = [...group.settled.keys()].filter((key) => this.pending.has(key));
+    for (const [key, outcome] of model.settled) {
+      const request = this.pending.get(key);
+      if (request === undefined) continue;
+      expect(toModelOutcome(request), key).to.deep.equal(outcome);
+      this.pending.delete(key);
+    }
+    expect(
+      real.filter((key) => this.pending.has(key)),
+      'settled only by the real service',
+    ).to.deep.equal([]);
+    let lowest = group.c.index + 1;
+    for (const name of LOCKS) {
+      const found = group.lock(name);
+      expect(found, name).to.deep.equal(model.describeLock(name));
+      if (found === null) continue;
+      expect(found.token).to.be.at.least(this.#highestTokens.get(name) ?? 0);
+      this.#highestTokens.set(name, found.token);
+      if (found.holders.length > 0) lowest = Math.min(lowest, found.token);
+      const modes = found.holders.map((holder) => holder.slice(-1)).join('');
+      expect(modes, "the holders' modes are compatible").to.match(/^(x|s*u?s*)$/);
+    }
+    expect(group.locks.lowestHeldToken(group.c.index), 'the low-water mark is the lowest held token').to.equal(lowest);
+    expect(model.hasCycle(), 'no deadlock remains').to.equal(false);
+    expect(model.hasGrantableWaiter(), 'no waiting request is grantable').to.equal(false);
+  }
+}
+
+/** Converts an outcome to the format of the model. */
+function toModelOutcome(request: CommandHandle): unknown {
+  if (request.status !== 'DEADLOCK') return request.status;
+  const cycle = request.details['cycle'] as { session: number; owner: number }[];
+  return ['DEADLOCK', request.details['reason'], cycle.map(({ session, owner: number }) => `${session}/${number}`)];
+}
+
+describe('lock service under random operations', () => {
+  it('matches the reference model and maintains its invariants', () => {
+    expect(LOCK_EVENT_KINDS).to.deep.equal({ held_too_long: 1, revoked: 2, asked: 3 });
+    expect(modeLetter(3)).to.equal('x');
+    fc.assert(
+      fc.property(steps, (list) => {
+        const pair = new ServiceAndModel();
+        for (const item of list) pair.applyStep(item);
+        pair.close();
+      }),
+      { numRuns: 120 },
+    );
+  });
+
+  it('detects exactly the real deadlocks among many owners', () => {
+    fc.assert(
+      fc.property(contendedSteps, (list) => {
+        const pair = new ServiceAndModel();
+        for (const item of list) pair.applyStep([item, 0]);
+      }),
+      { numRuns: 60 },
+    );
+  });
+});

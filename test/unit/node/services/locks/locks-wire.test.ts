@@ -1,0 +1,67 @@
+/** Tests that the hand-written encoding of lock arguments and results agrees with the general codec. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { readArgument } from '../../../../../node/engine/fast-codec.js';
+import { newLock, type RequestItem } from '../../../../../node/services/locks/model.js';
+import { isMode, type Mode } from '../../../../../node/services/locks/modes.js';
+import {
+  decodeAcquire,
+  decodeRelease,
+  encodeGrant,
+  encodeGrants,
+  encodeIntegers,
+} from '../../../../../node/services/locks/wire.js';
+import { encode } from '../../../../../protocol/encoding/codec.js';
+import { LIMITS } from '../../../../../protocol/limits.js';
+import {
+  arbitraryBody,
+  arbitraryInteger,
+  arbitraryText,
+  mostlyU32,
+} from '../../../../support/protocol/wire-arbitraries.js';
+
+const u53 = arbitraryInteger(2 ** 53 - 1);
+const name = fc.oneof(
+  arbitraryText(LIMITS.name_length_max),
+  fc.constant('ü'.repeat(255)),
+  fc.constant('x'.repeat(256)),
+);
+const acquire = fc.tuple(
+  u53,
+  fc.array(fc.tuple(name, mostlyU32), { maxLength: 70 }),
+  mostlyU32,
+  mostlyU32,
+  mostlyU32,
+  u53,
+  name,
+);
+const release = fc.tuple(u53, name, u53, mostlyU32);
+
+describe('fast-path decoding of lock arguments', () => {
+  it('decodes and rejects the same inputs as the general codec', () => {
+    fc.assert(
+      fc.property(arbitraryBody(fc.oneof(acquire, release)), (bytes) => {
+        expect(decodeAcquire(bytes)).to.deep.equal(readArgument('lock.acquire', bytes));
+        expect(decodeRelease(bytes)).to.deep.equal(readArgument('lock.release', bytes));
+      }),
+      { numRuns: 1000 },
+    );
+  });
+});
+
+describe('fast-path encoding of lock results', () => {
+  it('writes the same bytes as the general codec', () => {
+    fc.assert(
+      fc.property(fc.array(fc.tuple(arbitraryText(255), u53), { minLength: 1, maxLength: 64 }), (list) => {
+        const items = list.map(([lock, token], i) => ({ lock: newLock(lock, token), mode: ((i % 3) + 1) as Mode }));
+        const values = items.map(({ lock, mode }) => [lock.name, mode, lock.token]);
+        expect(encodeGrants(items as unknown as RequestItem[], ({ mode }) => mode)).to.deep.equal(encode(values));
+        const [first] = items;
+        if (first !== undefined) expect(encodeGrant(first.lock, first.mode)).to.deep.equal(encode(values[0]));
+        const tokens = list.map(([, token]) => token).slice(0, 3);
+        expect(encodeIntegers(tokens)).to.deep.equal(encode(tokens));
+      }),
+    );
+    expect([0, 1, 2, 3, 4].map(isMode)).to.deep.equal([false, true, true, true, false]);
+  });
+});

@@ -1,0 +1,313 @@
+/** Compares the message store, under random operations, with plain lists that are copied at every checkpoint. */
+
+import { expect } from 'chai';
+import fc from 'fast-check';
+import type { MessageQueue } from '../../../../../node/services/messages/message-queue.js';
+import { MessageStore } from '../../../../../node/services/messages/message-store.js';
+import { markDelivered, STATES, withState } from '../../../../../node/services/messages/state-bits.js';
+import { comparableRows, FakeMessageStateStore } from '../../../../support/services/fake-message-state-store.js';
+
+/** Changes the state bits of a message. Returns false if the message is not in `state`. */
+function change(queue: MessageQueue, id: number, state: number, next: (word: number) => number): boolean {
+  const spot = queue.find(id);
+  if (spot === undefined || spot.page.stateAt(spot.slot) !== state) return false;
+  const fate = spot.page.recordAt(spot.slot);
+  queue.setState(spot, { ...fate, bits: next(fate.bits) });
+  return true;
+}
+
+const lend = (queue: MessageQueue, id: number) =>
+  change(queue, id, STATES.ready, (word) => markDelivered(word, STATES.reserved));
+const giveBack = (queue: MessageQueue, id: number) =>
+  change(queue, id, STATES.reserved, (word) => withState(word, STATES.ready));
+
+type Step =
+  | { do: 'append'; queue: string; lengths: readonly number[]; skip: number }
+  | { do: 'shift'; queue: string; count: number }
+  | { do: 'remove'; queue: string; which: readonly number[] }
+  | { do: 'lend'; queue: string; count: number }
+  | { do: 'requeue'; queue: string; which: readonly number[] }
+  | { do: 'cut' }
+  | { do: 'write'; bytes: number; to_end: boolean }
+  | { do: 'shrink'; bytes: number }
+  | { do: 'prefetch'; bytes: number }
+  | { do: 'restart' };
+
+interface ModelMessage {
+  readonly id: number;
+  readonly body: Buffer;
+  /** Number of times that the message was reserved for delivery. */
+  readonly deliveries: number;
+  readonly isReserved: boolean;
+}
+
+/** The model's queues by name. Each list is ordered by message ID. */
+type ModelQueues = Map<string, ModelMessage[]>;
+
+const QUEUES = ['jobs', 'a', 'jobs-2'];
+
+const queue = fc.constantFrom(...QUEUES);
+const length = fc.oneof(
+  { weight: 20, arbitrary: fc.nat(40) },
+  { weight: 3, arbitrary: fc.constantFrom(300, 9000, 30_000) },
+  { weight: 1, arbitrary: fc.constantFrom(65_536, 80_000) },
+);
+const lengths = fc.oneof(
+  { weight: 4, arbitrary: fc.array(length, { minLength: 1, maxLength: 12 }) },
+  { weight: 1, arbitrary: fc.integer({ min: 100, max: 600 }).map((count) => new Array<number>(count).fill(3)) },
+);
+const bytes = fc.constantFrom(0, 1, 500, 20_000, 100_000, 1 << 30);
+const steps = fc.array(
+  fc.oneof(
+    {
+      weight: 8,
+      arbitrary: fc
+        .tuple(queue, lengths, fc.constantFrom(0, 0, 0, 1, 5, 1000, 2 ** 33))
+        .map(([to, of, skip]): Step => ({ do: 'append', queue: to, lengths: of, skip })),
+    },
+    {
+      weight: 6,
+      arbitrary: fc
+        .tuple(queue, fc.oneof(fc.integer({ min: 1, max: 10 }), fc.constantFrom(200, 1000)))
+        .map(([from, count]): Step => ({ do: 'shift', queue: from, count })),
+    },
+    {
+      weight: 5,
+      arbitrary: fc
+        .tuple(queue, fc.array(fc.nat(2000), { maxLength: 30 }))
+        .map(([from, which]): Step => ({ do: 'remove', queue: from, which })),
+    },
+    {
+      weight: 5,
+      arbitrary: fc
+        .tuple(queue, fc.oneof(fc.integer({ min: 1, max: 10 }), fc.constant(300)))
+        .map(([from, count]): Step => ({ do: 'lend', queue: from, count })),
+    },
+    {
+      weight: 4,
+      arbitrary: fc
+        .tuple(queue, fc.array(fc.nat(2000), { maxLength: 30 }))
+        .map(([to, which]): Step => ({ do: 'requeue', queue: to, which })),
+    },
+    { weight: 5, arbitrary: fc.constant<Step>({ do: 'cut' }) },
+    {
+      weight: 8,
+      arbitrary: fc
+        .tuple(fc.constantFrom(0, 1, 100, 2000, 50_000), fc.boolean())
+        .map(([of, to_end]): Step => ({ do: 'write', bytes: of, to_end })),
+    },
+    { weight: 4, arbitrary: bytes.map((to): Step => ({ do: 'shrink', bytes: to })) },
+    { weight: 4, arbitrary: bytes.map((of): Step => ({ do: 'prefetch', bytes: of })) },
+    { weight: 1, arbitrary: fc.constant<Step>({ do: 'restart' }) },
+  ),
+  { maxLength: 60, size: 'max' },
+);
+
+/** Applies each step to both the message store and the model. */
+class StoreAndModel {
+  readonly stateStore = new FakeMessageStateStore();
+  store = new MessageStore(this.stateStore.read);
+  lists: ModelQueues = emptyLists();
+  /** The model's state at the start of the checkpoint in progress, if any. */
+  atCheckpoint: ModelQueues | undefined;
+  flushed: ModelQueues = emptyLists();
+  /** True if a message was appended since the last checkpoint started. */
+  #hasAppended = false;
+  #nextId = 1;
+
+  applyStep(step: Step): void {
+    switch (step.do) {
+      case 'append':
+        for (const item of step.lengths) this.#append(step.queue, item);
+        this.#nextId += step.skip;
+        break;
+      case 'shift':
+        for (let i = 0; i < step.count; i++) this.#shift(step.queue);
+        break;
+      case 'remove':
+        for (const which of step.which) this.#remove(step.queue, which);
+        break;
+      case 'lend':
+        for (let i = 0; i < step.count; i++) this.#reserve(step.queue);
+        break;
+      case 'requeue':
+        for (const which of step.which) this.requeue(step.queue, which);
+        break;
+      case 'cut':
+        if (this.atCheckpoint !== undefined) break;
+        this.atCheckpoint = copyOf(this.lists);
+        this.#hasAppended = false;
+        this.store.beginCheckpoint();
+        expect(this.store.dirtyBytes, 'nothing has changed since the checkpoint started').to.equal(0);
+        break;
+      case 'write':
+        if (this.atCheckpoint !== undefined) this.#write(step.bytes, step.to_end, this.atCheckpoint);
+        break;
+      case 'shrink':
+        this.store.evictBodies(step.bytes);
+        if (this.atCheckpoint === undefined && this.store.dirtyBytes === 0) {
+          const slack_bytes = this.#hasAppended ? QUEUES.length * 65_536 : 0;
+          expect(this.store.resident, 'everything is evictable, except pages that are open for appends').to.be.at.most(
+            step.bytes + slack_bytes,
+          );
+        }
+        break;
+      case 'prefetch':
+        this.store.prefetch(step.bytes);
+        break;
+      case 'restart':
+        this.store = new MessageStore(this.stateStore.read);
+        this.stateStore.discardPending();
+        this.stateStore.restore(this.store);
+        this.lists = copyOf(this.flushed);
+        this.atCheckpoint = undefined;
+        expect(this.store.dirtyBytes, 'a restored store has nothing dirty').to.equal(0);
+        expect(this.store.resident, 'bodies stay in the state store until they are needed').to.equal(0);
+        break;
+    }
+  }
+
+  check(): void {
+    let size = 0;
+    for (const name of QUEUES) {
+      const list = this.#list(name);
+      const backlog = this.store.getOrCreate(name);
+      expect(backlog.size).to.equal(list.length);
+      expect(backlog.bytes).to.equal(list.reduce((sum, { body }) => sum + body.length, 0));
+      const ready = list.filter(({ isReserved }) => !isReserved);
+      expect(backlog.readyCount).to.equal(ready.length);
+      const first = backlog.firstReady();
+      expect(first?.id).to.equal(ready[0]?.id);
+      if (first !== undefined) expectSameBody(first.body, ready[0]?.body);
+      size += list.length;
+    }
+    expect(this.store.size).to.equal(size);
+  }
+
+  #append(name: string, size: number): void {
+    const body = Buffer.alloc(size, `${this.#nextId}.`);
+    const id = this.#nextId++;
+    this.#hasAppended = true;
+    this.#list(name).push({ id, body: Buffer.from(body), deliveries: 0, isReserved: false });
+    this.store.getOrCreate(name).append(id, body);
+    body.fill(0);
+  }
+
+  #shift(name: string): void {
+    const first = this.store.getOrCreate(name).firstReady();
+    const list = this.#list(name);
+    const at = list.findIndex(({ isReserved }) => !isReserved);
+    const [expected] = at === -1 ? [] : list.splice(at, 1);
+    expect(first?.id).to.equal(expected?.id);
+    if (first === undefined) return;
+    expect(this.store.getOrCreate(name).remove(first.id)).to.equal(true);
+    expectSameBody(first.body, expected?.body);
+  }
+
+  #reserve(name: string): void {
+    const list = this.#list(name);
+    const at = list.findIndex(({ isReserved }) => !isReserved);
+    const item = list[at];
+    if (item === undefined) return;
+    expect(lend(this.store.getOrCreate(name), item.id)).to.equal(true);
+    expect(lend(this.store.getOrCreate(name), item.id), 'twice').to.equal(false);
+    list[at] = { ...item, deliveries: item.deliveries + 1, isReserved: true };
+  }
+
+  /** Requeues the reserved message that `which` selects, or all reserved messages by default. */
+  requeue(name: string, which?: number): void {
+    const list = this.#list(name);
+    const lent = list.filter((item) => item.isReserved);
+    for (const item of which === undefined ? lent : lent.slice(which % Math.max(1, lent.length)).slice(0, 1)) {
+      expect(giveBack(this.store.getOrCreate(name), item.id)).to.equal(true);
+      expect(giveBack(this.store.getOrCreate(name), item.id), 'twice').to.equal(false);
+      list[list.indexOf(item)] = { ...item, isReserved: false };
+    }
+  }
+
+  #remove(name: string, which: number): void {
+    const list = this.#list(name);
+    const backlog = this.store.getOrCreate(name);
+    const at = list.length === 0 ? 0 : which % list.length;
+    const item = list[at];
+    expect(backlog.remove(this.#nextId + 1), 'a future ID').to.equal(false);
+    if (item === undefined) return;
+    expectSameBody(backlog.findBody(item.id), item.body);
+    expect(backlog.remove(item.id)).to.equal(true);
+    expect(backlog.remove(item.id), 'twice').to.equal(false);
+    expect(backlog.findBody(item.id)).to.equal(undefined);
+    list.splice(at, 1);
+  }
+
+  #write(bytes_max: number, to_end: boolean, atCheckpoint: ModelQueues): void {
+    let isComplete = this.stateStore.writeSlice(this.store, bytes_max);
+    while (to_end && !isComplete) isComplete = this.stateStore.writeSlice(this.store, Math.max(bytes_max, 100));
+    if (!isComplete) return;
+    const idsAtCheckpoint = new Map([...atCheckpoint].map(([name, list]) => [name, new Set(list.map(({ id }) => id))]));
+    for (const [name, id] of this.stateStore.messagesWritten())
+      expect(idsAtCheckpoint.get(name)?.has(id), `written message ${id} existed when the checkpoint started`).to.equal(
+        true,
+      );
+    this.stateStore.flush(this.store);
+    expect(comparableRows(this.stateStore.loadStore())).to.deep.equal(comparableRows(storeOf(atCheckpoint)));
+    this.flushed = atCheckpoint;
+    this.atCheckpoint = undefined;
+  }
+
+  #list(name: string): ModelMessage[] {
+    return this.lists.get(name) as ModelMessage[];
+  }
+}
+
+describe('message store under random operations', () => {
+  it("matches a list model, and writes each checkpoint's state to the state store", () => {
+    fc.assert(
+      fc.property(steps, (list) => {
+        const pair = new StoreAndModel();
+        for (const step of list) {
+          pair.applyStep(step);
+          pair.check();
+        }
+        expect(comparableRows(pair.store), "the rows do not depend on the store's history").to.deep.equal(
+          comparableRows(storeOf(pair.lists)),
+        );
+        for (const name of QUEUES) pair.requeue(name);
+        for (const name of QUEUES)
+          pair.applyStep({ do: 'shift', queue: name, count: pair.store.getOrCreate(name).size });
+        while (pair.atCheckpoint !== undefined) pair.applyStep({ do: 'write', bytes: 1000, to_end: true });
+        pair.stateStore.checkpoint(pair.store);
+        pair.store.evictBodies(0);
+        expect(pair.stateStore.rows.size, 'an empty store leaves no rows').to.equal(0);
+        expect(pair.store.resident).to.equal(0);
+      }),
+      { numRuns: 80 },
+    );
+  });
+});
+
+/** Creates a message store that contains exactly these messages and has no other history. */
+function storeOf(lists: ModelQueues): MessageStore {
+  const store = new MessageStore();
+  for (const [name, list] of lists)
+    for (const { id, body, deliveries, isReserved } of list) {
+      const backlog = store.getOrCreate(name);
+      backlog.append(id, body);
+      for (let i = 0; i < deliveries; i++) {
+        lend(backlog, id);
+        if (i < deliveries - 1 || !isReserved) giveBack(backlog, id);
+      }
+    }
+  return store;
+}
+
+function emptyLists(): ModelQueues {
+  return new Map(QUEUES.map((name) => [name, []]));
+}
+
+function copyOf(lists: ModelQueues): ModelQueues {
+  return new Map([...lists].map(([name, list]) => [name, [...list]]));
+}
+
+function expectSameBody(body: Buffer | undefined, expected: Buffer | undefined): void {
+  expect(body !== undefined && expected !== undefined && body.equals(expected), 'the body').to.equal(true);
+}

@@ -1,0 +1,294 @@
+/** Tests the message store's memory use and the rows that it writes in a checkpoint. */
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { expect } from 'chai';
+import { comparableRows } from '../../../../support/services/fake-message-state-store.js';
+import { bodyOf, createMessageStore, drain, fill } from '../../../../support/services/message-store-helpers.js';
+
+describe('message store', () => {
+  describe('in memory', () => {
+    it('copies each body, so that the caller can reuse its buffer', () => {
+      const { store } = createMessageStore();
+      const lengths = [0, 1, 5000, 65_535, 65_536, 65_537, 300_000, 2];
+      const memory = lengths.map((bytes, i) => bodyOf(i + 1, bytes));
+      for (const [i, body] of memory.entries()) store.getOrCreate('jobs').append(i + 1, body);
+      for (const body of memory) body.fill(0);
+      for (const [i, bytes] of lengths.entries()) {
+        expect(
+          store
+            .getOrCreate('jobs')
+            .findBody(i + 1)
+            ?.equals(bodyOf(i + 1, bytes)),
+          `${bytes} bytes`,
+        ).to.equal(true);
+      }
+    });
+
+    it('never modifies a body that it has returned', () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 10, 100);
+      const body = store.getOrCreate('jobs').firstReady()?.body;
+      drain(store, 10, 100);
+      fill(store, 11, 2000, 100);
+      stateStore.checkpoint(store);
+      store.evictBodies(0);
+      fill(store, 2001, 4000, 100);
+      expect(body?.equals(bodyOf(1, 100))).to.equal(true);
+    });
+
+    it('finds and removes a message by ID, and ignores unknown IDs', () => {
+      const { store } = createMessageStore();
+      const jobs = store.getOrCreate('jobs');
+      for (let id = 5; id <= 5000; id += 5) jobs.append(id, bodyOf(id, 10));
+      expect([0, 1, 4, 6, 2501, 5001, 9999].map((id) => jobs.findBody(id))).to.deep.equal(new Array(7).fill(undefined));
+      expect(jobs.remove(2501)).to.equal(false);
+      expect(jobs.remove(2500)).to.equal(true);
+      expect(jobs.remove(2500)).to.equal(false);
+      expect(jobs.findBody(2500)).to.equal(undefined);
+      expect(jobs.findBody(2505)?.equals(bodyOf(2505, 10))).to.equal(true);
+      expect([jobs.size, jobs.bytes]).to.deep.equal([999, 9990]);
+    });
+
+    it('uses constant memory for a nearly empty queue, regardless of throughput', () => {
+      const { store } = createMessageStore();
+      const body = bodyOf(1, 256);
+      const before = heapUsed();
+      for (let id = 1; id <= 1_000_000; id++) {
+        store.getOrCreate('jobs').append(id, body);
+        store.getOrCreate('jobs').remove(id);
+      }
+      expect(heapUsed() - before).to.be.at.most(300_000);
+      expect(store.resident).to.be.at.most(65_536);
+      expect(store.indexed).to.be.at.most(8192);
+    });
+
+    it('frees memory when messages are removed from any position', () => {
+      const { store } = createMessageStore();
+      fill(store, 1, 10_000, 256);
+      const full = store.resident;
+      expect(full).to.be.within(2_560_000, 2_700_000);
+      for (let id = 2000; id <= 6999; id++) store.getOrCreate('jobs').remove(id);
+      expect(store.resident).to.be.at.most(full / 2 + 2 * 65_536);
+      drain(store, 5000, 256);
+      expect(store.resident).to.be.at.most(65_536);
+    });
+
+    it('uses bounded memory for empty queues, regardless of their number', () => {
+      const { store } = createMessageStore();
+      for (let i = 0; i < 5000; i++) {
+        fill(store, 1, 20, 256, `q${i}`);
+        drain(store, 20, 256, `q${i}`);
+      }
+      expect([store.nonEmptyQueueCount, store.size, store.bytes]).to.deep.equal([0, 0, 0]);
+      expect(store.resident + store.indexed, 'some buffers are kept for reuse').to.be.at.most(300 * 10_000);
+    });
+
+    it('allocates no heap object per message, and at most 24 index bytes per message', () => {
+      const { stateStore, store } = createMessageStore();
+      const count = 1_000_000;
+      const body = Buffer.alloc(16, 7);
+      const before = heapUsed();
+      for (let id = 1; id <= count; id++) store.getOrCreate('jobs').append(id, body);
+      expect(heapUsed() - before, 'bytes of heap').to.be.at.most(8 * count);
+      expect(store.indexed).to.be.at.most(24 * count);
+      store.beginCheckpoint();
+      while (!store.write({ isFull: false, put() {}, reserve: (_, bytes) => Buffer.alloc(bytes), delete() {} }));
+      stateStore.flush(store);
+      store.evictBodies(0);
+      expect(store.resident).to.equal(0);
+      expect(heapUsed() - before, 'heap bytes when all bodies are evicted').to.be.at.most(8 * count);
+    });
+  });
+
+  describe('in a checkpoint', () => {
+    it('writes nothing for a message that was added and removed since the last checkpoint', () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 1000, 100);
+      drain(store, 1000, 100);
+      expect(store.dirtyBytes).to.equal(0);
+      expect(stateStore.checkpoint(store)).to.equal(0);
+    });
+
+    it('writes each change since the last checkpoint exactly once', () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 1000, 100);
+      expect(store.dirtyBytes).to.be.within(100_000, 200_000);
+      expect(stateStore.checkpoint(store), 'pages of 256 messages').to.equal(4);
+      expect(store.dirtyBytes).to.equal(0);
+      expect(stateStore.checkpoint(store)).to.equal(0);
+      fill(store, 1001, 1003, 100);
+      drain(store, 5, 100);
+      const bytes = stateStore.bytesWritten;
+      expect(stateStore.checkpoint(store), 'three added, five removed').to.equal(2);
+      expect(stateStore.bytesWritten - bytes, 'only the changes are written').to.be.within(300, 500);
+      expect(comparableRows(stateStore.loadStore())).to.deep.equal(comparableRows(store));
+    });
+
+    it('does not rewrite a body when a message in the same page is removed', () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 10_000, 100);
+      stateStore.checkpoint(store);
+      const bytes = stateStore.bytesWritten;
+      for (let id = 1; id <= 10_000; id += 2) {
+        store.getOrCreate('jobs').remove(id);
+        if (id % 1000 === 1) stateStore.checkpoint(store);
+      }
+      stateStore.checkpoint(store);
+      expect(stateStore.bytesWritten - bytes).to.be.at.most(100 * 50);
+      expect(comparableRows(stateStore.loadStore())).to.deep.equal(comparableRows(store));
+    });
+
+    it("rewrites a nearly empty page, so that one remaining message does not pin the page's space", () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 256, 200);
+      stateStore.checkpoint(store);
+      for (let id = 1; id <= 256; id++) if (id !== 100) store.getOrCreate('jobs').remove(id);
+      stateStore.checkpoint(store);
+      expect([...stateStore.rows.values()].reduce((sum, { length }) => sum + length, 0)).to.be.within(200, 300);
+      expect(store.indexed).to.be.at.most(16 * 16);
+      expect(store.getOrCreate('jobs').findBody(100)?.equals(bodyOf(100, 200))).to.equal(true);
+      expect(comparableRows(stateStore.loadStore())).to.deep.equal(comparableRows(store));
+    });
+
+    it('omits the bodies of removed messages from a page that still has other messages', () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 256, 200);
+      for (let id = 1; id <= 256; id++) if (id % 8 !== 0) store.getOrCreate('jobs').remove(id);
+      expect(stateStore.checkpoint(store)).to.equal(1);
+      expect(stateStore.bytesWritten).to.be.within(32 * 200, 32 * 200 + 400);
+      fill(store, 257, 257, 200);
+      expect(stateStore.checkpoint(store)).to.equal(1);
+      expect(comparableRows(stateStore.loadStore())).to.deep.equal(comparableRows(store));
+    });
+
+    it('writes only row deletions for a page whose messages were all removed', () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 512, 100);
+      drain(store, 10, 100);
+      stateStore.checkpoint(store);
+      drain(store, 10, 100);
+      stateStore.checkpoint(store);
+      expect(stateStore.rows.size, 'bodies and states of the first page, bodies of the second').to.equal(3);
+      drain(store, 492, 100);
+      const bytes = stateStore.bytesWritten;
+      expect(stateStore.checkpoint(store, 1), 'in slices of one row').to.equal(3);
+      expect(stateStore.bytesWritten - bytes).to.equal(0);
+      expect(stateStore.rows.size).to.equal(0);
+      expect(stateStore.checkpoint(store)).to.equal(0);
+    });
+
+    it('merges slowly arriving messages into pages, with bounded rewriting', () => {
+      const { stateStore, store } = createMessageStore();
+      for (let id = 1; id <= 1000; id++) {
+        fill(store, id, id, 256);
+        const bytes = stateStore.bytesWritten;
+        expect(stateStore.checkpoint(store)).to.equal(1);
+        expect(stateStore.bytesWritten - bytes).to.be.at.most(20_000);
+        store.evictBodies(0);
+      }
+      expect(stateStore.rows.size, 'pages').to.be.at.most(20);
+      drain(store, 1000, 256);
+    });
+
+    it("writes the messages as of the checkpoint's start, even if they are removed before being written", () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 100, 1000);
+      const rowsAtStart = comparableRows(store);
+      store.beginCheckpoint();
+      expect(stateStore.writeSlice(store, 20_000)).to.equal(false);
+      drain(store, 100, 1000);
+      fill(store, 101, 102, 10);
+      while (!stateStore.writeSlice(store, 20_000));
+      stateStore.flush(store);
+      expect(comparableRows(stateStore.loadStore())).to.deep.equal(rowsAtStart);
+      expect(stateStore.checkpoint(store), 'the next checkpoint records the removals').to.equal(3);
+      expect(comparableRows(stateStore.loadStore())).to.deep.equal(comparableRows(store));
+    });
+
+    it('writes the messages of a queue that was emptied and dropped after the checkpoint started', () => {
+      const { stateStore, store } = createMessageStore();
+      const fillAndDrain = (queue: string) => {
+        fill(store, 1, 3, 100, queue);
+        drain(store, 3, 100, queue);
+      };
+      fill(store, 1, 3, 100);
+      const rowsAtStart = comparableRows(store);
+      store.beginCheckpoint();
+      drain(store, 3, 100);
+      for (let i = 0; i < 1000; i++) fillAndDrain(`q${i}`);
+      expect(store.find('jobs')).to.equal(undefined);
+      fill(store, 4, 5, 100);
+      while (!stateStore.writeSlice(store, 100));
+      stateStore.flush(store);
+      expect(comparableRows(stateStore.loadStore())).to.deep.equal(rowsAtStart);
+      stateStore.checkpoint(store);
+      expect(comparableRows(stateStore.loadStore())).to.deep.equal(comparableRows(store));
+      expect(stateStore.rows.size).to.equal(1);
+    });
+
+    it("writes the removals as of the checkpoint's start, even if more messages are removed later", () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 1000, 100);
+      stateStore.checkpoint(store);
+      for (let id = 1; id <= 1000; id += 2) store.getOrCreate('jobs').remove(id);
+      const rowsAtStart = comparableRows(store);
+      store.beginCheckpoint();
+      expect(stateStore.writeSlice(store, 1)).to.equal(false);
+      for (let id = 2; id <= 900; id += 2) store.getOrCreate('jobs').remove(id);
+      while (!stateStore.writeSlice(store, 20));
+      stateStore.flush(store);
+      expect(comparableRows(stateStore.loadStore())).to.deep.equal(rowsAtStart);
+      stateStore.checkpoint(store);
+      expect(comparableRows(stateStore.loadStore())).to.deep.equal(comparableRows(store));
+    });
+
+    it('uses little memory for removed pages that the next checkpoint has yet to delete', () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 20_000, 100);
+      stateStore.checkpoint(store);
+      drain(store, 20_000, 100);
+      expect(store.resident + store.indexed).to.be.at.most(2 * 65_536);
+      expect(stateStore.checkpoint(store), 'one row per page').to.equal(Math.ceil(20_000 / 256));
+      expect(stateStore.rows.size).to.equal(0);
+    });
+
+    it('pauses when a slice is full, and resumes at the same position', () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 20_000, 100);
+      stateStore.checkpoint(store);
+      for (let id = 100; id <= 20_000; id += 200) store.getOrCreate('jobs').remove(id);
+      store.beginCheckpoint();
+      let calls = 0;
+      for (let isComplete = false; !isComplete; calls++) {
+        const { pendingRowCount } = stateStore;
+        isComplete = stateStore.writeSlice(store, 100);
+        expect(stateStore.pendingRowCount - pendingRowCount, 'rows in one small slice').to.be.at.most(4);
+      }
+      expect(stateStore.pendingRowCount, 'all pages except the last').to.equal(Math.floor(20_000 / 256));
+      expect(calls).to.be.greaterThan(20);
+      stateStore.flush(store);
+      store.beginCheckpoint();
+      expect(stateStore.writeSlice(store, 1), 'nothing changed, so there is nothing to write').to.equal(true);
+    });
+
+    it('allows only one checkpoint at a time', () => {
+      const { stateStore, store } = createMessageStore();
+      fill(store, 1, 10, 100);
+      store.beginCheckpoint();
+      expect(() => store.beginCheckpoint()).to.throw('before the previous one was flushed');
+      expect(() => store.onFlushed()).to.throw('before all its rows were read');
+      while (!stateStore.writeSlice(store, 100));
+      stateStore.flush(store);
+      store.beginCheckpoint();
+    });
+  });
+});
+
+/** Returns the JavaScript heap bytes in use after a garbage collection. */
+function heapUsed(): number {
+  setFlagsFromString('--expose-gc');
+  const collect = runInNewContext('gc') as () => void;
+  collect();
+  collect();
+  return process.memoryUsage().heapUsed;
+}

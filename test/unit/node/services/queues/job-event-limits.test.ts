@@ -1,0 +1,128 @@
+/**
+ * Tests the limits on the responses and work that job events cause in one log entry, under the old and the v4 rules.
+ */
+import { expect } from 'chai';
+import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V4 } from '../../../../../node/engine/rules.js';
+import { QueueService } from '../../../../../node/services/queues/queues.js';
+import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../../../../node/state-machine/group-machine.js';
+import { encode } from '../../../../../protocol/encoding/codec.js';
+import { ANN, createQueueShard, PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
+import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
+import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+
+const LISTENER = 100;
+type Shard = ReturnType<typeof createQueueShard>;
+
+function shardWithRetention(limits = {}): Shard {
+  const jobs = createQueueShard(limits);
+  jobs.ask(PRODUCER, 'queue.keep', [3_600_000]);
+  return jobs;
+}
+
+function switchRules({ replica }: Shard): void {
+  replica.machine.applyEntry(encodeTickEntry(), {
+    index: ++replica.index,
+    term: 1,
+    time: replica.time,
+    version: RULES_V4,
+  });
+}
+
+/** Completes `count` jobs without a result in one entry. */
+function completeJobs({ ask, run }: Shard, count: number): ApplyResult {
+  ask(PRODUCER, 'queue.produce', [new Array(count).fill([encode(0), 0, 4, '', 0]), 0]);
+  const deliveries = ask(ANN, 'queue.consume', [count, 0, 0, false]) as [number, Buffer, number][];
+  return run(ANN, 'queue.ack', [deliveries.map(([id, , delivery]) => [id, delivery] as const), []]);
+}
+
+function finishWithResult({ ask, run }: Shard, bytes: number): ApplyResult {
+  const id = ask(PRODUCER, 'queue.enqueue', [encode(0)]) as number;
+  ask(ANN, 'queue.consume', [1, 0, 0, false]);
+  return run(ANN, 'queue.finish', [id, 1, Buffer.alloc(bytes)]);
+}
+
+/** Returns [number of the last event, count of missed events, count of returned events]. */
+function listen({ ask }: Shard, after: number, limit: number): number[] {
+  const [last, missed, events] = ask(LISTENER, 'queue.listen', [after, limit, 0]) as [number, number, unknown[]];
+  return [last, missed, events.length];
+}
+
+function addListeners({ ask }: Shard, count: number): void {
+  for (let i = 0; i < count; i++) expect(ask(LISTENER + i, 'queue.listen', [0, 1000, 5000])).to.equal('PENDING');
+}
+
+/**
+ * Returns the number of listeners that got a response from the entry `first`, and from each tick that is due after it.
+ */
+function responsesPerEntry(replica: TestReplica, first: ApplyResult): number[] {
+  const counts = [first.settled.length];
+  while (replica.machine.deadline() <= replica.time) counts.push(replica.advance(0).settled.length);
+  return counts;
+}
+
+function restoreReplica({ tables, replica }: Shard): TestReplica {
+  const copy = new TestReplica(createShardMachine('s0'));
+  loadRows(rowsOf(tables), copy.machine);
+  copy.machine.onRestored(replica.time);
+  return Object.assign(copy, { time: replica.time, index: replica.index });
+}
+
+describe('job event limits', () => {
+  it('returns long listen responses before the switch to v4 rules, and one page if the response is too large to encode', () => {
+    const jobs = shardWithRetention();
+    for (let i = 0; i < 14; i++) completeJobs(jobs, 1000);
+    expect(listen(jobs, 0, 13_106)).to.deep.equal([13_106, 0, 13_106]);
+    expect(listen(jobs, 894, 2 ** 32 - 1)).to.deep.equal([14_000, 0, 13_106]);
+    expect(listen(jobs, 0, 13_107)).to.deep.equal([1000, 0, 1000]);
+    expect(listen(jobs, 0, 2 ** 32 - 1)).to.deep.equal([1000, 0, 1000]);
+    switchRules(jobs);
+    expect(listen(jobs, 5, 13_106)).to.deep.equal([1005, 0, 1000]);
+    expect(listen(jobs, 5, 0)).to.deep.equal([5, 0, 0]);
+  });
+
+  it('omits an undecodable progress value from the queue status', () => {
+    const { produce, consume, ask, replica } = shardWithRetention();
+    const values = [encode(40), Buffer.from([0xc1]), Buffer.from([0xd4, 0, 0]), Buffer.alloc(0)];
+    for (const value of values) produce(value);
+    consume(ANN, values.length);
+    for (const [i, value] of values.entries()) ask(ANN, 'queue.progress', [i + 1, 1, value]);
+    expect(replica.machine.service(QueueService)?.recentQueues()[0]?.progress).to.deep.equal([40]);
+  });
+
+  it('responds to all listeners in one log entry before the switch to v4 rules', () => {
+    const jobs = shardWithRetention();
+    addListeners(jobs, 1100);
+    expect(responsesPerEntry(jobs.replica, finishWithResult(jobs, 60_000))).to.deep.equal([1100]);
+  });
+
+  it('spreads large responses to many listeners over several log entries, also on a restored replica', () => {
+    const jobs = shardWithRetention();
+    switchRules(jobs);
+    addListeners(jobs, 40);
+    const first = finishWithResult(jobs, 60_000);
+    const copy = restoreReplica(jobs);
+    expect(responsesPerEntry(jobs.replica, first)).to.deep.equal([18, 18, 4]);
+    expect(responsesPerEntry(copy, first)).to.deep.equal([18, 18, 4]);
+    expect(copy.machine.fingerprint()).to.equal(jobs.replica.machine.fingerprint());
+  });
+
+  it('spreads the timeouts of many listeners over several log entries', () => {
+    const jobs = shardWithRetention();
+    switchRules(jobs);
+    addListeners(jobs, 1100);
+    const first = jobs.replica.advance(5000);
+    expect(responseOf(first.settled[0]?.outcome)).to.deep.equal([0, 0, []]);
+    expect(responsesPerEntry(jobs.replica, first)).to.deep.equal([1000, 100]);
+  });
+
+  it('schedules no further log entry once the last listener with unread events has cancelled', () => {
+    const jobs = shardWithRetention();
+    switchRules(jobs);
+    addListeners(jobs, 37);
+    finishWithResult(jobs, 60_000);
+    expect(jobs.replica.run(LISTENER + 36, 1, 'lane.void', []).settled).to.have.length(18);
+    expect(jobs.replica.machine.deadline()).to.be.greaterThan(jobs.replica.time);
+  });
+});

@@ -1,0 +1,309 @@
+/** Tests that job events, message groups, schedules and dead-letter texts stay in the state store, not in memory. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { encodePlanEntry, encodeTickEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V4, Rules } from '../../../../../node/engine/rules.js';
+import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.js';
+import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { GroupRows } from '../../../../../node/groups/group-rows.js';
+import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/limits.js';
+import { MessageGroups } from '../../../../../node/services/queues/message-groups.js';
+import { QueueService } from '../../../../../node/services/queues/queues.js';
+import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
+import { encode } from '../../../../../protocol/encoding/codec.js';
+import type { ArgumentOf, OperationName } from '../../../../../protocol/schema/operations.js';
+import { RowStore } from '../../../../differential/row-store.js';
+import { TestReplica } from '../../../../support/services/test-replica.js';
+
+const SESSION = 11;
+const HOUR = 3_600_000;
+const RULES_SWITCH = { index: 0, term: 1, time: 0, version: RULES_V4 };
+const NO_KEY = Buffer.alloc(0);
+
+/** A state store that counts reads, and writes and loads checkpoints as a node does. */
+class CountingStore extends RowStore {
+  reads = 0;
+  bytesRead = 0;
+
+  override readRow(group: string, key: Buffer): Buffer | undefined {
+    const value = super.readRow(group, key);
+    this.reads++;
+    this.bytesRead += value?.length ?? 0;
+    return value;
+  }
+
+  override *rowsAfter(group: string, after: Buffer) {
+    for (const row of super.rowsAfter(group, after)) {
+      this.reads++;
+      this.bytesRead += row.value.length;
+      yield row;
+    }
+  }
+
+  newTables(): Tables {
+    return new Tables(undefined, (name) => new GroupRows(this, 's0', keyPrefixOf(name)));
+  }
+
+  /** Writes a checkpoint of `tables`. `duringWrite` runs while the checkpoint is in progress. */
+  checkpoint(tables: Tables, duringWrite = () => {}): void {
+    tables.enableRowCounts();
+    const cut = tables.beginCheckpoint();
+    duringWrite();
+    const slices: Buffer[] = [];
+    for (let slice = cut.next(4096); slice !== null; slice = cut.next(4096)) slices.push(slice);
+    this.commit(slices);
+    cut.onFlushed();
+  }
+
+  load(tables: Tables, after: Buffer = NO_KEY): void {
+    for (const { key, value } of this.rowsAfter('s0', after)) {
+      const behind = tables.loadRow(key, value);
+      if (behind === undefined) continue;
+      this.load(tables, behind);
+      return;
+    }
+  }
+}
+
+class TestShard {
+  readonly disk = new CountingStore();
+  readonly #limits: QueueLimits;
+  tables = this.disk.newTables();
+  replica: TestReplica;
+  #lane = 0;
+
+  constructor(limits: Partial<QueueLimits> = {}) {
+    this.#limits = { ...QUEUE_LIMITS, ...limits };
+    this.replica = new TestReplica(createShardMachine('s0', this.tables, { queue: this.#limits }));
+    this.replica.apply(encodeTimestampEntry(1_700_000_000_000, false));
+    this.run('queue.keep', [HOUR]);
+  }
+
+  run<N extends OperationName>(operation: N, argument: ArgumentOf<N>, name = 'jobs'): unknown {
+    return this.replica.execute(SESSION, ++this.#lane, operation, argument, { name, confirmed: this.#lane - 1 });
+  }
+
+  switchRules(): this {
+    const { replica } = this;
+    replica.machine.applyEntry(encodeTickEntry(), { ...RULES_SWITCH, index: ++replica.index, time: replica.time });
+    return this;
+  }
+
+  /** Enqueues and consumes a message, and returns its ID. */
+  enqueueAndConsume(name = 'jobs'): number {
+    const id = this.run('queue.enqueue', [encode(0)], name) as number;
+    this.run('queue.consume', [1, 0, 0, false], name);
+    return id;
+  }
+
+  finish(bytes: number, count = 1, name = 'jobs'): void {
+    for (let i = 0; i < count; i++)
+      this.run('queue.finish', [this.enqueueAndConsume(name), 1, Buffer.alloc(bytes, i)], name);
+  }
+
+  schedule(name: string, bytes: number, cron = ''): void {
+    this.run('queue.schedule', [name, Buffer.alloc(bytes), 4, cron, '', cron === '' ? 1000 : 0, false]);
+  }
+
+  /** Writes rows to every paged table. */
+  fill(): void {
+    this.finish(10_000, 20);
+    this.run('queue.progress', [this.enqueueAndConsume(), 1, encode(40)]);
+    for (let i = 0; i < 20; i++) this.schedule(`s${i}`, 10_000, i < 10 ? '' : '* * * * *');
+    this.run('queue.set', [null, 1, null, null, null], 'dead');
+    for (let i = 0; i < 20; i++)
+      this.run('queue.fail', [this.enqueueAndConsume('dead'), 1, 0, 'why', 'at'.repeat(1000)], 'dead');
+    this.run('queue.line', ['g'.repeat(250), new Array(200).fill([encode(0), 0, 4, '', 0])], 'lines');
+  }
+
+  /** Returns the results of reads that cover the data written by `fill`. */
+  readAll(): unknown {
+    const { replica } = this;
+    return [
+      replica.query('queue.recall', [7], 'jobs'),
+      replica.query('queue.stacks', [[1, 20, 21]], 'dead'),
+      replica.query('queue.schedules', ['s3', 2], 'jobs'),
+      replica.machine
+        .service(QueueService)
+        ?.recentQueues()
+        .find(({ name }) => name === 'jobs')?.progress,
+      [...replica.machine.unplannedSchedules()],
+      replica.machine.deadline(),
+      replica.machine.fingerprint(),
+    ];
+  }
+
+  /** Writes a checkpoint and reloads the shard from it. Returns the number of bytes that loading read. */
+  restart(): number {
+    const { disk, replica } = this;
+    disk.checkpoint(this.tables);
+    disk.bytesRead = 0;
+    this.tables = disk.newTables();
+    const machine = createShardMachine('s0', this.tables, { queue: this.#limits });
+    disk.load(this.tables);
+    machine.onRestored(replica.time);
+    this.replica = Object.assign(new TestReplica(machine), { index: replica.index, time: replica.time });
+    return disk.bytesRead;
+  }
+
+  /** Returns [events missed, events returned] for a listener that starts at the first job event. */
+  events(name = 'jobs'): number[] {
+    const [, missed, events] = this.run('queue.listen', [0, 1000, 0], name) as [number, number, unknown[]];
+    return [missed, events.length];
+  }
+}
+
+describe('queue data in the state store', () => {
+  it('stores no row counts or derived rows before the v4 rules, and rebuilds the indexes at startup', () => {
+    const shard = new TestShard();
+    shard.fill();
+    const before = shard.readAll();
+    shard.restart();
+    expect(shard.readAll()).to.deep.equal(before);
+    expect(shard.tables.version).to.equal(4);
+    const ofQueues = (keys: Buffer[]) => keys.map(String).filter((key) => key.startsWith('queues.'));
+    const stored = [...shard.disk.rowsAfter('s0', NO_KEY)].map(({ key }) => key);
+    expect(ofQueues(stored)).to.deep.equal(ofQueues([...shard.tables.rows()].map(([key]) => key)));
+  });
+
+  it('marks the derived rows dirty on switching to the v4 rules, and reads few bytes at later startups', () => {
+    const shard = new TestShard();
+    shard.fill();
+    expect(shard.restart()).to.be.above(450_000);
+    expect(shard.tables.dirtyBytes).to.equal(0);
+    const before = shard.switchRules().readAll();
+    expect(shard.tables.dirtyBytes).to.be.above(50_000);
+    expect(shard.restart()).to.be.below(30_000);
+    expect(shard.readAll()).to.deep.equal(before);
+  });
+
+  it('counts job results and schedule bodies as dirty bytes by their size', () => {
+    const shard = new TestShard();
+    shard.finish(60_000, 10);
+    expect(shard.tables.dirtyBytes).to.be.within(600_000, 620_000);
+    shard.schedule('large', 900_000);
+    shard.schedule('large', 400_000);
+    expect(shard.tables.dirtyBytes).to.be.within(1_000_000, 1_020_000);
+  });
+
+  it('does not read the state store per job for a queue without job events, message groups or schedules', () => {
+    const shard = new TestShard().switchRules();
+    shard.fill();
+    shard.restart();
+    shard.finish(1, 1, 'plain');
+    shard.disk.reads = 0;
+    shard.finish(1, 50, 'plain');
+    expect(shard.disk.reads).to.equal(0);
+  });
+
+  it('evicts all job events above the byte limit in one log entry before the v4 rules', () => {
+    const shard = new TestShard({ job_events_bytes_max: 1200 });
+    shard.finish(1, 1100);
+    shard.finish(1150);
+    expect(shard.replica.machine.deadline()).to.be.above(0);
+    expect(shard.events()).to.deep.equal([1050, 51]);
+  });
+
+  it('evicts job events over several log entries under the v4 rules, and only from the same queue', () => {
+    const shard = new TestShard({ job_events_bytes_max: 1200 }).switchRules();
+    shard.run('queue.keep', [HOUR], 'other');
+    shard.finish(10, 1, 'other');
+    const id = shard.enqueueAndConsume('other');
+    shard.finish(1, 1100);
+    shard.finish(1150);
+    shard.restart();
+    expect(shard.replica.machine.deadline()).to.equal(0);
+    shard.run('queue.finish', [id, 1, null], 'other');
+    expect(shard.replica.machine.deadline()).to.equal(0);
+    shard.replica.advance(0);
+    expect(shard.replica.machine.deadline()).to.be.above(0);
+    expect([shard.events(), shard.events('other')]).to.deep.equal([
+      [1060, 41],
+      [0, 2],
+    ]);
+  });
+
+  it('limits the bytes of due schedules per log entry only under the v4 rules', () => {
+    const shard = new TestShard();
+    for (let i = 0; i < 7; i++) shard.schedule(`s${i}`, 999_000);
+    const sizeAfter = (ms: number) => shard.replica.advance(ms) && shard.replica.query('queue.size', [], 'jobs');
+    expect(sizeAfter(1000)).to.equal(7);
+    shard.switchRules();
+    expect([sizeAfter(1000), sizeAfter(0)]).to.deep.equal([12, 14]);
+  });
+
+  it('plans at most 16 MiB of schedule bodies per log entry under the v4 rules', () => {
+    const shard = new TestShard().switchRules();
+    for (let i = 0; i < 18; i++) shard.schedule(`s${i}`, 999_000, '* * * * *');
+    const unplanned = () => [...shard.replica.machine.unplannedSchedules()];
+    const plans = unplanned().map(({ queue, name, made }): [string, string, number, number] => [
+      queue,
+      name,
+      made,
+      60_000,
+    ]);
+    shard.replica.apply(encodePlanEntry(1, plans));
+    expect(unplanned()).to.have.length(1);
+  });
+
+  it('activates the lowest waiting ID of a message group, across checkpoints, restarts and the switch to the v4 rules', () => {
+    const kinds = ['join', 'next', 'next', 'die', 'remove', 'redrive', 'cut', 'restart', 'switch'] as const;
+    const step = fc.tuple(fc.constantFrom(...kinds), fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 70 }));
+    const property = fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {
+      const disk = new CountingStore();
+      const open = () => {
+        const tables = disk.newTables();
+        const opened = { tables, groups: new MessageGroups(tables), rules: new Rules(tables) };
+        disk.load(tables);
+        return opened;
+      };
+      let state = open();
+      let last = 0;
+      const model = { a: new MessageGroupModel(), b: new MessageGroupModel() };
+      for (const [kind, name, count] of steps) {
+        const group = model[name];
+        const join = (id: number, isNew: boolean) => {
+          state.groups.join('q', name, id, isNew);
+          group.join(id);
+        };
+        const leave = (id: number | undefined, isGone: boolean) => {
+          if (id !== undefined) expect(state.groups.leave('q', id, isGone)).to.equal(group.leave(id, isGone));
+        };
+        const actions = {
+          join: () => join(++last, true),
+          next: () => leave(group.activeId, true),
+          die: () => leave(count % 2 === 0 ? group.activeId : group.waiting.at(-1), false),
+          remove: () => leave(group.waiting[(7 * count) % group.waiting.length] ?? group.dead[0], true),
+          redrive: () => group.dead.length > 0 && join(group.dead.pop() as number, false),
+        };
+        if (kind === 'switch') state.rules.advance(RULES_SWITCH);
+        else if (kind === 'cut') disk.checkpoint(state.tables, actions.next);
+        else if (kind === 'restart') {
+          disk.checkpoint(state.tables);
+          state = open();
+        } else for (let i = 0; i < (kind === 'join' ? 2 * count : count / 2); i++) actions[kind]();
+        expect(state.groups.hasActiveMessage('q', name)).to.equal(group.activeId !== undefined);
+      }
+    });
+    fc.assert(property, { numRuns: 40 });
+  });
+});
+
+class MessageGroupModel {
+  activeId: number | undefined;
+  waiting: number[] = [];
+  dead: number[] = [];
+
+  join(id: number): void {
+    if (this.activeId === undefined) this.activeId = id;
+    else this.waiting = [...this.waiting, id].sort((a, b) => a - b);
+  }
+
+  leave(id: number, isGone: boolean): number | undefined {
+    this.waiting = this.waiting.filter((other) => other !== id);
+    this.dead = isGone ? this.dead.filter((other) => other !== id) : [...this.dead, id];
+    if (id !== this.activeId) return undefined;
+    this.activeId = this.waiting.shift();
+    return this.activeId;
+  }
+}

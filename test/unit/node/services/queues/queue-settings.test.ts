@@ -1,0 +1,150 @@
+/** Queue settings in the state machine and in the library: atomic changes, stored rows and earlier releases. */
+import { expect } from 'chai';
+import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.js';
+import { stringKey } from '../../../../../node/engine/tables/table-keys.js';
+import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { validateArgument } from '../../../../../node/engine/validate.js';
+import type { QueueLimits } from '../../../../../node/services/queues/limits.js';
+import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
+import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-admin.js';
+import { decode, encode } from '../../../../../protocol/encoding/codec.js';
+import { ConcordError, type ErrorCode } from '../../../../../protocol/errors.js';
+import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
+import { readAccess, writeAccess } from '../../../../../protocol/schema/primitives/permissions.js';
+import { ANN, createQueueShard, PRODUCER, servedWaiters } from '../../../../support/services/queue-shard-fixture.js';
+
+const HOUR_MS = 3_600_000;
+const CHANGE = { concurrency: 3, keep_ms: HOUR_MS, rate: 10 };
+
+/** A shard, and the library's handle of its queue `jobs`. The shard rejects operations newer than `version`. */
+function setUp(limits: Partial<QueueLimits> = {}, version = 4) {
+  const jobs = createQueueShard(limits);
+  const accepted: OperationName[] = [];
+  const call = async (_: unknown, name: OperationName, argument: never, __: unknown, take: (r: unknown) => unknown) => {
+    const { since, form } = OPERATIONS[name];
+    if (since > version) throw new ConcordError('UNKNOWN_COMMAND');
+    accepted.push(name);
+    const value = form === 'read' ? jobs.replica.query(name, argument, 'jobs') : jobs.ask(PRODUCER, name, argument);
+    if (typeof value === 'string') throw new ConcordError(value as ErrorCode);
+    return take({ value });
+  };
+  const queue = new RemoteQueueAdmin({ runAt: call, readAt: call } as never, () => ({ group: 's0', name: 'jobs' }));
+  const configure = (change: object, name = 'jobs') =>
+    jobs.ask(PRODUCER, 'queue.configure', [Object.entries(change)] as never, name);
+  return { ...jobs, accepted, queue, configure };
+}
+
+/** The stored rows of all queue tables. */
+function queueRows(tables: Tables): string[] {
+  return [...tables.rows()]
+    .filter(([key]) => key.toString().startsWith('queues.'))
+    .map(([key, value]) => `${key.toString()} ${value.toString('hex')}`);
+}
+
+const codeOf = (call: Promise<unknown>) => call.catch(({ code }) => code);
+
+describe('queue.settings() of the library', () => {
+  for (const version of [4, 3])
+    it(`changes nothing if one value is invalid, with log entries of version ${version}`, async () => {
+      const { queue } = setUp({}, version);
+      const before = await queue.settings();
+      for (const invalid of [{ max_deliver: 256 }, { visibility_ms: 0 }, { rate: 100_001 }, { paused: 1 as never }]) {
+        expect(await codeOf(queue.settings({ ...CHANGE, ...invalid }))).to.equal('INVALID');
+        expect(await queue.settings()).to.deep.equal(before);
+      }
+    });
+
+  it('changes settings of every kind with one command', async () => {
+    const { queue, accepted } = setUp();
+    expect(await queue.settings(CHANGE)).to.include({ ...CHANGE, max_deliver: 5 });
+    expect(accepted).to.deep.equal(['queue.configure']);
+  });
+
+  it('uses the operations of release 0.2.0 on a cluster of that release', async () => {
+    const { queue, accepted } = setUp({}, 3);
+    expect(await queue.settings(CHANGE)).to.deep.equal(await setUp().queue.settings(CHANGE));
+    expect(accepted).to.deep.equal(['queue.keep', 'queue.rate', 'queue.set', 'queue.find']);
+  });
+
+  it('accepts only the default of a setting that release 0.1.0 lacks', async () => {
+    const { queue } = setUp({}, 2);
+    expect(await codeOf(queue.settings({ rate: 1 }))).to.equal('UNKNOWN_COMMAND');
+    await queue.settings({ keep_ms: 0, rate: 0, paused: true });
+  });
+});
+
+describe('queue.configure', () => {
+  it('changes no row if one value is out of bounds or one name is unknown', () => {
+    const { configure, tables } = setUp();
+    for (const invalid of [
+      { max_deliver: 256 },
+      { visibility_ms: 0 },
+      { rate: 100_001 },
+      { paused: 1 },
+      { speed: 1 },
+    ]) {
+      const change = { ...CHANGE, ...invalid };
+      expect(validateArgument(OPERATIONS['queue.configure'].number, encode([Object.entries(change)]))?.code).to.equal(
+        'INVALID',
+      );
+      expect(configure(change)).to.equal('INVALID');
+      expect(queueRows(tables)).to.deep.equal([]);
+    }
+  });
+
+  for (const [name, value] of Object.entries(CHANGE))
+    it(`changes no row if the shard has reached its limit of queues with a ${name} setting`, () => {
+      const { configure, tables } = setUp({ queues_max: 1 });
+      configure({ [name]: value }, 'other');
+      const before = queueRows(tables);
+      expect(configure(CHANGE)).to.equal('QUEUE_LIMIT');
+      expect(queueRows(tables)).to.deep.equal(before);
+      expect(configure(CHANGE, 'other')).to.deep.include.members(Object.entries(CHANGE));
+    });
+
+  it('stores the same rows as the operations of release 0.2.0', () => {
+    const [current, released] = [setUp(), setUp()];
+    current.configure(CHANGE);
+    released.ask(PRODUCER, 'queue.set', [3, null, null, null, null]);
+    released.ask(PRODUCER, 'queue.keep', [HOUR_MS]);
+    released.ask(PRODUCER, 'queue.rate', [10]);
+    expect(queueRows(current.tables)).to.have.length(3);
+    expect(queueRows(current.tables)).to.deep.equal(queueRows(released.tables));
+    expect(queueRows(current.tables)).to.include(
+      `queues.settings\0${stringKey.encode('jobs')} ${encode([3, 5, 30_000, 300_000, false]).toString('hex')}`,
+    );
+  });
+
+  it('deletes the row of a queue whose settings are the defaults again', () => {
+    const { configure, tables } = setUp();
+    configure({ paused: true, max_deliver: 1 });
+    configure({ paused: false, max_deliver: 5 });
+    expect(queueRows(tables)).to.deep.equal([]);
+  });
+
+  it('delivers to waiting workers under all the new settings together', () => {
+    const { configure, produce, run } = setUp();
+    configure({ paused: true });
+    produce('a');
+    produce('b');
+    run(ANN, 'queue.consume', [2, 1000, 0, false]);
+    const applied = run(PRODUCER, 'queue.configure', [Object.entries({ paused: false, concurrency: 1 })] as never);
+    expect(servedWaiters(applied)).to.deep.equal([[ANN, [[1, 'a', 1, 0]]]]);
+  });
+
+  it('requires the write permission, and queue.settings the read permission', () => {
+    const needOf = (name: OperationName) => OPERATIONS[name].needs(encode([]), 'jobs');
+    expect(needOf('queue.configure')).to.deep.equal([writeAccess('queue', 'jobs')]);
+    expect(needOf('queue.settings')).to.deep.equal([readAccess('queue', 'jobs')]);
+  });
+});
+
+describe('a stored row of queue settings', () => {
+  it('keeps settings by name after the five positional ones', () => {
+    const tables = new Tables();
+    createShardMachine('s0', tables);
+    const row = [3, 5, 30_000, 300_000, false, Object.entries({ a_flag: true, later_ms: 7 })];
+    tables.loadRow(Buffer.concat([keyPrefixOf('queues.settings'), stringKey.encode('jobs')]), encode(row));
+    expect([...tables.rows()].map(([, value]) => decode(value))).to.deep.equal([row]);
+  });
+});

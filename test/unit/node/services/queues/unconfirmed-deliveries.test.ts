@@ -1,0 +1,125 @@
+/**
+ * Tests unconfirmed deliveries: a taken message is deleted once the client confirms receipt, and is requeued if the
+ * client cancels or its session ends.
+ */
+import { expect } from 'chai';
+import { encodeSweepEntry } from '../../../../../node/engine/log-entries.js';
+import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
+import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+
+const [A, B, C] = [11, 12, 13];
+const body = (text: string) => Buffer.from(text);
+const message = (id: number, text: string) => [id, body(text)];
+
+describe('unconfirmed delivery by `queue.take`', () => {
+  let tables: Tables;
+  let s0: TestReplica;
+
+  beforeEach(() => {
+    tables = new Tables();
+    s0 = new TestReplica(createShardMachine('s0', tables));
+    for (const [i, text] of ['x', 'y'].entries()) s0.execute(A, i + 1, 'queue.enqueue', [body(text)]);
+  });
+
+  const take = (session: number, lane: number, wait_ms = 0) => s0.execute(session, lane, 'queue.take', [wait_ms]);
+  const sweep = (...sessions: number[]) => s0.apply(encodeSweepEntry(100, sessions));
+  const storedCount = () => s0.machine.resourceUsage().queue_messages?.held;
+
+  it('returns the same message for a duplicate request, and excludes the message from the queue size', () => {
+    for (let i = 0; i < 3; i++) expect(take(B, 1)).to.deep.equal(message(1, 'x'));
+    expect([s0.query('queue.size', []), storedCount()]).to.deep.equal([1, 2]);
+    expect(take(C, 1)).to.deep.equal(message(2, 'y'));
+    expect(take(C, 2)).to.equal(null);
+  });
+
+  it("deletes the message when a later command's watermark confirms it", () => {
+    take(B, 1);
+    s0.execute(B, 2, 'queue.enqueue', [body('z')], { confirmed: 1 });
+    expect(storedCount()).to.equal(2);
+    expect(take(B, 1), 'a late duplicate').to.equal('LANE_FORGOTTEN');
+    sweep(B);
+    expect(take(C, 1)).to.deep.equal(message(2, 'y'));
+  });
+
+  it('deletes the message on `lane.confirm`, and does not report a late cancellation as successful', () => {
+    take(B, 1);
+    s0.execute(B, 2, 'lane.confirm', [[1]]);
+    expect(storedCount()).to.equal(1);
+    expect(s0.execute(B, 1, 'lane.void', [])).to.equal('LANE_FORGOTTEN');
+    expect(take(C, 1)).to.deep.equal(message(2, 'y'));
+  });
+
+  it('requeues the message at its position on cancellation, and returns VOID for every duplicate', () => {
+    take(B, 1);
+    for (let i = 0; i < 3; i++) expect(s0.execute(B, 1, 'lane.void', [])).to.equal('VOID');
+    expect(take(B, 1), 'a late duplicate').to.equal('VOID');
+    expect([take(C, 1), take(C, 2)]).to.deep.equal([message(1, 'x'), message(2, 'y')]);
+  });
+
+  it('redelivers the message when the session ends, to the first waiter whose session is still alive', () => {
+    take(B, 1);
+    take(B, 2);
+    expect(take(C, 1, 1000)).to.equal('PENDING');
+    expect(take(A, 3, 1000)).to.equal('PENDING');
+    const { settled } = sweep(B, C);
+    expect(settled.map(({ session, lane, outcome }) => [session, lane, responseOf(outcome)])).to.deep.equal([
+      [A, 3, message(1, 'x')],
+    ]);
+    expect(s0.query('queue.size', [])).to.equal(1);
+  });
+
+  it('requires an explicit confirmation for a delivery to a blocked request', () => {
+    take(B, 1);
+    take(B, 2);
+    take(C, 1, 1000);
+    s0.execute(A, 3, 'queue.enqueue', [body('z')]);
+    expect(take(C, 1)).to.deep.equal(message(3, 'z'));
+    s0.execute(C, 2, 'queue.dequeue', [0], { confirmed: 1 });
+    expect(take(C, 1), 'the watermark confirmed only the PENDING response').to.deep.equal(message(3, 'z'));
+    s0.execute(C, 3, 'lane.confirm', [[1]]);
+    expect([take(C, 1), storedCount()]).to.deep.equal(['LANE_FORGOTTEN', 2]);
+  });
+
+  it('redelivers to the next waiter if a delivery to a blocked request is cancelled', () => {
+    take(B, 1);
+    take(B, 2);
+    take(C, 1, 1000);
+    s0.execute(A, 3, 'queue.enqueue', [body('z')]);
+    s0.execute(A, 4, 'queue.dequeue', [1000]);
+    for (let i = 0; i < 2; i++) expect(s0.execute(C, 1, 'lane.void', [])).to.equal('VOID');
+    expect(s0.execute(A, 4, 'queue.dequeue', [1000]), "an older client's dequeue needs no confirmation").to.deep.equal(
+      message(3, 'z'),
+    );
+    expect(storedCount()).to.equal(2);
+  });
+
+  it('restores unconfirmed deliveries from rows after a restart', () => {
+    take(B, 1);
+    take(B, 2);
+    take(C, 1, 1000);
+    expect(tables.version, 'an earlier release must reject this state and name the version to run').to.equal(3);
+    const copies = new Tables();
+    const restored = new TestReplica(createShardMachine('s0', copies));
+    for (const [key, value] of tables.rows()) copies.loadRow(key, value);
+    restored.machine.onRestored(s0.time);
+    restored.index = s0.index;
+    expect(restored.machine.fingerprint()).to.equal(s0.machine.fingerprint());
+    for (const replica of [s0, restored]) {
+      expect(
+        replica.execute(B, 3, 'queue.size', [], { confirmed: 1 }),
+        'an invalid command still carries a watermark',
+      ).to.equal('INVALID');
+      expect(replica.execute(B, 2, 'lane.void', [])).to.equal('VOID');
+      expect(replica.execute(C, 1, 'queue.take', [1000])).to.deep.equal(message(2, 'y'));
+      expect(replica.machine.resourceUsage().queue_messages?.held).to.equal(1);
+    }
+    expect(restored.machine.fingerprint()).to.equal(s0.machine.fingerprint());
+  });
+
+  it("deletes the message immediately for an older client's `queue.dequeue`", () => {
+    expect(s0.execute(B, 1, 'queue.dequeue', [0])).to.deep.equal(message(1, 'x'));
+    sweep(B);
+    expect([storedCount(), tables.version], 'the stored format version is unchanged').to.deep.equal([1, 2]);
+  });
+});

@@ -1,0 +1,554 @@
+/** Tests work queues against a reference model, and that a replica restored from a checkpoint has identical state. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
+import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../../../../node/state-machine/group-machine.js';
+import type { ArgumentOf, OperationName } from '../../../../../protocol/schema/operations.js';
+import { loadRows, StrictTables } from '../../../../support/services/strict-tables.js';
+import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import {
+  type ConsumeRequest,
+  type ModelMessage,
+  QUEUES,
+  WorkQueueModel,
+} from '../../../../support/services/work-queue-model.js';
+
+const pick = fc.nat(30);
+const session = fc.constantFrom(11, 12, 13);
+const queue = fc.constantFrom('jobs', 'jobs', 'jobs', 'done');
+const oneOfNumbers = (...numbers: number[]) => fc.constantFrom(...numbers);
+const ms = oneOfNumbers(0, 0, 0, 10, 100, 1000);
+const step = fc.oneof(
+  {
+    weight: 6,
+    arbitrary: fc.record({
+      do: fc.constant('produce' as const),
+      queue,
+      count: oneOfNumbers(1, 1, 3, 40),
+      priority: oneOfNumbers(4, 4, 4, 0, 5, 9),
+      delay: ms,
+      expire: ms,
+      every: oneOfNumbers(0, 0, 0, 0, 0, 500),
+      name: fc.constantFrom('', '', 'a', 'b'),
+    }),
+  },
+  {
+    weight: 7,
+    arbitrary: fc.record({
+      do: fc.constant('ask' as const),
+      queue,
+      session,
+      form: fc.constantFrom('work' as const, 'work' as const, 'work' as const, 'takeAll' as const, 'take' as const),
+      most: oneOfNumbers(1, 2, 20),
+      wait: ms,
+      visibility: oneOfNumbers(50, 500, 30_000),
+    }),
+  },
+  {
+    weight: 9,
+    arbitrary: fc.record({
+      do: fc.constantFrom(
+        'ack' as const,
+        'ack' as const,
+        'ack and produce' as const,
+        'nack' as const,
+        'release' as const,
+        'extend' as const,
+        'reject' as const,
+      ),
+      session,
+      pick,
+      delay: fc.option(oneOfNumbers(0, 100), { freq: 2 }),
+    }),
+  },
+  {
+    weight: 2,
+    arbitrary: fc.record({ do: fc.constantFrom('redrive' as const, 'purge' as const, 'remove' as const), queue, pick }),
+  },
+  {
+    weight: 2,
+    arbitrary: fc.record({
+      do: fc.constant('limit' as const),
+      queue,
+      most: oneOfNumbers(0, 2, 1_000_000),
+      failures: oneOfNumbers(2, 5),
+    }),
+  },
+  {
+    weight: 5,
+    arbitrary: fc.record({ do: fc.constant('pass' as const), ms: oneOfNumbers(1, 50, 400, 2000, 40_000) }),
+  },
+  { weight: 3, arbitrary: fc.record({ do: fc.constantFrom('confirm' as const, 'cancel' as const), pick }) },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('end' as const), session }) },
+  { weight: 2, arbitrary: fc.record({ do: fc.constant('cut' as const) }) },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('stop' as const), ms: oneOfNumbers(300, 100_000) }) },
+);
+type Step = typeof step extends fc.Arbitrary<infer S> ? S : never;
+
+/** Generates steps in which workers die frequently. */
+const workerDeathStep: fc.Arbitrary<Step> = fc.oneof(
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      do: fc.constant('produce' as const),
+      queue,
+      count: oneOfNumbers(1, 3),
+      priority: oneOfNumbers(4, 9),
+      delay: oneOfNumbers(0),
+      expire: oneOfNumbers(0),
+      every: oneOfNumbers(0),
+      name: fc.constantFrom('', ''),
+    }),
+  },
+  {
+    weight: 6,
+    arbitrary: fc.record({
+      do: fc.constant('ask' as const),
+      queue,
+      session,
+      form: fc.constant('work' as const),
+      most: oneOfNumbers(1, 2, 20),
+      wait: oneOfNumbers(0, 100_000),
+      visibility: oneOfNumbers(1000, 100_000),
+    }),
+  },
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      do: fc.constantFrom('ack' as const, 'ack' as const, 'nack' as const, 'extend' as const),
+      session,
+      pick,
+      delay: oneOfNumbers(0),
+    }),
+  },
+  { weight: 3, arbitrary: fc.record({ do: fc.constant('end' as const), session }) },
+  { weight: 2, arbitrary: fc.record({ do: fc.constant('confirm' as const), pick }) },
+  {
+    weight: 3,
+    arbitrary: fc.record({ do: fc.constant('pass' as const), ms: oneOfNumbers(400, 1000, 1000, 30_000) }),
+  },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('cut' as const) }) },
+);
+
+/** The wall-clock time at which the cluster is bootstrapped. */
+const EPOCH = 1_700_000_000_000;
+
+/** Runs each step on a shard, on a replica restored from the shard's last checkpoint, and on the model. */
+class ModelHarness {
+  readonly model = new WorkQueueModel();
+  readonly #tables = new StrictTables();
+  readonly #replica = new TestReplica(createShardMachine('s0', this.#tables));
+  #copy: TestReplica | undefined;
+  readonly #lanes = new Map<number, number>();
+  /** The receipts of all deliveries so far. */
+  #receipts: (readonly [queue: string, id: number, delivery: number])[] = [];
+
+  /** Applies the first timestamp entry, which switches the shard to the rules that depend on wall-clock time. */
+  enableTimestamps(): void {
+    this.model.hasTimestamps = true;
+    this.#apply(encodeTimestampEntry(EPOCH + this.model.wallTime, false));
+  }
+
+  applyStep(current: Step): void {
+    const { model } = this;
+    switch (current.do) {
+      case 'produce': {
+        const message = [Buffer.from('x'), current.delay, current.priority, current.name, current.expire] as const;
+        const messages = new Array(current.count).fill(message) as ArgumentOf<'queue.produce'>[0];
+        const { priority, delay, expire, every, name } = current;
+        this.#run(11, 'queue.produce', [messages, every], current.queue, () => {
+          const response = messages.map(() => model.produce(current.queue, priority, delay, expire, every, name));
+          model.serve(current.queue);
+          return response;
+        });
+        break;
+      }
+      case 'ask':
+        this.#consume(current);
+        break;
+      case 'redrive':
+        this.#run(11, 'queue.redrive', [current.pick], current.queue, () => {
+          const dead = model.inStates(current.queue, 'dead');
+          const redriven = dead.slice(0, current.pick || dead.length);
+          for (const job of redriven) Object.assign(job, { state: 'ready', failures: 0 });
+          model.serve(current.queue);
+          return [redriven.length, dead.length - redriven.length];
+        });
+        break;
+      case 'purge': {
+        const state = (['', 'ready', 'delayed', 'dead', 'taken'] as const)[current.pick % 5] ?? '';
+        this.#run(11, 'queue.purge', [state], current.queue, () => {
+          const states = state === '' ? (['ready', 'delayed', 'dead'] as const) : [state];
+          const jobs = model.inStates(current.queue, ...states);
+          for (const job of jobs) model.drop(job);
+          model.serve(current.queue);
+          return [jobs.length, 0];
+        });
+        break;
+      }
+      case 'remove':
+        this.#run(11, 'queue.remove', [current.pick], current.queue, () => {
+          const job = model.jobs.find(({ queue: jobQueue, id }) => jobQueue === current.queue && id === current.pick);
+          if (job === undefined || job.state === 'lent') return 'NOT_FOUND';
+          model.drop(job);
+          model.serve(current.queue);
+          return job.state;
+        });
+        break;
+      case 'limit':
+        this.#run(11, 'queue.set', [current.most, current.failures, null, null, null], current.queue, () => {
+          model.limits.set(current.queue, current);
+          model.serve(current.queue);
+          return [current.most, current.failures, 30_000, 300_000, false];
+        });
+        break;
+      case 'pass':
+        this.#advance(current.ms, 0);
+        break;
+      case 'stop':
+        // Without timestamp entries, the shard cannot know how long the cluster was down.
+        this.#advance(1, model.hasTimestamps ? current.ms : 0);
+        break;
+      case 'confirm':
+      case 'cancel':
+        this.#confirmOrCancel(current.do, current.pick);
+        break;
+      case 'end':
+        this.#lanes.delete(current.session);
+        this.#endSession(current.session);
+        break;
+      case 'cut':
+        this.#restart();
+        break;
+      default:
+        this.#sendWorkerCommand(current);
+    }
+    this.check();
+  }
+
+  /** Asserts that the shard's messages and next deadline match the model. */
+  check(): void {
+    const { model } = this;
+    for (const name of QUEUES) {
+      const jobs = model.inStates(name, 'ready', 'delayed', 'taken', 'lent', 'dead');
+      const rows = this.#replica.query('queue.look', ['', 9, 0, 1000], name) as unknown[][];
+      expect(
+        rows.map(([id, state, , deliveries, failures, left, , priority]) => [
+          id,
+          state,
+          deliveries,
+          failures,
+          left,
+          priority,
+        ]),
+      ).to.deep.equal(
+        jobs.map(({ id, state, deliveries, failures, due, priority }) => [
+          id,
+          state === 'lent' ? 'taken' : state,
+          deliveries,
+          failures,
+          state === 'delayed' ? due - model.wallTime : state === 'taken' ? due - model.time : 0,
+          priority,
+        ]),
+      );
+    }
+    const ahead = model.wallTime - model.time;
+    const dues = model.jobs.map(({ state, due }) => (state === 'taken' ? due : due - ahead));
+    const next = Math.min(...dues, ...model.waiters.map(({ deadline }) => deadline));
+    expect(this.#replica.machine.deadline(), 'an early deadline is harmless').to.be.at.most(next);
+  }
+
+  /** Asserts that the restored replica has the same rows as the original shard. */
+  compareReplicas(): void {
+    if (this.#copy !== undefined)
+      expect(this.#copy.machine.fingerprint()).to.equal(this.#replica.machine.fingerprint());
+  }
+
+  #advance(ms: number, downtime_ms: number): void {
+    const { model } = this;
+    model.advance(ms, downtime_ms);
+    this.#replica.time = model.time;
+    this.#apply(downtime_ms > 0 ? encodeTimestampEntry(EPOCH + model.wallTime, false) : encodeTickEntry());
+  }
+
+  #consume({ queue: name, session: sessionId, form, most, wait, visibility }: Extract<Step, { do: 'ask' }>): void {
+    const { model } = this;
+    const lane = (this.#lanes.get(sessionId) ?? 0) + 1;
+    const expected = () => {
+      const origin = { queue: name, session: sessionId, lane };
+      const request = { form, most: form === 'take' ? 1 : most, visibility, deadline: model.time + wait };
+      const ask: ConsumeRequest = { ...origin, ...request, waited: false, delivered: [] };
+      const given = model.deliver(ask);
+      if (given !== undefined) return given;
+      if (wait === 0) return form === 'take' ? null : [];
+      model.waiters.push({ ...ask, waited: true });
+      return 'PENDING';
+    };
+    if (form === 'take') this.#run(sessionId, 'queue.take', [wait], name, expected);
+    else this.#run(sessionId, 'queue.consume', [most, wait, visibility, form === 'takeAll'], name, expected);
+  }
+
+  /** Sends a worker's ack, nack, extend or reject for a receipt, which can be stale. */
+  #sendWorkerCommand({
+    do: action,
+    session: sessionId,
+    pick: pickIndex,
+    delay,
+  }: Extract<Step, { delay: number | null }> & { session: number; pick: number }): void {
+    const { model } = this;
+    const receipts = this.#receipts;
+    const [name, id, delivery] = receipts[receipts.length - 1 - (pickIndex % Math.max(1, receipts.length))] ?? [
+      'jobs',
+      9999,
+      1,
+    ];
+    const checkReceipt = () => model.checkReceipt(name, id, delivery);
+    const withMessage = (done: (job: ModelMessage, status: number) => unknown) => () => {
+      const [status, , job] = checkReceipt();
+      if (job === undefined) return status === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
+      const response = done(job, status);
+      model.serve(name);
+      return response;
+    };
+    const nacked = (fails: (job: ModelMessage) => void) =>
+      withMessage((job, status) => {
+        if (status === 0) fails(job);
+        if (!model.jobs.includes(job)) return ['ready', 0];
+        return [job.state, job.state === 'delayed' ? job.due - model.wallTime : 0];
+      });
+    switch (action) {
+      case 'ack':
+        this.#run(sessionId, 'queue.ack', [[[id, delivery]], []], name, () => {
+          const [status, last, job] = checkReceipt();
+          if (job !== undefined) model.drop(job);
+          model.serve(name);
+          return [[status, last]];
+        });
+        break;
+      case 'ack and produce':
+        this.#run(sessionId, 'queue.ack', [[[id, delivery]], [['done', Buffer.from('x'), 0, 4]]], name, () => {
+          const [status, last, job] = checkReceipt();
+          if (job === undefined) return status === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
+          model.drop(job);
+          model.serve(name);
+          model.produce('done');
+          model.serve('done');
+          return [[status, last]];
+        });
+        break;
+      case 'nack':
+        this.#run(
+          sessionId,
+          'queue.nack',
+          [id, delivery, delay, false],
+          name,
+          nacked((job) => {
+            model.clearSuspicion(job);
+            model.fail(job, delay);
+          }),
+        );
+        break;
+      case 'release':
+        this.#run(
+          sessionId,
+          'queue.nack',
+          [id, delivery, delay, true],
+          name,
+          nacked((job) => {
+            model.clearSuspicion(job);
+            model.requeueWithoutExpiry(job, delay ?? 0);
+          }),
+        );
+        break;
+      case 'extend':
+        this.#run(sessionId, 'queue.extend', [id, delivery, 700], name, () => {
+          const [status, , job] = checkReceipt();
+          if (job === undefined || job.state === 'dead') return status === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
+          if (job.state !== 'taken' && model.freeSlots(name) <= 0) return 'STALE_RECEIPT';
+          if (job.state !== 'taken') job.holder = sessionId;
+          Object.assign(job, { state: 'taken', due: model.time + 700, isUnconfirmed: false, awaitsIdleWorker: false });
+          return 700;
+        });
+        break;
+      case 'reject':
+        this.#run(
+          sessionId,
+          'queue.reject',
+          [id, delivery, 'why'],
+          name,
+          withMessage((job) => {
+            model.deadLetter(job);
+            return 'dead';
+          }),
+        );
+        break;
+    }
+  }
+
+  /** Confirms a response that a client waited for, or cancels a command that is waiting or unconfirmed. */
+  #confirmOrCancel(action: 'confirm' | 'cancel', pickIndex: number): void {
+    const { model } = this;
+    const asks =
+      action === 'confirm'
+        ? model.unconfirmed.filter(({ waited }) => waited)
+        : [...model.waiters, ...model.unconfirmed];
+    const selected = asks[pickIndex % Math.max(1, asks.length)];
+    if (selected === undefined) return;
+    const isSelected = (ask: ConsumeRequest) => ask.session === selected.session && ask.lane === selected.lane;
+    if (action === 'confirm') {
+      this.#run(selected.session, 'lane.confirm', [[selected.lane]], '', () => {
+        model.confirm(isSelected);
+        return null;
+      });
+      return;
+    }
+    model.cancel(isSelected);
+    model.serve(selected.queue);
+    model.serveFreedWorkers();
+    const replicas = [this.#replica, this.#copy].filter((replica) => replica !== undefined);
+    const confirmed = selected.waited ? 0 : selected.lane - 1;
+    const voided = replicas.map((replica) =>
+      replica.run(selected.session, selected.lane, 'lane.void', [], { confirmed }),
+    );
+    for (const applied of voided) {
+      expect(responseOf(applied.outcome)).to.equal('VOID');
+      this.#checkSettled(applied);
+    }
+    model.settled = [];
+  }
+
+  #endSession(sessionId: number): void {
+    const { model } = this;
+    model.cancel((ask) => ask.session === sessionId, true);
+    const inFlight = model
+      .inFlightOf(sessionId)
+      .sort((a, b) => (a.queue < b.queue ? -1 : a.queue > b.queue ? 1 : a.id - b.id));
+    for (const job of inFlight) model.onWorkerLost(job, inFlight.length === 1);
+    for (const name of ['done', 'jobs']) model.serve(name);
+    model.serveFreedWorkers();
+    this.#apply(encodeSweepEntry(1000, [sessionId]));
+  }
+
+  /** Runs a command on the replicas and the model. A session's next command confirms its earlier responses. */
+  #run<N extends OperationName>(
+    sessionId: number,
+    name: N,
+    argument: ArgumentOf<N>,
+    queueName: string,
+    expected: () => unknown,
+  ): void {
+    const lane = (this.#lanes.get(sessionId) ?? 0) + 1;
+    this.#lanes.set(sessionId, lane);
+    const { model } = this;
+    model.confirm((ask) => ask.session === sessionId && !ask.waited);
+    const expectedResponse = expected();
+    model.serveFreedWorkers();
+    for (const replica of [this.#replica, this.#copy]) {
+      if (replica === undefined) continue;
+      const applied = replica.run(sessionId, lane, name, argument, { name: queueName, confirmed: lane - 1 });
+      const response = responseOf(applied.outcome);
+      const isDelivery = name === 'queue.consume' || name === 'queue.take';
+      if (isDelivery && replica === this.#replica) this.#recordReceipts(queueName, response);
+      expect(isDelivery ? withoutBodies(response) : response, `${name} ${JSON.stringify(argument)}`).to.deep.equal(
+        expectedResponse,
+      );
+      this.#checkSettled(applied);
+    }
+    model.settled = [];
+  }
+
+  #apply(entry: Buffer): void {
+    this.#checkSettled(this.#replica.apply(entry));
+    if (this.#copy !== undefined) {
+      this.#copy.time = this.#replica.time;
+      this.#checkSettled(this.#copy.apply(entry));
+    }
+    this.model.settled = [];
+  }
+
+  #checkSettled({ settled }: ApplyResult): void {
+    const response = settled.map(({ session: sessionId, lane, outcome }) => [
+      sessionId,
+      lane,
+      withoutBodies(responseOf(outcome)),
+    ]);
+    expect(response).to.deep.equal(this.model.settled);
+  }
+
+  #recordReceipts(name: string, response: unknown): void {
+    if (!Array.isArray(response) || !Array.isArray(response[0])) return;
+    this.#receipts.push(...response.map(([id, , delivery]) => [name, id, delivery] as const));
+  }
+
+  #restart(): void {
+    this.compareReplicas();
+    const cut = this.#tables.beginCheckpoint();
+    while (cut.next(1000) !== null);
+    cut.onFlushed();
+    const copy = new TestReplica(createShardMachine('s0', new StrictTables()));
+    loadRows(this.#tables.store, copy.machine);
+    copy.machine.onRestored(this.#replica.time);
+    copy.time = this.#replica.time;
+    copy.index = this.#replica.index;
+    this.#copy = copy;
+  }
+}
+
+/** Strips the message bodies from a response. */
+function withoutBodies(response: unknown): unknown {
+  if (!Array.isArray(response)) return response;
+  if (response.length === 2 && Buffer.isBuffer(response[1])) return response[0];
+  return response.map(([id, , delivery, failures]) => [id, delivery, failures]);
+}
+
+/** A session cancels its delivery and ends, and its ID is reused. No state of the old session must remain. */
+const SESSION_ID_REUSED: Step[] = [
+  { do: 'produce', queue: 'done', count: 1, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
+  { do: 'ask', queue: 'done', session: 13, form: 'work', most: 1, wait: 0, visibility: 50 },
+  { do: 'cancel', pick: 0 },
+  { do: 'end', session: 13 },
+  { do: 'ask', queue: 'jobs', session: 13, form: 'work', most: 1, wait: 100, visibility: 50 },
+  { do: 'ack', session: 13, pick: 0, delay: null },
+  { do: 'produce', queue: 'jobs', count: 1, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
+];
+
+/** Purging in-flight messages delivers others in their place, which must not count as remaining to be purged. */
+const PURGE_THEN_DELIVER: Step[] = [
+  { do: 'limit', queue: 'jobs', most: 2, failures: 2 },
+  { do: 'ask', queue: 'jobs', session: 11, form: 'work', most: 2, wait: 10, visibility: 50 },
+  { do: 'produce', queue: 'jobs', count: 40, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
+  { do: 'ask', queue: 'jobs', session: 11, form: 'work', most: 1, wait: 10, visibility: 50 },
+  { do: 'purge', queue: 'jobs', pick: 14 },
+];
+
+describe('work queues compared with a reference model', () => {
+  it('match the model under random operations, as does a replica restored from a checkpoint', () => {
+    fc.assert(
+      fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (steps) => {
+        // Run under the rules of earlier releases, under the current rules, and with a switch halfway.
+        for (const switchAt of [-1, 0, steps.length >> 1]) {
+          const harness = new ModelHarness();
+          for (const [i, current] of steps.entries()) {
+            if (i === switchAt) harness.enableTimestamps();
+            harness.applyStep(current);
+          }
+          harness.compareReplicas();
+        }
+      }),
+      { numRuns: 20, examples: [[SESSION_ID_REUSED], [PURGE_THEN_DELIVER]] },
+    );
+  });
+
+  it('match the model when workers die frequently and leave possible poison messages', () => {
+    fc.assert(
+      fc.property(fc.array(workerDeathStep, { maxLength: 120, size: 'max' }), (steps) => {
+        const harness = new ModelHarness();
+        harness.enableTimestamps();
+        for (const current of steps) harness.applyStep(current);
+        harness.compareReplicas();
+      }),
+      { numRuns: 20 },
+    );
+  });
+});

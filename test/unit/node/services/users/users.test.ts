@@ -1,0 +1,135 @@
+/** Tests the users in the coordination group, and their secrets, of which the cluster stores only hashes. */
+import { expect } from 'chai';
+import { encodeCommandEntry } from '../../../../../node/engine/log-entries.js';
+import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { createCoordinationMachine } from '../../../../../node/state-machine/create-machines.js';
+import { decode, encode } from '../../../../../protocol/encoding/codec.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
+import { generateSecret, hashSecret, parseSecret } from '../../../../../protocol/secrets/secret.js';
+import { encodeEnvelope } from '../../../../../protocol/wire/envelope.js';
+
+const ROOT = Buffer.alloc(16, 7);
+const CLUSTER = { tls_name: 'concord', authorityId: ROOT };
+const JOBS_PERMISSIONS = [['write', 'queue', 'jobs']] as const;
+
+describe('secret format', () => {
+  it("encodes the user, the cluster name and the fingerprint of the cluster's CA", () => {
+    const { text } = generateSecret('resizer', CLUSTER);
+    expect(text).to.match(/^resizer@concord\/[\w-]{43}$/);
+    expect(parseSecret(text)).to.deep.equal({ user: 'resizer', ...CLUSTER, text });
+    expect(generateSecret('resizer', CLUSTER).text).to.not.equal(text);
+  });
+
+  it('rejects a secret with missing or extra characters', () => {
+    const { text } = generateSecret('resizer', CLUSTER);
+    for (const malformed of [
+      '',
+      'resizer',
+      text.slice(1 + 'resizer'.length),
+      text.slice(0, -1),
+      `${text}A`,
+      `${text} `,
+      `a b${text}`,
+    ])
+      expect(parseSecret(malformed), malformed).to.equal(undefined);
+  });
+});
+
+describe('user service', () => {
+  const tables = new Tables();
+  let { machine, users } = createCoordinationMachine(tables);
+  let index = 0;
+  let lane = 0;
+
+  function run<N extends OperationName>(name: N, argument: ArgumentOf<N>, time = 0): unknown {
+    const isOpen = name === 'session.open';
+    const position = { group: 'c', session: isOpen ? 0 : 1, lane: isOpen ? 0 : ++lane, confirmed: 0, deadline_ms: 0 };
+    const target = { name: '', fence: '', principal: '' };
+    const body = encode(argument);
+    const bytes = encodeEnvelope({ ...position, ...target, operation: OPERATIONS[name].number, body });
+    const { outcome } = machine.applyEntry(encodeCommandEntry(bytes), { index: ++index, term: 1, time });
+    return outcome?.form === 'result' ? decode(outcome.bytes) : outcome?.form === 'refusal' ? outcome.code : outcome;
+  }
+  const [first, second, third] = ['1', '2', '3'].map((text) => hashSecret(text)) as [Buffer, Buffer, Buffer];
+  before(() => run('session.open', ['operator', 10_000]));
+
+  it('creates a user with permissions and a secret, and keeps the old secret valid during a rotation', () => {
+    expect(run('user.set', ['resizer', JOBS_PERMISSIONS as never, 0, first, 0])).to.deep.equal([JOBS_PERMISSIONS, 1]);
+    expect(run('user.set', ['resizer', null, 1, second, 0])).to.deep.equal([JOBS_PERMISSIONS, 2]);
+    expect([first, second, third].map((hash) => users.verifySecret('resizer', hash))).to.deep.equal([
+      true,
+      true,
+      false,
+    ]);
+    expect(run('user.set', ['resizer', null, 1, null, 0])).to.deep.equal([JOBS_PERMISSIONS, 1]);
+    expect([first, second].map((hash) => users.verifySecret('resizer', hash))).to.deep.equal([false, true]);
+    expect(users.verifySecret('nobody', first)).to.equal(false);
+  });
+
+  it('accepts the backup permission only after the switch to the rules of 0.3.0', () => {
+    const { machine: fresh } = createCoordinationMachine();
+    const apply = (entryIndex: number, version: number, session: number, name: OperationName, argument: unknown) => {
+      const position = { group: 'c', session, lane: entryIndex - 1, confirmed: 0, deadline_ms: 0, name: '', fence: '' };
+      const envelope = { ...position, principal: '', operation: OPERATIONS[name].number, body: encode(argument) };
+      return fresh.applyEntry(encodeCommandEntry(encodeEnvelope(envelope)), {
+        index: entryIndex,
+        term: 1,
+        time: 0,
+        version,
+      }).outcome;
+    };
+    const nightly = ['nightly', [['backup', '', '']], 0, null, 0];
+    apply(1, 3, 0, 'session.open', ['operator', 10_000]);
+    expect(apply(2, 3, 1, 'user.set', nightly)).to.deep.equal(apply(3, 3, 1, 'user.set', ['malformed']));
+    expect(apply(4, 4, 1, 'user.set', nightly)?.form).to.equal('result');
+  });
+
+  it('rejects a new user without permissions, with an invalid name or with an invalid hash', () => {
+    expect(run('user.set', ['new', null, 0, first, 0])).to.equal('NO_SUCH_USER');
+    expect(run('user.set', ['a@b', [], 0, first, 0])).to.equal('INVALID');
+    expect(run('user.set', ['new', [], 0, Buffer.alloc(4), 0])).to.equal('INVALID');
+  });
+
+  it('removes a temporary user exactly when its TTL expires', () => {
+    run('user.set', ['join-1', [['join', '', '']], 0, third, 60_000], 1000);
+    expect(machine.deadline()).to.be.at.most(61_000);
+    run('user.set', ['other', [], 0, null, 0], 60_999);
+    expect(users.verifySecret('join-1', third)).to.equal(true);
+    run('user.set', ['other', [], 0, null, 0], 61_000);
+    expect(users.verifySecret('join-1', third)).to.equal(false);
+  });
+
+  it('records the CA of each secret, and keeps the secret for the other CA on request', () => {
+    const next = Buffer.alloc(16, 8);
+    const listed = () => {
+      const outcome = machine.read(OPERATIONS['user.authorities'].number, encode(['cat', 1]));
+      return outcome.form === 'result' ? (decode(outcome.bytes) as [unknown[]])[0] : outcome;
+    };
+    run('user.set', ['dan', [], 0, first, 0], 61_000);
+    for (const hash of [second, third]) run('user.secret', ['dan', hash, next, true], 61_000);
+    expect(listed()).to.deep.equal([['dan', [next, null]]]);
+    expect([first, second, third].map((hash) => users.verifySecret('dan', hash))).to.deep.equal([true, false, true]);
+    run('user.secret', ['dan', second, next, false], 61_000);
+    run('user.set', ['dan', JOBS_PERMISSIONS as never, 2, null, 0], 61_000);
+    expect(listed()).to.deep.equal([['dan', [next, next]]]);
+    expect(run('user.secret', ['dan', second, Buffer.alloc(3), false], 61_000)).to.equal('INVALID');
+    expect(run('user.secret', ['nobody', second, next, false], 61_000)).to.equal('NO_SUCH_USER');
+  });
+
+  it('restores users after a restart', () => {
+    const restoredTables = new Tables();
+    const restarted = createCoordinationMachine(restoredTables);
+    for (const [key, value] of tables.rows()) restoredTables.loadRow(key, value);
+    restarted.machine.onRestored(61_000);
+    ({ machine, users } = restarted);
+    expect(users.verifySecret('resizer', second)).to.equal(true);
+    expect(users.find('dan')?.authorities).to.have.length(2);
+    expect(restoredTables.fingerprint()).to.equal(tables.fingerprint());
+  });
+
+  it('removes a user, and returns null for a repeated removal', () => {
+    expect(run('user.remove', ['resizer'])).to.equal('resizer');
+    expect(run('user.remove', ['resizer'])).to.equal(null);
+    expect(users.find('resizer')).to.equal(undefined);
+  });
+});

@@ -1,0 +1,59 @@
+/** Tests that the explanation of where a name is placed matches the actual placement decision. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { explainPlacement } from '../../../../node/shards/explain.js';
+import { createHashRing, nodesAfter } from '../../../../node/shards/hash-ring.js';
+import { anyNodes, bootstrapLayout, NINE_NODES, plan } from '../../../support/node/placement-helpers.js';
+
+describe('placement explanation', () => {
+  it('traces a name through its hash, its shard and the hash ring to its nodes', () => {
+    const nodes = NINE_NODES.slice(0, 5);
+    const placements = plan(bootstrapLayout(32, nodes), nodes);
+    expect(explainPlacement('images', placements, nodes)).to.deep.equal({
+      hashed: 'images',
+      hash: 0xe01fbe6a,
+      group: 's10',
+      replicas: [
+        { node: 'n1', load: 19, verdict: 'chosen' },
+        { node: 'n3', load: 19, verdict: 'chosen' },
+        { node: 'n4', load: 20, verdict: 'full' },
+        { node: 'n2', load: 19, verdict: 'chosen' },
+      ],
+      leader: [{ node: 'n1', load: 6, verdict: 'chosen' }],
+    });
+  });
+
+  it('shows that each node on the ring was either chosen or full, directly after bootstrap', () => {
+    fc.assert(
+      fc.property(anyNodes, fc.constantFrom(1, 32, 64), fc.string(), (nodes, shards, name) => {
+        const placements = plan(bootstrapLayout(shards, nodes), nodes);
+        const { group, replicas, leader } = explainPlacement(name, placements, nodes);
+        const { replicas: actualReplicas = [], leader: actualLeader } = placements[Number(group.slice(1))] ?? {};
+        const chosen = (verdicts: typeof replicas) => verdicts.filter(({ verdict }) => verdict === 'chosen');
+        expect(
+          chosen(replicas)
+            .map(({ node }) => node)
+            .toSorted(),
+        ).to.deep.equal(actualReplicas);
+        expect(chosen(leader).map(({ node }) => node)).to.deep.equal([actualLeader]);
+        expect(replicas.map(({ node }) => node)).to.deep.equal(
+          nodesAfter(createHashRing(nodes), group).slice(0, replicas.length),
+        );
+        expect([...replicas, ...leader].filter(({ verdict }) => verdict === 'room')).to.deep.equal([]);
+      }),
+    );
+  });
+
+  it('shows a nearer node with free capacity if a replica has stayed on its previous node', () => {
+    const placements = [
+      { replicas: ['gone', 'n1'], leader: null },
+      { replicas: ['n1'], leader: 'n1' },
+    ];
+    const { replicas, leader } = explainPlacement('images', placements, ['n1', 'n2']);
+    expect(replicas).to.deep.equal([
+      { node: 'n2', load: 0, verdict: 'room' },
+      { node: 'n1', load: 2, verdict: 'chosen' },
+    ]);
+    expect(leader).to.deep.equal([]);
+  });
+});

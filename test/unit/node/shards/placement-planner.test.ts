@@ -1,0 +1,207 @@
+/** Tests the shard placement planner: enough replicas, an even distribution, and no unnecessary moves. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { planPlacements } from '../../../../node/shards/plan.js';
+import {
+  anyLayout,
+  anyNodes,
+  bootstrapLayout,
+  countLeaderChanges,
+  type MembershipChange,
+  membershipChanges,
+  NINE_NODES,
+  nodeLoads,
+  plan,
+  REPLICA_COUNT,
+  replicaMoves,
+  type ShardLayout,
+} from '../../../support/node/placement-helpers.js';
+
+const anyToggledNodes = fc.array(fc.constantFrom(...NINE_NODES), { maxLength: 12 });
+const runOptions = { numRuns: 30 };
+
+/** Returns the maximum share of `total` for one node: 1.25 times the mean, rounded up. */
+function maxPerNode(total: number, nodes: readonly string[]): number {
+  return Math.ceil((1.25 * total) / nodes.length);
+}
+
+for (const shards of [1, 32, 64])
+  describe(`placement plan for ${shards} shards`, () => {
+    const forEachChange = (check: (change: MembershipChange) => void) =>
+      fc.assert(
+        fc.property(anyNodes, anyToggledNodes, (initialMembers, otherNodes) =>
+          membershipChanges(shards, initialMembers, otherNodes).forEach(check),
+        ),
+        runOptions,
+      );
+
+    it('gives each shard the requested replicas (at most one per node) and a leader among them, from any layout', () => {
+      fc.assert(
+        fc.property(anyLayout(shards), anyNodes, fc.integer({ min: 1, max: 5 }), (state, nodes, copies) => {
+          const planned = planPlacements(state, nodes, copies);
+          expect(planned).to.have.length(shards);
+          for (const { replicas, leader } of planned) {
+            expect(new Set(replicas).size).to.equal(Math.min(copies, nodes.length));
+            expect(nodes).to.include.members([...replicas]);
+            expect(replicas).to.include(leader);
+          }
+        }),
+        runOptions,
+      );
+    });
+
+    it('gives no node more than 1.25 times the mean of replicas or leaders, from any layout', () => {
+      fc.assert(
+        fc.property(anyLayout(shards), anyNodes, (state, nodes) => {
+          const { held, led } = nodeLoads(plan(state, nodes), nodes);
+          expect(Math.max(...held)).to.be.at.most(maxPerNode(shards * Math.min(REPLICA_COUNT, nodes.length), nodes));
+          expect(Math.max(...led)).to.be.at.most(maxPerNode(shards, nodes));
+        }),
+        runOptions,
+      );
+    });
+
+    it('keeps the replica counts of any two nodes within two of each other', () => {
+      forEachChange(({ state, next }) => {
+        const { held } = nodeLoads(plan(state, next), next);
+        expect(Math.max(...held) - Math.min(...held)).to.be.at.most(2);
+      });
+    });
+
+    it('moves replicas only to a joining node, and no more than its share', () => {
+      forEachChange(({ state, nodes, next, node }) => {
+        if (next.length < nodes.length) return;
+        const moved = replicaMoves(state, plan(state, next));
+        expect(moved.filter((move) => move.node !== node)).to.deep.equal([]);
+        expect(moved.length).to.be.at.most(Math.ceil((shards * Math.min(REPLICA_COUNT, next.length)) / next.length));
+      });
+    });
+
+    it("moves only the lost node's replicas when a node leaves", () => {
+      forEachChange(({ state, nodes, next }) => {
+        if (next.length > nodes.length) return;
+        const left = state.flatMap(({ replicas }) => replicas.filter((id) => next.includes(id)));
+        const missing = shards * Math.min(REPLICA_COUNT, next.length) - left.length;
+        expect(replicaMoves(state, plan(state, next))).to.have.length(missing);
+      });
+    });
+
+    it("changes no more leaders than a joining node's share, or than a lost node had", () => {
+      const names = [...NINE_NODES.slice(1), ...NINE_NODES];
+      for (const { state, nodes, next, node } of membershipChanges(shards, ['n1'], names)) {
+        const joins = next.length > nodes.length;
+        const most = joins ? Math.ceil(shards / next.length) : state.filter(({ leader }) => leader === node).length;
+        expect(countLeaderChanges(state, plan(state, next)), `${nodes} to ${next}`).to.be.at.most(most);
+      }
+    });
+
+    it('only removes replicas after bootstrap, when every initial member hosts every shard', () => {
+      for (let count = 1; count <= NINE_NODES.length; count++) {
+        const nodes = NINE_NODES.slice(0, count);
+        const start = bootstrapLayout(shards, nodes);
+        const planned = plan(start, nodes);
+        expect(replicaMoves(start, planned)).to.deep.equal([]);
+        const { held } = nodeLoads(planned, nodes);
+        expect(Math.max(...held) - Math.min(...held)).to.be.at.most(1);
+      }
+    });
+
+    it('returns the same plan from any partially applied state of that plan', () => {
+      // Each shard is unchanged, has its new replicas added, or also has its old replicas removed.
+      const progress = fc.array(fc.constantFrom('before', 'added', 'done'), { minLength: shards, maxLength: shards });
+      fc.assert(
+        fc.property(anyLayout(shards), anyNodes, progress, (state, nodes, steps) => {
+          const planned = plan(state, nodes);
+          const between: ShardLayout = state.map((before, shard) => {
+            const after = planned[shard] ?? before;
+            if (steps[shard] === 'before') return before;
+            if (steps[shard] === 'done') return after;
+            return { replicas: [...before.replicas, ...after.replicas], leader: before.leader };
+          });
+          expect(plan(between, nodes)).to.deep.equal(planned);
+        }),
+        runOptions,
+      );
+    });
+
+    it('needs no extra moves if it replans after each shard, even across membership changes', () => {
+      const order = fc.infiniteStream(fc.nat());
+      fc.assert(
+        fc.property(
+          anyLayout(shards),
+          fc.array(anyNodes, { minLength: 1, maxLength: 3 }),
+          order,
+          (start, memberships, picks) => {
+            let state = start;
+            for (const [phase, nodes] of memberships.entries()) {
+              const directMoves = replicaMoves(state, plan(state, nodes)).length;
+              let moved = 0;
+              // Only the plan for the last membership is applied completely. Earlier plans stop after five shards.
+              for (let left = phase === memberships.length - 1 ? shards + 1 : 5; left > 0; left--) {
+                const planned = plan(state, nodes);
+                const todo = planned.flatMap((placement, shard) =>
+                  JSON.stringify(placement) === JSON.stringify(state[shard]) ? [] : [shard],
+                );
+                const next = todo[(picks.next().value ?? 0) % todo.length];
+                if (next === undefined) break;
+                const after = state.map((placement, shard) =>
+                  shard === next ? (planned[shard] ?? placement) : placement,
+                );
+                moved += replicaMoves(state, after).length;
+                state = after;
+              }
+              expect(moved + replicaMoves(state, plan(state, nodes)).length).to.equal(directMoves);
+            }
+            expect(plan(state, memberships.at(-1) ?? [])).to.deep.equal(state);
+          },
+        ),
+        { numRuns: 5 },
+      );
+    });
+
+    it('keeps the replicas of a node that is down, and adds none to it if there are enough other nodes', () => {
+      fc.assert(
+        fc.property(anyLayout(shards), anyNodes, fc.subarray(NINE_NODES), (state, nodes, down) => {
+          const planned = planPlacements(state, nodes, REPLICA_COUNT, down);
+          const isAvailable = (node: string) => nodes.includes(node) && !down.includes(node);
+          planned.forEach(({ replicas }, shard) => {
+            const held = state[shard]?.replicas ?? [];
+            const otherNodes = nodes.filter((node) => isAvailable(node) || held.includes(node));
+            const waiting = replicas.filter((node) => !otherNodes.includes(node));
+            expect(waiting).to.have.length(Math.max(0, Math.min(REPLICA_COUNT, nodes.length) - otherNodes.length));
+          });
+          // A fully applied plan does not change when nodes go down or recover.
+          const settled = plan(state, nodes);
+          expect(planPlacements(settled, nodes, REPLICA_COUNT, down)).to.deep.equal(settled);
+        }),
+        runOptions,
+      );
+    });
+
+    it('does not depend on the order of the node list', () => {
+      fc.assert(
+        fc.property(anyLayout(shards), anyNodes, (state, nodes) => {
+          expect(plan(state, nodes)).to.deep.equal(plan(state, nodes.toSorted()));
+        }),
+        runOptions,
+      );
+    });
+  });
+
+describe('placement plan for 4 shards', () => {
+  it('leaves no node without a replica while another has two', () => {
+    for (const { state, next } of membershipChanges(4, ['n1'], NINE_NODES.slice(1))) {
+      const { held } = nodeLoads(plan(state, next), next);
+      expect(held).to.not.include(0);
+    }
+  });
+
+  it('makes an otherwise unnecessary move if a node has more than 1.25 times the mean of replicas', () => {
+    // With 4, 2, 2, 2 and 2 replicas, a difference of two alone causes no move, but the maximum per node is ceil(1.25 *
+    // 12 / 5) = 3.
+    const state = ['abc', 'abd', 'ace', 'ade'].map((ids) => ({ replicas: [...ids], leader: null }));
+    const nodes = ['a', 'b', 'c', 'd', 'e'];
+    expect(nodeLoads(state, nodes).held).to.deep.equal([4, 2, 2, 2, 2]);
+    expect(replicaMoves(state, plan(state, nodes))).to.have.length(1);
+  });
+});

@@ -1,0 +1,182 @@
+/** Tests a snapshot transfer between two nodes whose messages are lost, duplicated and reordered. */
+import { expect } from 'chai';
+
+import { ROWS_VERSION } from '../../../../node/engine/tables/row-store.js';
+import type { StateStore, StoredRow, StoreTransaction } from '../../../../node/environment/state-store.js';
+import { SnapshotReceiver } from '../../../../node/snapshots/receiver.js';
+import { SnapshotSender } from '../../../../node/snapshots/sender.js';
+import type { Message, MessageOf } from '../../../../protocol/wire/messages.js';
+
+const ROW_BYTES = 100_000;
+const ROWS = 5;
+/** Longer than the sender waits for an unresponsive receiver before the transfer fails. */
+const PAST_TIMEOUT_MS = 40_000;
+/** Longer than the sender waits before it probes an unresponsive receiver. */
+const PAST_PROBE_MS = 5000;
+
+/** A state store with a few rows that records which key spaces were written and dropped. */
+class FakeStore {
+  readonly written: number[] = [];
+  readonly dropped: number[] = [];
+
+  bytes(): number {
+    return 0;
+  }
+
+  read() {
+    const rows = Array.from(
+      { length: ROWS },
+      (_, i): StoredRow => ({ key: Buffer.from([i]), value: Buffer.alloc(ROW_BYTES, i) }),
+    );
+    return { next: () => rows.splice(0, 1), close() {} };
+  }
+
+  begin(): StoreTransaction {
+    return { add: (space) => this.written.push(space), commit: (_, done) => done(null), abort() {} };
+  }
+
+  drop(space: number): void {
+    this.dropped.push(space);
+  }
+}
+
+describe('snapshot transfer', () => {
+  let now: number;
+  let term: number;
+  let events: string[];
+  let receiverStore: FakeStore;
+  let sender: SnapshotSender;
+  let receiver: SnapshotReceiver;
+  /** Messages that were sent but not yet delivered. */
+  let toReceiver: Message[];
+  let toSender: Message[];
+
+  function newSender(): SnapshotSender {
+    const configuration = { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] };
+    const metadata = { space: 1, index: 9, term: 1, time: 0, configuration, rows: ROWS_VERSION.oldest };
+    return new SnapshotSender(new FakeStore() as unknown as StateStore, {
+      now: () => now,
+      term: () => term,
+      checkpoint: () => metadata,
+      send: (_, message) => toReceiver.push(message),
+      onSent: (_, to, index) => events.push(`${to} has ${index}`),
+      onFailed: (_, to) => events.push(`${to} failed`),
+      fatal: (error) => {
+        throw error;
+      },
+    });
+  }
+
+  beforeEach(() => {
+    now = 0;
+    term = 1;
+    events = [];
+    toReceiver = [];
+    toSender = [];
+    receiverStore = new FakeStore();
+    let space = 0;
+    sender = newSender();
+    receiver = new SnapshotReceiver(receiverStore as unknown as StateStore, {
+      now: () => now,
+      send: (_, message) => toSender.push(message),
+      acceptLeader: () => true,
+      wantsSnapshot: () => true,
+      wantsRebuild: () => false,
+      canInstall: () => true,
+      newSpace: () => ++space,
+      whenCheckpointIdle: (_, start) => start(),
+      onInstalled: (_, metadata, leaderTerm) =>
+        events.push(`installed ${metadata.index} of a leader of term ${leaderTerm}`),
+      onUnreadable: (_, from, { message }) => events.push(`that of ${from}: ${message}`),
+      fatal: (error) => {
+        throw error;
+      },
+    });
+  });
+
+  /** Runs 100 rounds that each deliver the pending messages not matched by `lost`, advance time and run the sender. */
+  function exchangeMessages(lost: (message: Message) => boolean = () => false): void {
+    for (let i = 0; i < 100; i++) {
+      for (const message of toReceiver.splice(0)) {
+        if (lost(message)) continue;
+        if (message.kind === 'snapshot_offer') receiver.onOffer('n1', message);
+        if (message.kind === 'snapshot_rows') receiver.onRows('n1', message);
+      }
+      for (const message of toSender.splice(0))
+        if (message.kind === 'snapshot_ack' && !lost(message)) sender.onAck('n2', message);
+      now += 5;
+      sender.onIterationEnd();
+    }
+  }
+
+  it('installs the snapshot on the receiver', () => {
+    sender.start('s0', 'n2');
+    exchangeMessages();
+    expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+  });
+
+  for (const kind of ['snapshot_offer', 'snapshot_rows', 'snapshot_ack'])
+    it(`completes if the first ${kind} is lost, because the sender probes the receiver`, () => {
+      let lost = false;
+      sender.start('s0', 'n2');
+      exchangeMessages((message) => {
+        const first = !lost && message.kind === kind;
+        lost ||= first;
+        return first;
+      });
+      now += PAST_PROBE_MS;
+      sender.onIterationEnd();
+      exchangeMessages();
+      expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+      expect(new Set(receiverStore.written), 'into one space').to.deep.equal(new Set([1]));
+    });
+
+  it('fails after a long timeout if the receiver is unresponsive, so that other transfers can start', () => {
+    sender.start('s0', 'n2');
+    exchangeMessages(() => true);
+    expect(sender.retainedIndex('s0')).to.equal(9);
+    now += PAST_TIMEOUT_MS;
+    sender.onIterationEnd();
+    expect(events).to.deep.equal(['n2 failed']);
+    expect(sender.retainedIndex('s0')).to.equal(Number.POSITIVE_INFINITY);
+  });
+
+  it('completes even if acknowledgements are reordered', () => {
+    sender.start('s0', 'n2');
+    for (const message of toReceiver.splice(0)) receiver.onOffer('n1', message as MessageOf<'snapshot_offer'>);
+    sender.onAck('n2', toSender.splice(0)[0] as MessageOf<'snapshot_ack'>);
+    now += 5;
+    sender.onIterationEnd();
+    for (const message of toReceiver.splice(0)) receiver.onRows('n1', message as MessageOf<'snapshot_rows'>);
+    expect(toSender.length).to.be.above(1);
+    toSender.reverse();
+    exchangeMessages();
+    expect(events.at(-1)).to.equal('n2 has 9');
+    expect(events).to.not.include('n2 failed');
+  });
+
+  it('starts a new transfer if a restarted leader reuses the transfer ID in a later term', () => {
+    sender.start('s0', 'n2');
+    exchangeMessages((message) => message.kind === 'snapshot_rows');
+    sender = newSender();
+    term = 3;
+    sender.start('s0', 'n2');
+    exchangeMessages();
+    expect(events).to.deep.equal(['installed 9 of a leader of term 3', 'n2 has 9']);
+    expect(receiverStore.dropped).to.deep.equal([1]);
+  });
+
+  it("fails if the receiver has lost the transfer's state, and succeeds when restarted", () => {
+    sender.start('s0', 'n2');
+    let rows = 0;
+    exchangeMessages((message) => message.kind === 'snapshot_rows' && ++rows > 2);
+    receiver.close();
+    now += PAST_PROBE_MS;
+    sender.onIterationEnd();
+    exchangeMessages();
+    expect(events).to.deep.equal(['n2 failed']);
+    sender.start('s0', 'n2');
+    exchangeMessages();
+    expect(events.at(-1)).to.equal('n2 has 9');
+  });
+});

@@ -1,0 +1,100 @@
+/** Tests the guards that keep a node with an empty data directory from bootstrapping a second cluster. */
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { resolveConfig } from '../../../../node/config/config.js';
+import { Bootstrap } from '../../../../node/network/bootstrap.js';
+import { checkBootstrap, recordRestore } from '../../../../node/startup/bootstrap-guard.js';
+import { chooseId } from '../../../../node/startup/rejoin.js';
+import { isFromFormerCluster } from '../../../../node/startup/second-cluster.js';
+import { newIdentity } from '../../../../node/storage/identity.js';
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
+
+const RELEASED_HEADER = '# Written by `concord-node setup`. All settings: concord-node --help\n';
+const PEERS = 'peers: { n1: 127.0.0.1:7101 }\n';
+
+describe('a node with an empty data directory', () => {
+  let directory = '';
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'concord-once-'));
+    mkdirSync(join(directory, 'data'));
+  });
+  afterEach(() => rmSync(directory, { recursive: true }));
+
+  function loadSettings(text: string) {
+    const file = join(directory, 'node.yaml');
+    writeFileSync(file, `${text}id: n1\nlisten: 127.0.0.1:7101\ndata: ${join(directory, 'data')}\n`);
+    return resolveConfig(['--config', file], '', { variables: {}, addresses: [] });
+  }
+
+  it('bootstraps with hand-written settings', () => {
+    checkBootstrap(loadSettings(PEERS));
+  });
+
+  it('does not bootstrap with the settings that the setup of release 0.2.0 wrote', () => {
+    const resolved = loadSettings(RELEASED_HEADER + PEERS);
+    expect(() => checkBootstrap(resolved)).to.throw(/n1 has no data.*concord remove n1 --force/s);
+    writeFileSync(join(directory, 'data', 'identity.json'), '');
+    checkBootstrap(resolved);
+  });
+
+  it('neither bootstraps nor restores if `bootstrap` is false, but still joins', () => {
+    for (const startSetting of [PEERS, 'from: /monday.backup\n'])
+      expect(() => checkBootstrap(loadSettings(`bootstrap: false\n${startSetting}`))).to.throw(/`bootstrap` is false/);
+    checkBootstrap(loadSettings('bootstrap: false\njoin: [127.0.0.1:7102]\n'));
+  });
+
+  it('does not restore a backup twice into the same directory', () => {
+    const backup = join(directory, 'monday.backup');
+    writeFileSync(backup, '');
+    const resolved = loadSettings(`from: ${backup}\n`);
+    checkBootstrap(resolved);
+    expect(recordRestore(resolved.config)).to.equal(true);
+    expect(() => checkBootstrap(resolved)).to.throw(/was already restored/);
+    checkBootstrap({ ...resolved, config: { ...resolved.config, data: join(directory, 'other') } });
+  });
+
+  it('stops if a member that joined later has recorded another incarnation for its ID', () => {
+    const bootstrap = new Bootstrap(newIdentity('shop', 'n1', 'new'), ['n1', 'n2', 'n3'], 1);
+    const peer = { id: 'n4', cluster: 'shop#1', incarnation: 'a', bootstrapped: true, recorded: 'old' };
+    expect(bootstrap.admitPeer({ ...peer, cluster: 'other#1' }).action).to.equal('refuse');
+    expect(bootstrap.admitPeer(peer).action).to.equal('stop');
+  });
+
+  it('attributes a peer to its former cluster only if the peer has recorded another incarnation for its ID', () => {
+    const own = { node: 'n1', incarnation: 'new', cluster: 'shop#2' };
+    const hello = { role: 'peer', to: 'n1', bootstrapped: true, recorded: 'old', cluster: 'shop#1' } as const;
+    expect(isFromFormerCluster(hello, own)).to.equal(true);
+    for (const change of [{ to: 'n2' }, { recorded: '' }, { cluster: 'shop#2' }, { cluster: 'other#1' }])
+      expect(isFromFormerCluster({ ...hello, ...change }, own), JSON.stringify(change)).to.equal(false);
+  });
+});
+
+describe('node ID selection with `rejoin`', () => {
+  type MemberRow = ResultOf<'member.list'>[number];
+  const row = (id: string, state: MemberRow[3]): MemberRow => [id, '', `of-${id}`, state, 1];
+  const nodeConfig = { id: 'pod-1', data: '/data' };
+
+  it('uses the configured ID if the cluster has never had it', () => {
+    expect(chooseId(nodeConfig, [row('pod-10', 'member'), row('pod-10-r2', 'member')])).to.equal('pod-1');
+  });
+
+  it('uses the next generation suffix after the predecessor was removed', () => {
+    expect(chooseId(nodeConfig, [row('pod-1', 'removed'), row('pod-1-r2', 'leaving')])).to.equal('pod-1-r3');
+  });
+
+  it('fails while the predecessor is still a member', () => {
+    const members = [row('pod-1', 'removed'), row('pod-1-r2', 'member')];
+    expect(() => chooseId(nodeConfig, members, 'another')).to.throw(/concord remove pod-1-r2 /);
+  });
+
+  it('keeps the ID if an interrupted join has succeeded', () => {
+    expect(chooseId(nodeConfig, [row('pod-1-r2', 'member')], 'of-pod-1-r2')).to.equal('pod-1-r2');
+  });
+
+  it('shortens a long ID to 32 characters and keeps its end', () => {
+    const id = `${'p'.repeat(30)}-1`;
+    expect(chooseId({ ...nodeConfig, id }, [row(id, 'removed')])).to.equal(`${'p'.repeat(27)}-1-r2`);
+  });
+});

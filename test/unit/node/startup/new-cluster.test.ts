@@ -1,0 +1,146 @@
+/** Tests how the rows of a backup are transformed when a new cluster is restored from it. */
+import { expect } from 'chai';
+import { FencingTokens } from '../../../../node/engine/fences.js';
+import { Tables } from '../../../../node/engine/tables/tables.js';
+import { KeyStore, ValueStore } from '../../../../node/services/cache/key-store.js';
+import { MessageIds } from '../../../../node/services/messages/message-ids.js';
+import {
+  createRowTransform,
+  initialRows,
+  type NewCluster,
+  newCheckpointMetadata,
+  RESTORE_JUMP,
+} from '../../../../node/startup/new-cluster.js';
+import { createCoordinationMachine } from '../../../../node/state-machine/create-machines.js';
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { responseOf, TestReplica } from '../../../support/services/test-replica.js';
+
+const INDEX = RESTORE_JUMP + 9;
+const CLUSTER: NewCluster = {
+  cluster: 'shop#2',
+  node: 'm1',
+  address: '127.0.0.1:7101',
+  incarnation: 'abc',
+  lowestToken: INDEX,
+};
+
+/** Copies the rows of `from` to `into`, transformed as a restore to a new cluster would transform them. */
+function restoreRows(group: string, from: Tables, into: Tables): void {
+  // The tables that receive the initial rows must be open.
+  new FencingTokens(into);
+  new MessageIds(into);
+  const change = createRowTransform(CLUSTER, INDEX);
+  const rows = new Map<string, readonly [Buffer, Buffer]>();
+  for (const row of initialRows(group, CLUSTER)) rows.set(row[0].toString('latin1'), row);
+  for (const [key, value] of from.rows()) {
+    const row = change(key, value);
+    if (row !== null) rows.set(row[0].toString('latin1'), row);
+  }
+  for (const key of [...rows.keys()].sort()) into.loadRow(...(rows.get(key) as [Buffer, Buffer]));
+}
+
+describe('restoring a backup to a new cluster', () => {
+  it('leaves one member that hosts all shards, and expires the old sessions', () => {
+    const before = new Tables();
+    const { cluster: map, sessions } = createCoordinationMachine(before);
+    const old = (id: string) => [id, `${id}:1`, `${id}-data`] as const;
+    const found = { kind: 'found', cluster: 'shop#1', shards: 2, copies: 3, members: [old('n1'), old('n2')] } as const;
+    const at = { index: 5, term: 1, time: 0, date: 0, dated: false, moved: false } as never;
+    map.applyInternalEntry(found, at);
+    sessions.handlers['session.open'](['worker', 10_000], { session: 0 } as never, at, {} as never);
+
+    const after = new Tables();
+    const { machine: next, cluster, sessions: restoredSessions } = createCoordinationMachine(after);
+    restoreRows('c', before, after);
+    next.onRestored(0);
+    expect([...cluster.members()].map(({ id, address }) => [id, address])).to.deep.equal([['m1', '127.0.0.1:7101']]);
+    expect(cluster.info).to.include({ cluster: 'shop#2', shards: 2, changedIndex: INDEX });
+    expect([...cluster.placements()].map(({ replicas }) => replicas)).to.deep.equal([['m1'], ['m1']]);
+    expect([...restoredSessions.all()].map(({ client, ttl_ms }) => [client, ttl_ms])).to.deep.equal([['worker', 0]]);
+  });
+
+  it('never reuses a message ID, even in a queue that is not in the backup', () => {
+    const before = new Tables();
+    const ids = new MessageIds(before);
+    ids.next('known');
+    ids.next('known');
+    const after = new Tables();
+    const next = new MessageIds(after);
+    restoreRows('s0', before, after);
+    expect(next.next('known')).to.equal(RESTORE_JUMP + 3);
+    expect(next.next('made after the backup')).to.equal(RESTORE_JUMP + 1);
+  });
+
+  it('never reuses a key version, even for a deleted or new key', () => {
+    const before = new Tables();
+    const values = new ValueStore();
+    const keys = new KeyStore(before, values);
+    keys.write('known', { value: encode(1), version: 5, expires: 0, writers: [] });
+    keys.write('gone', { value: null, version: 7, expires: 0, writers: [] });
+    keys.deleteIfEmpty('gone');
+    const after = new Tables();
+    const next = new KeyStore(after, new ValueStore());
+    restoreRows('s0', before, after);
+    expect(['known', 'gone', 'new'].map((key) => next.versionOf(key))).to.deep.equal([
+      RESTORE_JUMP + 5,
+      RESTORE_JUMP + 7,
+      RESTORE_JUMP,
+    ]);
+    expect(next.valueOf('known')).to.deep.equal(encode(1));
+  });
+
+  for (const floor of [0, 5])
+    it(`rejects all fencing tokens of the old cluster in a shard whose token low-water mark was ${floor}`, () => {
+      const before = new Tables();
+      const old = new FencingTokens(before);
+      old.raiseFloor(floor);
+      old.checkAndRecord({ lock: 'seen', token: 7 }, 0);
+      const after = new Tables();
+      const fences = new FencingTokens(after);
+      restoreRows('s0', before, after);
+      fences.onRestored();
+      const accepts = (lock: string, token: number) => fences.checkAndRecord({ lock, token }, 0) === undefined;
+      expect([accepts('seen', 7), accepts('unseen', INDEX - 1), accepts('seen', INDEX)]).to.deep.equal([
+        false,
+        false,
+        true,
+      ]);
+    });
+
+  it('rejects the fencing token of a lock held in the backup, even before its session has ended', () => {
+    const before = new Tables();
+    const old = new TestReplica(createCoordinationMachine(before).machine);
+    const session = responseOf(old.run(0, 0, 'session.open', ['worker', 10_000]).outcome) as number;
+    const granted = old.run(session, 1, 'lock.acquire', [1, [['held', 1]], 0, 0, 0, 0, '']);
+    const [[, , token]] = responseOf(granted.outcome) as [[string, number, number]];
+    const after = new Tables();
+    const { machine } = createCoordinationMachine(after);
+    restoreRows('c', before, after);
+    machine.onRestored(0);
+    expect(machine.fences.checkAndRecord({ lock: 'held', token }, INDEX + 1)).to.include({ code: 'FENCED' });
+    expect(new TestReplica(machine).query('lock.fence', ['held', token])).to.deep.equal([false, INDEX]);
+  });
+
+  it('does not change rows unrelated to membership, sessions or counters', () => {
+    const row = [Buffer.from('fences.seen\0lock'), encode(7)] as const;
+    expect(createRowTransform(CLUSTER, INDEX)(...row)).to.deep.equal(row);
+  });
+
+  it('continues at a log index above all entries of the old cluster, with one voter', () => {
+    const configuration = { voters: ['n1', 'n2'], outgoing: [], learners: ['n3'] };
+    const metadata = newCheckpointMetadata(
+      { space: 9, index: 40, term: 3, time: 1000, configuration, rows: 2 },
+      CLUSTER,
+      1,
+    );
+    const singleVoter = { voters: ['m1'], outgoing: [], learners: [] };
+    expect(metadata).to.deep.equal({
+      space: 1,
+      index: RESTORE_JUMP + 40,
+      term: 3,
+      time: 1000,
+      configuration: singleVoter,
+      rows: 5,
+    });
+  });
+});

@@ -1,0 +1,274 @@
+/**
+ * Tests that a state machine restored from a checkpoint behaves like the original, for all services. Checkpoints start
+ * at random points, and are written in slices while entries continue to be applied.
+ */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import {
+  encodeCommandEntry,
+  encodeFencesEntry,
+  encodeFirstCommandEntry,
+  encodeSweepEntry,
+  encodeTickEntry,
+} from '../../../../node/engine/log-entries.js';
+import type { ResourceUsage } from '../../../../node/engine/service.js';
+import type { CheckpointView } from '../../../../node/engine/tables/checkpoint-view.js';
+import type { LockService } from '../../../../node/services/locks/locks.js';
+import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';
+import type { ApplyResult, GroupMachine } from '../../../../node/state-machine/group-machine.js';
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
+import { anyEntry, anyTimestampEntry } from '../../../support/services/entry-arbitraries.js';
+import { lockEntries, lockSteps } from '../../../support/services/lock-entries.js';
+import { mapEntries, mapSteps } from '../../../support/services/map-entries.js';
+import { loadRows, StrictTables } from '../../../support/services/strict-tables.js';
+import { commandEnvelope, responseOf } from '../../../support/services/test-replica.js';
+
+/** Log entries, each with the time that passes before it, in ms. */
+type TimedEntries = readonly (readonly [Buffer, number])[];
+
+type GroupName = 'c' | 's0';
+
+/** The externally observable state of a state machine. */
+interface ObservedState {
+  readonly fingerprint: string;
+  readonly deadline: number;
+  readonly holdings: ResourceUsage;
+  /** The responses to a fixed set of reads, and in group `c` also the fencing token low-water mark. */
+  readonly responses: readonly unknown[];
+}
+
+/** A flushed checkpoint: its rows, and the observable state when it was started. */
+interface FlushedCheckpoint {
+  readonly rows: ReadonlyMap<string, string>;
+  /** Number of entries applied before the checkpoint. */
+  readonly count: number;
+  readonly time: number;
+  readonly observedState: ObservedState;
+}
+
+/** An action between two entries: start a checkpoint, write a slice of it, or restart. */
+type CheckpointAction = { readonly do: 'cut' | 'restart' } | { readonly do: 'tell'; readonly bytes_max: number };
+
+const action: fc.Arbitrary<CheckpointAction> = fc.oneof(
+  { weight: 3, arbitrary: fc.constant<CheckpointAction>({ do: 'cut' }) },
+  {
+    weight: 6,
+    arbitrary: fc.integer({ min: 1, max: 2000 }).map((bytes_max): CheckpointAction => ({ do: 'tell', bytes_max })),
+  },
+  { weight: 1, arbitrary: fc.constant<CheckpointAction>({ do: 'restart' }) },
+);
+const anyActions = fc.array(fc.tuple(fc.nat(120), action), { maxLength: 90, size: 'max' });
+
+/** A replica that applies entries, writes checkpoints, and restarts from its last checkpoint and the log after it. */
+class CheckpointedReplica {
+  tables = new StrictTables();
+  machine: GroupMachine;
+  #locks: LockService | undefined;
+  readonly group: GroupName;
+  /** Every log entry, with the result of applying it. */
+  readonly log: { readonly entry: Buffer; readonly time: number; readonly applied: ApplyResult }[] = [];
+  time = 0;
+  #cut:
+    | {
+        readonly rows: CheckpointView;
+        readonly observedState: ObservedState;
+        readonly count: number;
+        readonly time: number;
+      }
+    | undefined;
+  #flushed: FlushedCheckpoint;
+
+  constructor(group: GroupName) {
+    this.group = group;
+    this.machine = this.#createMachine();
+    this.#flushed = { rows: new Map(), count: 0, time: 0, observedState: this.#observedState() };
+  }
+
+  apply(entry: Buffer, ms: number): void {
+    this.time += ms;
+    const applied = this.machine.applyEntry(entry, { index: this.log.length + 1, term: 1, time: this.time });
+    this.log.push({ entry, time: this.time, applied });
+  }
+
+  do(action: CheckpointAction): void {
+    switch (action.do) {
+      case 'cut':
+        this.#cut ??= {
+          observedState: this.#observedState(),
+          rows: this.machine.beginCheckpoint(),
+          count: this.log.length,
+          time: this.time,
+        };
+        break;
+      case 'tell':
+        this.writeSlice(action.bytes_max);
+        break;
+      case 'restart':
+        this.restart();
+        break;
+    }
+  }
+
+  /**
+   * Restores the last checkpoint and replays the log. Asserts that each entry's result and the final state are
+   * unchanged.
+   */
+  restart(): void {
+    const before = this.#observedState();
+    const { rows, count, time, observedState } = this.#flushed;
+    this.tables = new StrictTables();
+    this.machine = this.#createMachine();
+    loadRows(rows, this.machine);
+    this.machine.onRestored(time);
+    expect(this.#observedState()).to.deep.equal(observedState);
+    expect(this.tables.dirtyBytes).to.equal(0);
+    this.log.slice(count).forEach(({ entry, time: at, applied }, i) => {
+      expect(this.machine.applyEntry(entry, { index: count + i + 1, term: 1, time: at })).to.deep.equal(applied);
+    });
+    expect(this.#observedState()).to.deep.equal(before);
+    this.#cut = undefined;
+  }
+
+  writeSlice(bytes_max: number): void {
+    if (this.#cut === undefined || this.#cut.rows.next(bytes_max) !== null) return;
+    const { rows, observedState, count, time } = this.#cut;
+    rows.onFlushed();
+    this.#flushed = { rows: new Map(this.tables.store), observedState, count, time };
+    this.#cut = undefined;
+  }
+
+  finish(): void {
+    while (this.#cut !== undefined) this.writeSlice(1000);
+    this.do({ do: 'cut' });
+    while (this.#cut !== undefined) this.writeSlice(1000);
+    this.restart();
+  }
+
+  #createMachine(): GroupMachine {
+    if (this.group === 's0') return createShardMachine('s0', this.tables);
+    const { machine, locks } = createCoordinationMachine(this.tables);
+    this.#locks = locks;
+    return machine;
+  }
+
+  #observedState(): ObservedState {
+    const { machine } = this;
+    const responses = READS[this.group].map(([name, argument]) => {
+      return responseOf(machine.read(OPERATIONS[name].number, encode(argument)));
+    });
+    if (this.#locks !== undefined) responses.push(this.#locks.lowestHeldToken(INDEX_BEYOND_LOG));
+    return {
+      fingerprint: machine.fingerprint(),
+      deadline: machine.deadline(),
+      holdings: machine.resourceUsage(),
+      responses,
+    };
+  }
+}
+
+/** An index above that of any log entry. */
+const INDEX_BEYOND_LOG = 2 ** 50;
+
+const NAMES = ['a', 'b', 'c'];
+const READS: Readonly<Record<GroupName, readonly (readonly [OperationName, unknown])[]>> = {
+  c: [
+    ['session.list', []],
+    ['lock.list', ['*', 0, 100]],
+    ['lock.waits', [100]],
+    ...NAMES.map((name) => ['lock.find', [name]] as const),
+    ...NAMES.map((name) => ['sem.find', [name]] as const),
+    ['member.list', []],
+    ['shard.map', []],
+  ],
+  s0: [['queue.size', []]],
+};
+
+function expectRestorable(group: GroupName, entries: fc.Arbitrary<TimedEntries>, runs: number): void {
+  fc.assert(
+    fc.property(entries, anyActions, (list, plan) => {
+      const node = new CheckpointedReplica(group);
+      list.forEach(([entry, ms], i) => {
+        for (const [position, step] of plan) if (position === i) node.do(step);
+        node.apply(entry, ms);
+        if (i % 8 === 0) node.tables.check();
+      });
+      node.finish();
+    }),
+    { numRuns: runs },
+  );
+}
+
+/**
+ * Generates shard entries: enqueues, dequeues, cancellations, confirmations, session sweeps and fences. Sequence
+ * numbers are consecutive, except in cancellations.
+ */
+const shardEntries: fc.Arbitrary<TimedEntries> = (() => {
+  const command = <N extends OperationName>(name: N, argument: fc.Arbitrary<ArgumentOf<N>>) =>
+    argument.map((value) => ({ name: name as OperationName, value: value as unknown }));
+  const body = fc.uint8Array({ maxLength: 60 }).map((bytes) => [Buffer.from(bytes)] as [Buffer]);
+  const lanes = fc.array(fc.integer({ min: 1, max: 20 }), { maxLength: 12 });
+  const commands = fc.oneof(
+    { weight: 6, arbitrary: command('queue.enqueue', body) },
+    { weight: 6, arbitrary: command('queue.dequeue', fc.tuple(fc.constantFrom(0, 5, 40, 1000))) },
+    { weight: 6, arbitrary: command('queue.take', fc.tuple(fc.constantFrom(0, 5, 40, 1000))) },
+    { weight: 1, arbitrary: command('lane.void', fc.constant([] as [])) },
+    { weight: 2, arbitrary: command('lane.confirm', fc.tuple(lanes)) },
+  );
+  const fence = fc.oneof(
+    { weight: 4, arbitrary: fc.constant('') },
+    {
+      weight: 1,
+      arbitrary: fc.tuple(fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 9 })).map((of) => of.join(':')),
+    },
+  );
+  const session = fc.constantFrom(1, 2, 3, 4);
+  const anyStep = fc.oneof(
+    { weight: 20, arbitrary: fc.record({ of: session, what: commands, fence }) },
+    { weight: 1, arbitrary: fc.array(session, { maxLength: 2 }).map((swept) => ({ swept })) },
+    { weight: 1, arbitrary: fc.nat(9).map((floor) => ({ floor })) },
+    { weight: 1, arbitrary: anyTimestampEntry.map((date) => ({ date })) },
+    { weight: 1, arbitrary: fc.constant(null) },
+  );
+  const list = fc.array(fc.tuple(anyStep, fc.constantFrom(0, 0, 0, 3, 9), fc.nat(4)), { maxLength: 120, size: 'max' });
+  return list.map((all) => {
+    const last = new Map<number, number>();
+    return all.map(([step, ms, back], i): [Buffer, number] => {
+      if (step === null) return [encodeTickEntry(), ms];
+      if ('date' in step) return [step.date, ms];
+      if ('floor' in step) return [encodeFencesEntry(step.floor), ms];
+      if ('swept' in step) {
+        for (const ended of step.swept) last.delete(ended);
+        return [encodeSweepEntry(i + 5, step.swept), ms];
+      }
+      const { of, what } = step;
+      const before = last.get(of) ?? 0;
+      const lane = what.name === 'lane.void' && before > 0 ? Math.max(1, before - back) : before + 1;
+      last.set(of, Math.max(before, lane));
+      const options = { confirmed: Math.max(0, lane - 1 - 4 * back), fence: step.fence };
+      const envelope = commandEnvelope('s0', of, lane, what.name, what.value as never, options);
+      return [before === 0 ? encodeFirstCommandEntry(1000, envelope) : encodeCommandEntry(envelope), ms];
+    });
+  });
+})();
+
+describe('state machine restored from a checkpoint', () => {
+  it('behaves like the original for sessions, locks, semaphores, fences and lock events', () => {
+    expectRestorable('c', lockSteps.map(lockEntries), 60);
+  });
+
+  it('behaves like the original for members and shard placements', () => {
+    const entries = mapSteps.map((list) => mapEntries(list).map((entry) => [entry, 0] as const));
+    expectRestorable('c', entries, 50);
+  });
+
+  it('behaves like the original for queues, waiters, cached responses, fences and session sweeps', () => {
+    expectRestorable('s0', shardEntries, 60);
+  });
+
+  for (const group of ['c', 's0'] as const)
+    it(`behaves like the original for arbitrary entries in group ${group}`, () => {
+      const entries = fc.array(fc.tuple(anyEntry(group), fc.constantFrom(0, 0, 3)), { maxLength: 120, size: 'max' });
+      expectRestorable(group, entries, 30);
+    });
+});

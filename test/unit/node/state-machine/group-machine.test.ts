@@ -1,0 +1,270 @@
+/**
+ * Tests a Raft group's state machine: retries are deduplicated, ended sessions stay ended, and replicas stay identical.
+ */
+import { expect } from 'chai';
+import { LANE_LIMITS } from '../../../../node/engine/lanes.js';
+import {
+  ENTRY_KINDS,
+  encodeCommandEntry,
+  encodeExpireEntry,
+  encodeFirstCommandEntry,
+  encodeSweepEntry,
+  encodeTickEntry,
+} from '../../../../node/engine/log-entries.js';
+import { PENDING, type Service } from '../../../../node/engine/service.js';
+import { Tables } from '../../../../node/engine/tables/tables.js';
+import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
+import { GroupMachine } from '../../../../node/state-machine/group-machine.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { loadRows, rowsOf } from '../../../support/services/strict-tables.js';
+import { commandEnvelope, encodedValue, responseOf, TestReplica } from '../../../support/services/test-replica.js';
+
+const A = 11;
+const B = 12;
+
+const createShard = () => new TestReplica(createShardMachine('s0'));
+
+describe('Raft group state machine', () => {
+  it('executes a command once, even if the log contains it several times', () => {
+    const s0 = createShard();
+    for (let i = 0; i < 3; i++) expect(s0.execute(A, 1, 'queue.enqueue', [encodedValue('x')])).to.equal(1);
+    expect(s0.query('queue.size', [])).to.equal(1);
+    for (let i = 0; i < 3; i++) expect(s0.execute(B, 1, 'queue.dequeue', [0])).to.deep.equal([1, encodedValue('x')]);
+    expect(s0.execute(B, 2, 'queue.dequeue', [0])).to.equal(null);
+  });
+
+  it('returns the session and sequence number of the applied command', () => {
+    expect(createShard().run(A, 1, 'queue.enqueue', [encodedValue('x')])).to.deep.include({
+      session: A,
+      lane: 1,
+      settled: [],
+      ended: [],
+    });
+  });
+
+  it("caches a service's rejection as the response to that sequence number", () => {
+    const s0 = createShard();
+    expect(s0.execute(A, 1, 'queue.enqueue', [encodedValue('x')], { name: 'no\nname' })).to.equal('INVALID');
+    expect(s0.execute(A, 1, 'queue.enqueue', [encodedValue('x')])).to.equal('INVALID');
+    expect(s0.execute(A, 2, 'queue.enqueue', [encodedValue('x')])).to.equal(1);
+  });
+
+  it('rejects operations of another Raft group, reads sent as commands, and commands sent as reads', () => {
+    const s0 = createShard();
+    expect(s0.execute(A, 1, 'session.close', [A])).to.equal('UNKNOWN_COMMAND');
+    expect(s0.query('session.list', [])).to.equal('UNKNOWN_COMMAND');
+    expect(s0.execute(A, 2, 'queue.size', []), 'a read').to.equal('INVALID');
+    expect(s0.query('queue.dequeue', [0])).to.equal('INVALID');
+    expect(s0.execute(0, 0, 'session.open', ['cli-1', 10_000])).to.equal('INVALID');
+  });
+
+  it('rejects a command addressed to another Raft group without creating a lane', () => {
+    const s0 = createShard();
+    expect(s0.execute(A, 1, 'queue.enqueue', [encodedValue('x')], { group: 's1' })).to.equal('INVALID');
+    expect(s0.machine.hasLane(A)).to.equal(false);
+  });
+
+  it('rejects sequence number 0', () => {
+    const s0 = createShard();
+    expect(s0.execute(A, 0, 'queue.enqueue', [encodedValue('x')])).to.equal('INVALID');
+    expect(s0.machine.cachedResponse(A, 0)).to.equal(undefined);
+  });
+
+  it('cancels a command that has not arrived on lane.void, and returns the response of one that has run', () => {
+    const s0 = createShard();
+    expect(s0.execute(A, 1, 'lane.void', [])).to.equal('VOID');
+    expect(s0.execute(A, 1, 'queue.enqueue', [encodedValue('late')]), 'a late duplicate').to.equal('VOID');
+    expect(s0.execute(A, 2, 'queue.enqueue', [encodedValue('x')])).to.equal(1);
+    expect(s0.execute(A, 2, 'lane.void', [])).to.equal(1);
+    expect(s0.execute(A, 4, 'lane.void', [])).to.equal('LANE_GAP');
+    expect(s0.query('queue.size', [])).to.equal(1);
+  });
+
+  it('runs lane.confirm and lane.void even if the session exceeds its byte limit', () => {
+    const tables = new Tables();
+    const s0 = new TestReplica(createShardMachine('s0', tables, { lanes: { ...LANE_LIMITS, session_bytes_max: 100 } }));
+    expect(s0.execute(A, 1, 'queue.dequeue', [1000])).to.equal('PENDING');
+    s0.run(B, 1, 'queue.enqueue', [encodedValue('x'.repeat(200))]);
+    expect(s0.execute(A, 2, 'queue.dequeue', [0])).to.equal('WINDOW_FULL');
+    expect(s0.execute(A, 2, 'lane.void', [])).to.equal('VOID');
+    expect(s0.execute(A, 3, 'lane.confirm', [[1]])).to.equal(null);
+    expect(s0.execute(A, 4, 'queue.dequeue', [0])).to.equal(null);
+  });
+
+  it('rejects a waiting dequeue with WAIT_LIMIT if its session exceeds its byte limit, and keeps the message', () => {
+    const s0 = new TestReplica(
+      createShardMachine('s0', new Tables(), { lanes: { ...LANE_LIMITS, session_bytes_max: 100 } }),
+    );
+    s0.run(A, 1, 'queue.dequeue', [1000]);
+    s0.run(A, 2, 'queue.dequeue', [1000]);
+    s0.run(B, 1, 'queue.enqueue', [encodedValue('x'.repeat(200))]);
+    const { settled } = s0.run(B, 2, 'queue.enqueue', [encodedValue('y')]);
+    expect(settled.map(({ lane, outcome }) => [lane, responseOf(outcome)])).to.deep.equal([[2, 'WAIT_LIMIT']]);
+    expect(s0.query('queue.size', [])).to.equal(1);
+  });
+
+  it('limits a session to 1,024 waiting commands with unconfirmed outcomes', () => {
+    const s0 = createShard();
+    for (let lane = 1; lane <= 1024; lane++) s0.run(A, lane, 'queue.dequeue', [1000], { confirmed: lane - 1 });
+    expect(s0.execute(A, 1025, 'queue.dequeue', [1000], { confirmed: 1024 })).to.equal('WAIT_LIMIT');
+    expect(s0.execute(A, 1026, 'queue.dequeue', [0], { confirmed: 1025 })).to.equal(null);
+    s0.advance(1000);
+    expect(s0.execute(A, 1027, 'lane.confirm', [[7]], { confirmed: 1026 })).to.equal(null);
+    expect(s0.execute(A, 1028, 'queue.dequeue', [1000], { confirmed: 1027 })).to.equal('PENDING');
+  });
+
+  it('ignores and counts malformed entries, but still advances time for them', () => {
+    const s0 = createShard();
+    const malformed = [
+      Buffer.alloc(0),
+      Buffer.from([255]),
+      Buffer.from([ENTRY_KINDS.command]),
+      Buffer.from([ENTRY_KINDS.tick, 1]),
+    ];
+    for (const entry of malformed) {
+      expect(s0.apply(entry)).to.deep.equal({
+        session: 0,
+        lane: 0,
+        outcome: undefined,
+        settled: [],
+        ended: [],
+        notices: [],
+      });
+    }
+    expect(s0.machine.ignoredEntries).to.equal(4);
+    s0.apply(encodeTickEntry());
+    s0.run(A, 1, 'queue.dequeue', [10]);
+    expect(s0.machine.ignoredEntries).to.equal(4);
+    s0.time += 10;
+    expect(s0.apply(Buffer.from([255])).settled).to.have.length(1);
+  });
+
+  it("ignores a service's attempt to settle a command that is not pending", () => {
+    const declaration = {
+      home: 'shard',
+      operations: { 'queue.dequeue': QUEUE_SERVICE.operations['queue.dequeue'] },
+      limits: {},
+      metrics: {},
+    } as const;
+    const misbehavingService: Service<typeof declaration> = {
+      declaration,
+      handlers: {
+        'queue.dequeue': (_, command, _at, effects) => {
+          effects.settle(command.session, command.lane + 1, PENDING);
+          return PENDING;
+        },
+      },
+      resourceUsage: () => ({}),
+    };
+    const s0 = new TestReplica(new GroupMachine('s0', new Tables(), [misbehavingService], undefined));
+    expect(s0.run(A, 1, 'queue.dequeue', [0])).to.deep.include({ outcome: PENDING, settled: [] });
+  });
+
+  it('restores lanes, waiters and message IDs from stored rows', () => {
+    const tables = new Tables();
+    const before = new TestReplica(createShardMachine('s0', tables));
+    before.run(A, 1, 'queue.enqueue', [encodedValue('x')]);
+    before.run(A, 2, 'queue.dequeue', [0]);
+    before.run(A, 3, 'queue.dequeue', [1000]);
+    before.apply(encodeSweepEntry(5, []));
+    const afterTables = new Tables();
+    const after = new TestReplica(createShardMachine('s0', afterTables));
+    after.index = before.index;
+    loadRows(rowsOf(tables), after.machine);
+    after.machine.onRestored(before.time);
+    expect(after.machine.fingerprint()).to.equal(before.machine.fingerprint());
+    expect(after.machine.sweptIndex).to.equal(5);
+    expect(after.execute(A, 2, 'queue.dequeue', [0])).to.deep.equal([1, encodedValue('x')]);
+    expect(after.run(B, 1, 'queue.enqueue', [encodedValue('y')]).settled).to.have.length(1);
+    expect(after.execute(B, 2, 'queue.enqueue', [encodedValue('z')])).to.equal(3);
+    const later = new TestReplica(createShardMachine('s0'));
+    loadRows(rowsOf(afterTables), later.machine);
+    later.machine.onRestored(after.time);
+    expect(later.execute(B, 3, 'queue.enqueue', [encodedValue('z')])).to.equal(4);
+  });
+});
+
+describe('session lanes in a shard', () => {
+  const enqueue = (lane: number) => commandEnvelope('s0', A, lane, 'queue.enqueue', [encodedValue(lane)]);
+
+  it('treats a session without a lane as expired, unless the entry states that the session was alive', () => {
+    const s0 = createShard();
+    expect(responseOf(s0.apply(encodeCommandEntry(enqueue(1))).outcome)).to.equal('SESSION_EXPIRED');
+    expect(responseOf(s0.apply(encodeFirstCommandEntry(20, enqueue(1))).outcome)).to.equal(1);
+    expect(responseOf(s0.apply(encodeCommandEntry(enqueue(2))).outcome)).to.equal(2);
+  });
+
+  it('creates a lane only for sequence number 1', () => {
+    const s0 = createShard();
+    expect(responseOf(s0.apply(encodeFirstCommandEntry(20, enqueue(2))).outcome)).to.equal('LANE_GAP');
+    expect(s0.machine.hasLane(A)).to.equal(false);
+  });
+
+  it('responds with RETRY if the session was last seen alive before the latest sweep', () => {
+    const s0 = createShard();
+    s0.apply(encodeSweepEntry(50, []));
+    expect(responseOf(s0.apply(encodeFirstCommandEntry(49, enqueue(1))).outcome)).to.equal('RETRY');
+    expect(s0.machine.hasLane(A)).to.equal(false);
+    expect(responseOf(s0.apply(encodeFirstCommandEntry(50, enqueue(1))).outcome)).to.equal(1);
+  });
+
+  it('skips the sweep horizon check for a session that already has a lane', () => {
+    const s0 = createShard();
+    s0.apply(encodeFirstCommandEntry(20, enqueue(1)));
+    s0.apply(encodeSweepEntry(50, []));
+    expect(responseOf(s0.apply(encodeFirstCommandEntry(20, enqueue(2))).outcome)).to.equal(2);
+    expect(responseOf(s0.apply(encodeCommandEntry(enqueue(3))).outcome)).to.equal(3);
+  });
+
+  it('never recreates a swept lane from late duplicates of its commands', () => {
+    const s0 = createShard();
+    const lateDuplicates = [1, 2, 3].flatMap((lane) => [
+      encodeCommandEntry(enqueue(lane)),
+      encodeFirstCommandEntry(20, enqueue(lane)),
+    ]);
+    s0.apply(encodeFirstCommandEntry(20, enqueue(1)));
+    s0.apply(encodeCommandEntry(enqueue(2)));
+    expect(s0.apply(encodeSweepEntry(50, [A])).ended).to.deep.equal([A]);
+    for (const entry of lateDuplicates)
+      expect(responseOf(s0.apply(entry).outcome)).to.be.oneOf(['SESSION_EXPIRED', 'RETRY']);
+    expect(s0.query('queue.size', [])).to.equal(2);
+    expect([...s0.machine.sessions()]).to.deep.equal([]);
+  });
+
+  it('delivers no message to a session that was swept', () => {
+    const s0 = createShard();
+    s0.run(A, 1, 'queue.dequeue', [1000]);
+    s0.run(B, 1, 'queue.dequeue', [1000]);
+    s0.apply(encodeSweepEntry(50, [A]));
+    const { settled } = s0.run(B, 2, 'queue.enqueue', [encodedValue('x')]);
+    expect(settled.map(({ session, lane }) => [session, lane])).to.deep.equal([[B, 1]]);
+    expect(s0.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
+  });
+
+  it('sweeps each listed session once, and skips unknown sessions and those opened since the horizon', () => {
+    const s0 = createShard();
+    s0.run(A, 1, 'queue.dequeue', [0]);
+    s0.run(50, 1, 'queue.dequeue', [0]);
+    expect(s0.apply(encodeSweepEntry(50, [A, A, B, 50])).ended).to.deep.equal([A]);
+    expect([...s0.machine.sessions()]).to.deep.equal([50]);
+    expect(s0.apply(encodeSweepEntry(49, [])).ended).to.deep.equal([]);
+    expect(s0.machine.sweptIndex, 'the sweep horizon never decreases').to.equal(50);
+  });
+
+  it('rejects new sessions with RETRY while it is at its lane limit', () => {
+    const s0 = new TestReplica(createShardMachine('s0', new Tables(), { lanes: { ...LANE_LIMITS, lanes_max: 1 } }));
+    s0.run(A, 1, 'queue.dequeue', [0]);
+    expect(s0.execute(B, 1, 'queue.dequeue', [0])).to.equal('RETRY');
+    expect(s0.execute(A, 2, 'queue.dequeue', [0])).to.equal(null);
+    s0.apply(encodeSweepEntry(50, [A]));
+    expect(s0.execute(B, 1, 'queue.dequeue', [0])).to.equal(null);
+  });
+
+  it('ignores session expiry entries, which apply only to the coordination group', () => {
+    const s0 = createShard();
+    s0.run(A, 1, 'queue.dequeue', [0]);
+    expect(s0.apply(encodeExpireEntry([A])).ended).to.deep.equal([]);
+    expect(s0.machine.ignoredEntries).to.equal(1);
+    expect(s0.machine.hasLane(A)).to.equal(true);
+  });
+});

@@ -1,0 +1,173 @@
+/**
+ * Tests that every list response fits the limits of the codec and of a frame, even with the longest names and values.
+ */
+import { expect } from 'chai';
+import { encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
+import { PAGE_BYTES_MAX, PAGE_ITEMS_MAX } from '../../../../node/engine/paging.js';
+import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';
+import { listMembers, listUsers } from '../../../../protocol/client/admin/listings.js';
+import { fetchStacks } from '../../../../protocol/client/queues/queue-admin.js';
+import type { Cluster } from '../../../../protocol/client/types.js';
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { Field } from '../../../../protocol/encoding/fields.js';
+import { ConcordError, type ErrorCode } from '../../../../protocol/errors.js';
+import {
+  type ArgumentOf,
+  OPERATIONS,
+  type OperationName,
+  type ResultOf,
+} from '../../../../protocol/schema/operations.js';
+import { TestReplica } from '../../../support/services/test-replica.js';
+
+const LONG_NAME = '€'.repeat(250);
+const BODY = Buffer.alloc(490);
+
+/** Operations whose declared result can exceed a frame, and whose handlers therefore limit it. */
+const LIMITED_BY_HANDLER: readonly OperationName[] = [
+  'queue.consume',
+  'queue.look',
+  'queue.stacks',
+  'queue.listen',
+  'queue.events',
+  'queue.peek',
+  'queue.schedules',
+  'lock.find',
+  'member.list',
+  'member.page',
+  'line.watch',
+  'file.list',
+  'file.list_scoped',
+  'user.list',
+  'user.page',
+];
+
+/** Returns upper bounds on the item count and encoded size of a field's largest value. */
+function maxEncodedSize({ shape }: Field<unknown>): readonly [items: number, bytes: number] {
+  switch (shape?.kind) {
+    case 'text':
+      return [1, 3 + 3 * shape.max];
+    case 'bytes':
+      return [1, 5 + shape.max];
+    case 'oneOf':
+      return [1, 32];
+    case 'orNull':
+      return maxEncodedSize(shape.field);
+    case 'list': {
+      const [items, bytes] = maxEncodedSize(shape.item);
+      return [1 + shape.max * items, 3 + shape.max * bytes];
+    }
+    case 'either':
+      return shape.items.map(maxEncodedSize).reduce((a, b) => [Math.max(a[0], b[0]), Math.max(a[1], b[1])]);
+    case 'tuple':
+      return shape.items.map(maxEncodedSize).reduce((sum, [items, bytes]) => [sum[0] + items, sum[1] + bytes], [1, 1]);
+    default:
+      return [1, 9];
+  }
+}
+
+/** A state machine with one session. */
+class SingleSessionGroup extends TestReplica {
+  #lane = 0;
+  #session = 1;
+
+  static coordination(): SingleSessionGroup {
+    const group = new SingleSessionGroup(createCoordinationMachine().machine);
+    group.#session = group.execute(0, 0, 'session.open', ['test', 10_000]) as number;
+    return group;
+  }
+
+  command<N extends OperationName>(name: N, argument: ArgumentOf<N>, fence = ''): ResultOf<N> {
+    return this.execute(this.#session, ++this.#lane, name, argument, {
+      confirmed: this.#lane - 1,
+      fence,
+    }) as ResultOf<N>;
+  }
+
+  /** Serves reads like a node that does not support the operations in `unknown`. */
+  asCluster(...unknown: readonly OperationName[]): Pick<Cluster, 'read'> {
+    const read = async (name: OperationName, argument: never) => {
+      const value = unknown.includes(name) ? 'UNKNOWN_COMMAND' : this.query(name, argument);
+      if (typeof value === 'string') throw new ConcordError(value as ErrorCode);
+      expect(encode(value).length).to.be.below(PAGE_BYTES_MAX + 16);
+      return { value };
+    };
+    return { read } as unknown as Pick<Cluster, 'read'>;
+  }
+}
+
+describe('size of list responses', () => {
+  it('bounds every response to one frame, either by its schema or by a known limit in its handler', () => {
+    const tooLarge = Object.entries(OPERATIONS).filter(([, { result }]) => {
+      const [items, bytes] = maxEncodedSize(result);
+      return items > PAGE_ITEMS_MAX || bytes > PAGE_BYTES_MAX;
+    });
+    expect(
+      tooLarge.map(([name]) => name),
+      'build the result with node/engine/paging.ts, and test it here',
+    ).to.have.members(LIMITED_BY_HANDLER);
+  });
+
+  for (const [limit, count, names] of [
+    ['items', 300, 'q'],
+    ['bytes', 50, LONG_NAME],
+  ] as const)
+    it(`lists all users even if they exceed the ${limit} of one response`, async () => {
+      const group = SingleSessionGroup.coordination();
+      const permissions = new Array(64).fill(['write', 'queue', names]);
+      for (let i = 0; i < count; i++) group.command('user.set', [`user${i}`, permissions, 0, null, 0]);
+      expect(group.query('user.list', ['', 1000])).to.have.length.within(1, count - 1);
+      expect(group.command('user.list', ['', 1000], 'lock:1'), 'fenced').to.have.length.within(1, count - 1);
+      expect((await listUsers(group.asCluster())).rows).to.have.length(count);
+      expect((await listUsers(group.asCluster('user.page'))).rows).to.have.length(count);
+    });
+
+  it('lists all members even if they exceed one response', async () => {
+    const { machine, cluster } = createCoordinationMachine();
+    const members = Array.from({ length: 5000 }, (_, i) => {
+      return { id: `n${1000 + i}`, address: 'a'.repeat(255), incarnation: 'i', state: 'removed', since: 1 };
+    });
+    Object.assign(cluster, { membership: { all: () => members } });
+    const group = new SingleSessionGroup(machine);
+    expect(group.query('member.list', [])).to.equal('TOO_BIG');
+    expect((await listMembers(group.asCluster())).rows).to.have.length(5000);
+  });
+
+  it('pages dead letters with long reasons, and rejects a request for too many stack traces', async () => {
+    const group = new SingleSessionGroup(createShardMachine('s0'));
+    group.apply(encodeTimestampEntry(1, false));
+    group.command('queue.set', [null, 1, null, null, null]);
+    group.command('queue.produce', [new Array(1000).fill([BODY, 0, 4, '', 0]), 0]);
+    const deliveries = group.command('queue.consume', [1000, 0, 0, false]);
+    for (const [id, , delivery] of deliveries)
+      group.command('queue.fail', [id, delivery, null, LONG_NAME, '€'.repeat(2000)]);
+    const cluster = group.asCluster();
+    expect((await cluster.read('queue.look', ['dead', 9, 0, 1000])).value).to.have.length.within(500, 999);
+    const ids = deliveries.slice(0, 400).map(([id]) => id);
+    expect(group.query('queue.stacks', [ids])).to.equal('TOO_BIG');
+    const stacks = await fetchStacks(
+      ids,
+      async (batch) => (await cluster.read('queue.stacks', batch)).value as string[],
+    );
+    expect(stacks.filter(({ length }) => length === 2000)).to.have.length(400);
+  });
+
+  it('pages schedules with long names', async () => {
+    const group = new SingleSessionGroup(createShardMachine('s0'));
+    for (let i = 0; i < 600; i++)
+      group.command('queue.schedule', [`${LONG_NAME}${i}`, BODY, 4, LONG_NAME, LONG_NAME, 0, false]);
+    expect((await group.asCluster().read('queue.schedules', ['', 1000])).value).to.have.length.within(300, 599);
+  });
+
+  it('applies the skip offset of `lock.waits` at every position', () => {
+    const group = SingleSessionGroup.coordination();
+    const acquire = (owner: number, mode: number) =>
+      group.command('lock.acquire', [owner, [['lock', mode]], 60_000, 0, 0, 0, '']);
+    for (let owner = 1; owner <= 30; owner++) acquire(owner, 1);
+    for (const owner of [1, 31, 32]) acquire(owner, 3);
+    acquire(33, 1);
+    const all = group.query('lock.waits', [500]) as unknown[];
+    expect(all).to.have.length(29 + 30 + 30 + 1);
+    for (let skip = 0; skip <= all.length; skip++)
+      expect(group.query('lock.waits', [7, skip])).to.deep.equal(all.slice(skip, skip + 7));
+  });
+});

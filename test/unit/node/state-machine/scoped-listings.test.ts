@@ -1,0 +1,140 @@
+/** Tests that a user without `read all` lists exactly the names that their permissions cover. */
+import { expect } from 'chai';
+import { matchesGlob } from '../../../../node/engine/glob.js';
+import { ListingScope } from '../../../../node/engine/listing-scope.js';
+import type { Cluster, OperationOptions } from '../../../../protocol/client/types.js';
+import type { ConcordError } from '../../../../protocol/errors.js';
+import type { OperationName } from '../../../../protocol/schema/operations.js';
+import { type Permission, parsePermissions } from '../../../../protocol/schema/primitives/permissions.js';
+import { packPermissions } from '../../../../protocol/schema/services/users.js';
+import { hashSecret } from '../../../../protocol/secrets/secret.js';
+import { SimulatedCluster } from '../../../simulation/cluster.js';
+import { makeLeader } from '../../../simulation/scenario-helpers.js';
+import { seededRandom } from '../../../simulation/time.js';
+
+/** Lists the sorted `names` through a scope, and counts the rows that the scope reads. */
+function scan(names: readonly string[], patterns: readonly string[], prefix = '', after?: string) {
+  let visited = 0;
+  function* from(start: string) {
+    for (const name of names) {
+      if (name < start) continue;
+      visited++;
+      yield [name, null] as const;
+    }
+  }
+  return { found: [...new ListingScope(patterns).rows(from, prefix, after)].map(([name]) => name), visited };
+}
+
+describe('a listing scope', () => {
+  it('returns each matching name once and in order, for overlapping patterns and any prefix or cursor', () => {
+    const random = seededRandom(1);
+    const randomBelow = (limit: number) => random.uint32() % limit;
+    const randomString = (alphabet: string, length_max: number) =>
+      Array.from({ length: randomBelow(length_max + 1) }, () => alphabet[randomBelow(alphabet.length)]).join('');
+    const names = [...new Set(Array.from({ length: 200 }, () => randomString('abc', 4)))].sort();
+    for (let round = 0; round < 500; round++) {
+      const patterns = Array.from({ length: randomBelow(5) }, () => randomString('aabbc*?', 3));
+      const [prefix, after] = [randomString('abc', 2), round % 2 === 0 ? undefined : randomString('abc', 3)];
+      const expected = names.filter(
+        (name) =>
+          name.startsWith(prefix) &&
+          (after === undefined || name > after) &&
+          patterns.some((pattern) => matchesGlob(name, pattern)),
+      );
+      expect(scan(names, patterns, prefix, after).found, `${patterns} ${prefix} ${after}`).to.deep.equal(expected);
+    }
+  });
+
+  it('skips unpermitted names between and after the permitted names without reading them', () => {
+    const names = ['a:1', 'm', ...Array.from({ length: 5000 }, (_, i) => `m${10_000 + i}`), 'z:1'];
+    const { found, visited } = scan(names, ['z:*', 'm', 'a:*']);
+    expect(found).to.deep.equal(['a:1', 'm', 'z:1']);
+    expect(visited).to.be.below(10);
+  });
+});
+
+describe('listings by a restricted user', () => {
+  const NAMES = ['a1', 'a22', 'm1', 'm2', 'z1'];
+  const PERMITTED_NAMES = ['a1', 'z1'];
+  let cluster: SimulatedCluster;
+  let operator: Cluster;
+  let team: Cluster;
+  let fence: string;
+
+  async function login(user: string, permissions: string): Promise<Cluster> {
+    const secret = `${user}@sim/${user.padEnd(43, 'x')}`;
+    const rights = packPermissions(parsePermissions(permissions.split(' ')) as Permission[]);
+    await cluster.result(operator.command('user.set', [user, rights, 0, hashSecret(secret), 0]));
+    return await cluster.result(cluster.client(user, {}, { user, secret: () => Buffer.from(secret), trust: null }));
+  }
+
+  /** Lists all names one row at a time, so that every cursor position is used. */
+  async function listNames(operation: OperationName, groups: readonly string[], options: OperationOptions) {
+    const names: string[] = [];
+    for (const group of groups) {
+      for (let after = ''; ; ) {
+        const argument = operation === 'lock.list' ? ['', 0, 1, after] : ['', after, 1];
+        const { value } = await cluster.result(team.read(operation, argument as never, { ...options, group }));
+        const [row] = value as [string][];
+        if (row === undefined) break;
+        [after] = row;
+        names.push(after);
+      }
+    }
+    return names.sort();
+  }
+
+  const codeOf = (request: Promise<unknown>) =>
+    cluster.result(
+      request.then(
+        () => 'ok',
+        ({ code }: ConcordError) => code,
+      ),
+    );
+
+  before(async () => {
+    cluster = new SimulatedCluster(1);
+    cluster.network.hasCertificates = true;
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', 'c', 's0');
+    operator = await cluster.result(cluster.client('operator'));
+    for (const name of NAMES) {
+      await cluster.result(operator.cache().set(name, 1, { durability: 'quorum' }));
+      await cluster.result(operator.queue(name).enqueue(1));
+      await cluster.result(operator.files.put(name, Buffer.from('1')));
+      fence = `${name}:${(await cluster.result(operator.lock(name).acquire())).token}`;
+    }
+    const forAllKinds = (pattern: string) =>
+      ['key', 'queue', 'file', 'lock'].map((kind) => `${kind}=${pattern}`).join(' ');
+    team = await login('team', `read ${forAllKinds('a?')} write ${forAllKinds('z*')}`);
+  });
+
+  for (const operation of ['line.keys', 'line.list', 'queue.list', 'file.list', 'lock.list'] as const)
+    it(`return only permitted names from ${operation}, with and without a fence`, async () => {
+      const groups = team.groups.filter((group) => (group === 'c') === /^(file|lock)/.test(operation));
+      expect(await listNames(operation, groups, {})).to.deep.equal(PERMITTED_NAMES);
+      expect(await listNames(operation, groups, { fence })).to.deep.equal(PERMITTED_NAMES);
+    });
+
+  it("omit unpermitted locks from a session's locks and from the list of waiters", async () => {
+    const held = await cluster.result(team.read('lock.list', ['*', operator.session.id, 10]));
+    expect((held.value as [string][]).map(([name]) => name)).to.deep.equal(PERMITTED_NAMES);
+    const waiter = await cluster.result(cluster.client('waiter'));
+    void Promise.allSettled(['m1', 'z1'].map((name) => waiter.lock(name).acquire()));
+    await cluster.advance(500);
+    const waits = async (skip: number) =>
+      ((await cluster.result(team.read('lock.waits', [10, skip]))).value as unknown[][]).map((row) => row[5]);
+    expect([await waits(0), await waits(1)]).to.deep.equal([['z1'], []]);
+  });
+
+  it('are forbidden without a permission for the listed resource type', async () => {
+    const client = await login('queues', 'write queue=*');
+    expect(await codeOf(client.read('line.keys', ['', '', 10]))).to.equal('FORBIDDEN');
+    expect(await codeOf(client.read('file.list', ['', '', 10]))).to.equal('FORBIDDEN');
+  });
+
+  it("are forbidden with a pattern that is not one of the user's permissions", async () => {
+    const list = (pattern: string) => codeOf(team.read('file.list_scoped', [[pattern], ['', '', 10]]));
+    expect([await list('a?'), await list('a*'), await list('*')]).to.deep.equal(['ok', 'FORBIDDEN', 'FORBIDDEN']);
+  });
+});

@@ -1,0 +1,208 @@
+/**
+ * Compares the write-ahead log with a model under random appends, checkpoints, snapshots, releases, crashes and power
+ * failures.
+ */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { parseSegmentName } from '../../../../node/storage/segment.js';
+import type { StartRecord } from '../../../../node/storage/write-ahead-log.js';
+import { entryBatch, LogFixture, parseBatchHeader, type TestEntryBatch } from '../../../support/storage/log-fixture.js';
+import { GroupLogModel } from '../../../support/storage/log-model.js';
+
+const GROUPS = ['c', 's0', 's1'] as const;
+const group = fc.constantFrom(...GROUPS);
+const share = fc.integer({ min: 0, max: 4 }).map((fourths) => fourths / 4);
+
+/** Entries that extend the log, or overwrite up to `back` of its last entries after the checkpoint. */
+const append = fc.record({
+  group,
+  count: fc.integer({ min: 1, max: 4 }),
+  fill: fc.nat(3000),
+  back: fc.oneof({ weight: 4, arbitrary: fc.constant(0) }, { weight: 1, arbitrary: fc.nat(5) }),
+});
+/**
+ * A snapshot `ahead` entries after the checkpoint. If `same` is true, its term matches the log's entry at that index.
+ */
+const snapshot = fc.record({ group, ahead: fc.integer({ min: 1, max: 12 }), same: fc.boolean() });
+const step = fc.oneof(
+  { weight: 10, arbitrary: fc.record({ kind: fc.constant('append' as const), append }) },
+  { weight: 3, arbitrary: fc.record({ kind: fc.constant('checkpoint' as const), group, share }) },
+  { weight: 4, arbitrary: fc.record({ kind: fc.constant('release' as const), group, share, settle: fc.boolean() }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant('snapshot' as const), snapshot, append }) },
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      kind: fc.constant('crash' as const),
+      append,
+      snapshot: fc.option(snapshot),
+      steps: fc.nat(20),
+      // Seed 0 means a process crash without a power failure.
+      seed: fc.nat(9999),
+    }),
+  },
+);
+type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
+type Append = typeof append extends fc.Arbitrary<infer T> ? T : never;
+type Snapshot = typeof snapshot extends fc.Arbitrary<infer T> ? T : never;
+
+class LogTrial {
+  readonly fixture = new LogFixture(4096).open();
+  readonly #models = new Map<string, GroupLogModel>(GROUPS.map((name) => [name, new GroupLogModel()]));
+  #term = 1;
+
+  applyStep(action: Step): void {
+    switch (action.kind) {
+      case 'append': {
+        const entry = this.#nextBatch(action.append);
+        this.#recordBatch(entry, this.fixture.append([entry])[0] ?? null);
+        break;
+      }
+      case 'checkpoint': {
+        const model = this.#model(action.group);
+        const { index } = model.checkpoint;
+        this.#setCheckpoint(
+          action.group,
+          index + Math.floor((model.last - index) * action.share),
+          model.termAt.bind(model),
+        );
+        break;
+      }
+      case 'release': {
+        const model = this.#model(action.group);
+        const { index } = model.checkpoint;
+        model.released = Math.max(model.released, Math.floor(index * action.share));
+        this.fixture.log.release(action.group, model.released);
+        if (!action.settle) return;
+        this.fixture.time.settle();
+        this.#checkSegments();
+        break;
+      }
+      case 'snapshot': {
+        const start = this.#installSnapshot(action.snapshot);
+        this.#model(start.group).applyStart(start);
+        const entry = this.#nextBatch({ ...action.append, group: action.snapshot.group, back: 0 });
+        this.#recordBatch(entry, this.fixture.append([entry], [], [start])[0] ?? null);
+        break;
+      }
+      case 'crash':
+        this.#crash(action);
+    }
+    this.#checkReads();
+  }
+
+  /** Crashes with an append in flight, and optionally with a snapshot that is already stored as the checkpoint. */
+  #crash(action: Extract<Step, { kind: 'crash' }>): void {
+    const { fixture } = this;
+    const starts = action.snapshot === null ? [] : [this.#installSnapshot(action.snapshot)];
+    const before = new Map([...this.#models].map(([name, model]) => [name, model.copy()]));
+    for (const start of starts) this.#model(start.group).applyStart(start);
+    const entry = this.#nextBatch(
+      action.snapshot === null ? action.append : { ...action.append, group: action.snapshot.group, back: 0 },
+    );
+    this.#recordBatch(entry, null);
+    let isAcknowledged = false;
+    fixture.log.append({ hardStates: [], starts, entryBatches: [entry] }, () => {
+      isAcknowledged = true;
+    });
+    for (let i = 0; i < action.steps; i++) fixture.time.step();
+    if (action.seed === 0) fixture.kill();
+    else fixture.crash({ seed: action.seed });
+    fixture.open();
+    const isRecovered = this.#recoveredTerms(entry.group).includes(entry.term);
+    if (isAcknowledged) expect(isRecovered, 'an acknowledged append survives').to.equal(true);
+    if (!isRecovered) for (const [name, model] of before) this.#models.set(name, model);
+    for (const [name, model] of this.#models) {
+      model.recover();
+      const { checkpoint } = model;
+      expect(this.#recoveredTerms(name), `terms of ${name} after index ${checkpoint.index}`).to.deep.equal(
+        model.termsAfterCheckpoint(),
+      );
+      const runs = fixture.recovered.get(name)?.batches ?? [];
+      if (runs[0] !== undefined) expect(runs[0].first).to.equal(checkpoint.index + 1);
+      for (const { first, count, term, location } of runs)
+        for (let at = first; at < first + count; at++) model.entries.set(at, { term, place: location });
+      // The release index is not persisted, so it must be set again after recovery.
+      fixture.log.release(name, model.released);
+    }
+    fixture.time.settle();
+  }
+
+  /** Asserts that the segments are consecutive and that only the needed segments remain. */
+  #checkSegments(): void {
+    const { fixture } = this;
+    const ids = fixture.fileNames().flatMap((name) => parseSegmentName(name)?.id ?? []);
+    const newest = (ids.at(-1) ?? 0) - 1;
+    const needed = [...this.#models.values()].map((model) => model.oldestSegment());
+    const [oldest = 0] = ids;
+    expect(oldest).to.equal(Math.min(newest, ...needed));
+    expect(ids).to.deep.equal(ids.map((_, i) => oldest + i));
+    expect(fixture.log.findPin() === null).to.equal(oldest === newest);
+  }
+
+  /** Asserts that every unreleased entry is still readable. */
+  #checkReads(): void {
+    const { fixture } = this;
+    for (const [name, model] of this.#models)
+      for (const [at, { term, place }] of model.entries) {
+        if (place === null || at <= model.released) continue;
+        const bytes = fixture.read(place);
+        if (!(bytes instanceof Buffer)) throw new Error(`entry ${at} of ${name}: ${bytes}`);
+        const header = parseBatchHeader(bytes);
+        expect(header).to.include({ group: name, term });
+        expect(at).to.be.within(header.first, header.first + header.count - 1);
+      }
+  }
+
+  /** Stores a snapshot as the Raft group's checkpoint, and returns the matching start record. */
+  #installSnapshot({ group, ahead, same }: Snapshot): StartRecord {
+    const model = this.#model(group);
+    const index = model.checkpoint.index + ahead;
+    const existingTerm = model.entries.get(index)?.term;
+    if (!same || existingTerm === undefined) this.#term++;
+    const term = same && existingTerm !== undefined ? existingTerm : this.#term;
+    this.#setCheckpoint(group, index, () => term);
+    return { group, index, term };
+  }
+
+  #setCheckpoint(name: string, index: number, termAt: (index: number) => number): void {
+    const checkpoint = { index, term: termAt(index) };
+    this.#model(name).checkpoint = checkpoint;
+    this.fixture.checkpoints.set(name, checkpoint);
+  }
+
+  /** Builds an entry batch with a new term, which identifies the batch. */
+  #nextBatch({ group, count, fill, back }: Append): TestEntryBatch {
+    const { checkpoint, last } = this.#model(group);
+    const first = Math.max(checkpoint.index, last - back) + 1;
+    return entryBatch(group, first, count, { term: ++this.#term, fill });
+  }
+
+  #recordBatch(entry: TestEntryBatch, place: Parameters<GroupLogModel['appendBatch']>[1]): void {
+    for (const model of this.#models.values()) model.discarded.clear();
+    this.#model(entry.group).appendBatch(entry, place);
+  }
+
+  #recoveredTerms(group: string): number[] {
+    const runs = this.fixture.recovered.get(group)?.batches ?? [];
+    return runs.flatMap(({ term, count }) => Array.from({ length: count }, () => term));
+  }
+
+  #model(group: string): GroupLogModel {
+    const model = this.#models.get(group);
+    if (model === undefined) throw new Error(`no model of ${group}`);
+    return model;
+  }
+}
+
+describe('write-ahead log under random operations', () => {
+  it('keeps every unreleased entry, continues each checkpoint, and deletes unneeded segments', () => {
+    fc.assert(
+      fc.property(fc.array(step, { maxLength: 50 }), (steps) => {
+        const trial = new LogTrial();
+        for (const action of steps) trial.applyStep(action);
+        expect(trial.fixture.fatalErrors).to.deep.equal([]);
+      }),
+      { numRuns: Number(process.env['LOG_RUNS'] ?? 200) },
+    );
+  });
+});

@@ -1,0 +1,233 @@
+/** Tests that an unknown option never silently changes the meaning of a call. */
+import { expect } from 'chai';
+import { afterEach, beforeEach, describe, it } from 'mocha';
+import { type Cluster, type ConcordError, connect } from '../../../../protocol/client/index.js';
+import { tryAsync } from '../../../../protocol/client/session/arguments.js';
+import { CALL_KEYS, OptionNames } from '../../../../protocol/client/session/option-names.js';
+import { FakeCluster } from '../../../support/client/fake-cluster.js';
+import { FakeEnv } from '../../../support/client/fake-env.js';
+
+/** Captures and returns the process warnings that `run` emits, instead of printing them. */
+async function captureWarnings(run: () => unknown): Promise<string[]> {
+  const warnings: string[] = [];
+  const { emitWarning } = process;
+  process.emitWarning = (warning) => void warnings.push(String(warning));
+  try {
+    await run();
+  } finally {
+    process.emitWarning = emitWarning;
+  }
+  return warnings;
+}
+
+describe('option name validation', () => {
+  const keys = { delay_ms: true, priority: true, rate: true, ifVersion: true, ...CALL_KEYS } as const;
+  const createOptionNames = () => new OptionNames('call', keys, { jobId: 'dedup()' });
+
+  const misspelt = {
+    delay: 'delay_ms',
+    delayMs: 'delay_ms',
+    DELAY_MS: 'delay_ms',
+    'delay-ms': 'delay_ms',
+    delayms: 'delay_ms',
+    delayInSeconds: 'delay_ms',
+    dealy_ms: 'delay_ms',
+    timeout: 'timeout_ms',
+    prority: 'priority',
+    if_version: 'ifVersion',
+    abortSignal: 'signal',
+    job_id: 'dedup()',
+  };
+  for (const [key, suggestion] of Object.entries(misspelt))
+    it(`rejects the misspelt option ${key} and suggests ${suggestion}`, () => {
+      expect(() => createOptionNames().check({ [key]: 1 }))
+        .to.throw(`call has no option "${key}": use ${suggestion}`)
+        .that.includes({ code: 'INVALID', definite: true });
+    });
+
+  it('warns once about an unrelated key, however often it is passed', async () => {
+    const call = createOptionNames();
+    const warnings = await captureWarnings(() => {
+      for (let i = 0; i < 3; i++) call.check({ tenant: 7, date: 1, code: 2, priority: 1 });
+    });
+    expect(warnings).to.have.length(1);
+    expect(warnings[0]).to.contain('call ignores the unknown options "tenant", "date", "code". It accepts: delay_ms,');
+  });
+
+  it('only warns about an option of another call, even if it resembles an option of this call', async () => {
+    const warnings = await captureWarnings(() => createOptionNames().check({ note: 'for locks', signals: false }));
+    expect(warnings.join()).to.contain('"note", "signals"');
+  });
+
+  it('only warns about a misspelt option if the correct option is also set', async () => {
+    expect(await captureWarnings(() => createOptionNames().check({ delay: 5, delay_ms: 5 }))).to.have.length(1);
+  });
+
+  it('ignores a key whose value is undefined or null', async () => {
+    expect(await captureWarnings(() => createOptionNames().check({ delay: undefined, tenant: null }))).to.deep.equal(
+      [],
+    );
+  });
+
+  it('stops warning after 100 different keys, but still rejects misspellings', async () => {
+    const call = createOptionNames();
+    const warnings = await captureWarnings(() => {
+      for (let i = 0; i < 1000; i++) call.check({ [`field${i}`]: 1 });
+    });
+    expect(warnings).to.have.length(100);
+    expect(() => call.check({ delay: 1 })).to.throw('delay_ms');
+  });
+});
+
+describe('unknown options in client calls', () => {
+  let env: FakeEnv;
+  let fake: FakeCluster;
+  let cluster: Cluster;
+
+  beforeEach(async () => {
+    env = new FakeEnv(48);
+    fake = new FakeCluster(env);
+    cluster = await env.result(connect({ nodes: fake.addresses, env }));
+  });
+
+  afterEach(async () => {
+    await env.result(cluster.close());
+  });
+
+  const jobs = () => cluster.queue('jobs');
+  const firstItem = (items: AsyncIterable<unknown>) => items[Symbol.asyncIterator]().next();
+  const bytes = Buffer.from('a');
+  type Call = (options: never) => Promise<unknown>;
+  const cacheCalls = (kind: 'cache' | 'nearCache'): Record<string, Call> => ({
+    [`${kind}.get`]: (options) => cluster[kind]().get('k', options),
+    [`${kind}.entry`]: (options) => cluster[kind]().entry('k', options),
+    [`${kind}.set`]: (options) => cluster[kind]().set('k', 1, options),
+    [`${kind}.cas`]: (options) => cluster[kind]().cas('k', 1, 2, options),
+    [`${kind}.update`]: (options) => cluster[kind]().update('k', () => 1, options),
+    [`${kind}.delete`]: (options) => cluster[kind]().delete('k', options),
+    [`${kind}.getMany`]: (options) => cluster[kind]().getMany(['k'], options),
+    [`${kind}.setMany`]: (options) => cluster[kind]().setMany([['k', 1]], options),
+    [`${kind}.deleteMany`]: (options) => cluster[kind]().deleteMany(['k'], options),
+    [`${kind}.keys`]: (options) => firstItem(cluster[kind]().keys('k', options)),
+  });
+  const calls = {
+    connect: (options) => connect({ nodes: fake.addresses, env, ...(options as object) }),
+    command: (options) => cluster.command('queue.dequeue', [0], options),
+    read: (options) => cluster.read('queue.size', [], options),
+    admin: (options) => cluster.admin('status', null, options),
+    enqueue: (options) => jobs().enqueue(1, options),
+    dequeue: (options) => jobs().dequeue(options),
+    size: (options) => jobs().size(options),
+    produce: (options) => jobs().produce(1, options),
+    produceMany: (options) => jobs().produceMany([1], options),
+    consume: (options) => jobs().consume(options),
+    schedule: (options) => jobs().schedule('nightly', 1, options),
+    schedules: (options) => jobs().schedules(options),
+    unschedule: (options) => jobs().unschedule('nightly', options),
+    result: (options) => jobs().result(1, options),
+    counts: (options) => jobs().counts(options),
+    peek: (options) => jobs().peek(options),
+    dead: (options) => jobs().dead(options),
+    redrive: (options) => jobs().redrive(options),
+    purge: (options) => jobs().purge(options),
+    remove: (options) => jobs().remove(1, options),
+    pause: (options) => jobs().pause(options),
+    resume: (options) => jobs().resume(options),
+    settings: (options) => jobs().settings({ rate: 1 }, options),
+    acquire: (options) => cluster.lock('l').acquire(options),
+    withLock: (options) => cluster.withLock('l', () => {}, options),
+    'lockContext.acquire': (options) => cluster.lockContext().acquire('l', options),
+    'semaphore.acquire': (options) => cluster.semaphore('s').acquire(1, options),
+    ...cacheCalls('cache'),
+    ...cacheCalls('nearCache'),
+    'files.put': (options) => cluster.files.put('a', bytes, options),
+    'files.append': (options) => cluster.files.append('a', bytes, options),
+    'files.get': (options) => tryAsync(() => firstItem(cluster.files.get('a', options))),
+    'files.stat': (options) => cluster.files.stat('a', options),
+    'files.list': (options) => firstItem(cluster.files.list('a', options)),
+    'files.remove': (options) => cluster.files.remove('a', options),
+    'files.move': (options) => cluster.files.move('a', 'b', options),
+    'files.versions': (options) => cluster.files.versions('a', options),
+    'files.revert': (options) => cluster.files.revert('a', 1, options),
+  } satisfies Record<string, Call>;
+
+  async function expectRejection(call: Call, options: object, advice: string, label = ''): Promise<void> {
+    const error = await env.failure<ConcordError>(call(options as never));
+    expect([error.code, error.message.split(': use ')[1]], label).to.deep.equal(['INVALID', advice]);
+  }
+
+  it('rejects a misspelt option in every call before it sends anything', async () => {
+    for (const [name, call] of Object.entries(calls))
+      await expectRejection(call, { timeot_ms: 100 }, 'timeout_ms', name);
+    expect(fake.nodes.flatMap(({ received }) => received)).to.deep.equal([]);
+  });
+
+  const set: Call = (options) => cluster.cache().set('k', 1, options);
+  const work: Call = (options) => jobs().work(() => {}, options);
+  const settings: Call = (change) => jobs().settings(change);
+  const foreignOptionCases: readonly (readonly [string, Call, object, string])[] = [
+    ['connect', calls.connect, { password: 'x' }, 'secret'],
+    ['purge', calls.purge, { status: 'dead' }, 'state'],
+    ['purge', calls.purge, { dead: true }, 'state'],
+    ['purge', calls.purge, { only: 'dead' }, 'state'],
+    [
+      'redrive',
+      calls.redrive,
+      { id: 2 },
+      'n, the number of dead jobs to retry from the front of the dead-letter queue',
+    ],
+    ['files.put', calls['files.put'], { create: true }, 'ifVersion: 0'],
+    ['files.remove', calls['files.remove'], { version: 1 }, 'ifVersion'],
+    ['set', set, { version: 1 }, 'ifVersion'],
+    ['enqueue', calls.enqueue, { delay_ms: 1 }, 'produce(value, { delay_ms })'],
+    ['enqueue', calls.enqueue, { jobId: 'a' }, 'produce(value, { dedup })'],
+    ['produce', calls.produce, { jobId: 'a' }, 'dedup'],
+    ['produce', calls.produce, { attempts: 3 }, 'settings({ max_deliver })'],
+    ['schedule', calls.schedule, { cron: '@daily', tz: 'Asia/Tokyo' }, 'timezone'],
+    ['schedule', calls.schedule, { pattern: '@daily' }, 'cron'],
+    ['schedule', calls.schedule, { every: 1000 }, 'every_ms'],
+    ['settings', settings, { maxDeliver: 1 }, 'max_deliver'],
+    ['work', work, { limiter: { max: 1, duration: 1000 } }, 'settings({ rate })'],
+    ['set', set, { EX: 60 }, 'expire_ms'],
+    ['set', set, { ttl_ms: 60 }, 'expire_ms'],
+    ['set', set, { NX: true }, 'ifVersion: 0'],
+    ['acquire', calls.acquire, { ttl: 1000 }, 'hold_ms'],
+  ];
+  for (const [name, call, options, advice] of foreignOptionCases)
+    it(`rejects ${name}(${JSON.stringify(options)}) and suggests ${advice}`, () =>
+      expectRejection(call, options, advice));
+
+  it('runs a call that has an unrelated key, with one warning', async () => {
+    const warnings = await captureWarnings(async () => {
+      for (const id of [1, 2])
+        expect(await env.result(cluster.queue().enqueue(1, { tenant: 'a' } as never))).to.equal(id);
+    });
+    expect(warnings).to.have.length(1);
+  });
+
+  it('warns about options passed to a handle that takes none, but not about the index that Array.map passes', async () => {
+    const untyped = cluster as unknown as Record<'queue' | 'cache', (...values: unknown[]) => unknown>;
+    const warnings = await captureWarnings(() => [untyped.queue('q', 0), untyped.cache({ keyPrefix: 'p:' })]);
+    expect(warnings).to.deep.equal(['cluster.cache ignores the unknown option "keyPrefix". It accepts: no options']);
+  });
+
+  it('rejects a BullMQ-style call with a job name instead of dropping the job data', async () => {
+    const produce = jobs().produce as (...values: unknown[]) => Promise<unknown>;
+    const error = await env.failure<ConcordError>(produce('mail', { priority: 1 }, { delay: 5000 }));
+    expect(error.message).to.contain('takes (body, options)');
+  });
+
+  it('rejects file metadata that is not an object of strings', async () => {
+    const put = async (metadata: unknown) =>
+      (await env.failure<ConcordError>(cluster.files.put('a', bytes, { metadata } as never))).message;
+    expect(await put(new Map([['a', 'b']]))).to.contain('must be an object of strings, got a value of type Map');
+    expect(await put({ width: 1 })).to.equal('metadata "width" must be a string, got 1');
+  });
+
+  it('keeps a lock if its release has a misspelt option', async () => {
+    const lock = await env.result(cluster.lock('l').acquire());
+    await expectRejection((options) => lock.release(options), { timeout: 1 }, 'timeout_ms');
+    await expectRejection((options) => lock.convert('s', options), { wait: 1 }, 'wait_ms');
+    expect([lock.state, lock.mode]).to.deep.equal(['held', 'x']);
+  });
+});

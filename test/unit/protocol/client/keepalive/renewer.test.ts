@@ -1,0 +1,84 @@
+/** Tests the client's keepalive thread, which sends only keepalives, and only while the event loop is blocked. */
+import { expect } from 'chai';
+import { type Cluster, connect } from '../../../../../protocol/client/index.js';
+import { FakeCluster } from '../../../../support/client/fake-cluster.js';
+import { FakeEnv } from '../../../../support/client/fake-env.js';
+
+const TTL_MS = 10_000;
+
+describe('client keepalive thread', () => {
+  let env: FakeEnv;
+  let fake: FakeCluster;
+  let cluster: Cluster;
+
+  beforeEach(async () => {
+    env = new FakeEnv(3);
+    fake = new FakeCluster(env);
+    cluster = await env.result(connect({ nodes: fake.addresses, env, ttl_ms: TTL_MS }));
+    await env.until(() => cluster.members.every(({ connected }) => connected));
+  });
+
+  afterEach(async () => {
+    env.resumeClient();
+    await env.result(cluster.close());
+  });
+
+  /** Blocks the client's event loop for `ms`, and returns the kinds of message that each node received. */
+  async function receivedWhileBlocked(ms: number): Promise<string[][]> {
+    await env.pass(100);
+    const before = fake.nodes.map(({ received }) => received.length);
+    env.blockClient();
+    await env.pass(ms);
+    return fake.nodes.map(({ received }, i) => received.slice(before[i]).map(({ kind }) => kind));
+  }
+
+  it('sends a keepalive to the leader every half TTL while the event loop is blocked, and then closes its connection', async () => {
+    const lock = await env.result(cluster.lock('k').acquire());
+    const [leader, ...others] = await receivedWhileBlocked(10 * TTL_MS);
+    expect(new Set(leader)).to.deep.equal(new Set(['keepalive']));
+    expect(leader?.length).to.be.within(18, 21);
+    expect(others).to.deep.equal([[], []]);
+    expect([lock.state, cluster.session.state]).to.deep.equal(['held', 'open']);
+    await env.pass(TTL_MS / 2);
+    expect(fake.nodes.map(({ connections }) => connections.size)).to.deep.equal([1, 1, 1]);
+  });
+
+  it('finds the new leader if the old leader is unresponsive or has lost leadership', async () => {
+    const lock = await env.result(cluster.lock('k').acquire());
+    env.blockClient();
+    fake.node('n1').stop();
+    fake.elect('c', 'n2');
+    await env.pass(3 * TTL_MS);
+    expect(lock.state).to.equal('held');
+    fake.elect('c', 'n3');
+    await env.pass(3 * TTL_MS);
+    expect(lock.state).to.equal('held');
+    fake.node('n1').resume();
+  });
+
+  it('sends nothing if the event loop is free, the session holds nothing, or the client is closed', async () => {
+    await env.result(cluster.queue().enqueue(1));
+    expect(await receivedWhileBlocked(3 * TTL_MS)).to.deep.equal([[], [], []]);
+    env.resumeClient();
+    await env.result(cluster.lock('k').acquire());
+    const receivedBefore = fake.node('n1').received.length;
+    await env.pass(10 * TTL_MS);
+    const keepalives = fake
+      .node('n1')
+      .received.slice(receivedBefore)
+      .filter(({ kind }) => kind === 'keepalive');
+    expect(keepalives.length, "only the event loop's keepalives").to.be.within(29, 31);
+    await env.result(cluster.close());
+    expect(await receivedWhileBlocked(3 * TTL_MS)).to.deep.equal([[], [], []]);
+  });
+
+  it('does not revive an expired session, and the client detects the expiry once its event loop resumes', async () => {
+    const lock = await env.result(cluster.lock('k').acquire());
+    env.blockClient();
+    fake.expire(cluster.session.id);
+    await env.pass(TTL_MS);
+    expect(lock.state).to.equal('lost');
+    env.resumeClient();
+    await env.until(() => cluster.session.state === 'ended');
+  });
+});

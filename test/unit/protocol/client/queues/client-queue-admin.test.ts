@@ -1,0 +1,150 @@
+/** Tests the client's queue administration (peek, redrive, purge, pause, settings) against a shard's state machine. */
+import { expect } from 'chai';
+import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-admin.js';
+import { ConcordError } from '../../../../../protocol/errors.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
+import type { Destination } from '../../../../../protocol/schema/routing.js';
+import { ANN, createQueueShard, PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
+
+describe('client: queue administration', () => {
+  function createQueueAdmin(name = 'jobs') {
+    const jobs = createQueueShard();
+    const requests: string[] = [];
+    let isOldRelease = false;
+    const useOldRelease = () => {
+      isOldRelease = true;
+    };
+    const toResult = (response: unknown) => {
+      if (response === 'UNKNOWN_COMMAND') throw new ConcordError(response);
+      if (typeof response === 'string' && /^[A-Z_]+$/.test(response)) throw new Error(response);
+      return { value: response };
+    };
+    const connection = {
+      async runAt(
+        _: Destination,
+        operation: OperationName,
+        argument: never,
+        __: unknown,
+        convert: (r: unknown) => unknown,
+      ) {
+        requests.push(operation);
+        return convert(toResult(jobs.ask(PRODUCER, operation, argument, name)));
+      },
+      async readAt(
+        { name: queueName }: Destination,
+        operation: OperationName,
+        argument: ArgumentOf<'queue.look'>,
+        __: unknown,
+        convert: (r: unknown) => unknown,
+      ) {
+        requests.push(operation);
+        if (isOldRelease && OPERATIONS[operation].since > 2) throw new ConcordError('UNKNOWN_COMMAND');
+        return convert(toResult(jobs.replica.query(operation, argument, queueName)));
+      },
+    };
+    return {
+      ...jobs,
+      requests,
+      useOldRelease,
+      queue: new RemoteQueueAdmin<unknown>(connection as never, () => ({ group: 's0', name })),
+    };
+  }
+
+  it('counts messages by state', async () => {
+    const { queue, produce, consume, replica } = createQueueAdmin();
+    expect(await queue.counts()).to.deep.equal({
+      ready: 0,
+      delayed: 0,
+      blocked: 0,
+      taken: 0,
+      dead: 0,
+      oldest_ms: 0,
+      workers: 0,
+    });
+    for (const delay_ms of [0, 0, 5000]) produce('a', { delay_ms });
+    consume(ANN);
+    replica.advance(700);
+    expect(await queue.counts()).to.deep.equal({
+      ready: 1,
+      delayed: 1,
+      blocked: 0,
+      taken: 1,
+      dead: 0,
+      oldest_ms: 700,
+      workers: 1,
+    });
+  });
+
+  it('works with nodes of an earlier release, except for error stack traces', async () => {
+    const { queue, produce, consume, ask, useOldRelease } = createQueueAdmin();
+    produce('a');
+    produce('b');
+    consume(ANN);
+    ask(ANN, 'queue.reject', [1, 1, 'no picture']);
+    useOldRelease();
+    expect(await queue.counts()).to.include({ ready: 1, dead: 1 });
+    expect(await queue.settings()).to.include({ concurrency: 0, max_deliver: 5 });
+    expect((await queue.dead()).map(({ reason, stack }) => [reason, stack])).to.deep.equal([['no picture', '']]);
+  });
+
+  it('peeks at messages in delivery order, optionally after a given message', async () => {
+    const { queue, produce } = createQueueAdmin();
+    for (const priority of [4, 9, 4]) produce({ priority }, { priority });
+    const [first, second] = await queue.peek({ n: 2 });
+    expect([first?.id, second?.id]).to.deep.equal([2, 1]);
+    expect(second).to.deep.equal({
+      ...{ id: 1, state: 'ready', body: { priority: 4 }, deliveries: 0, failures: 0 },
+      ...{ priority: 4, until_ms: 0, reason: '' },
+    });
+    expect((await queue.peek({ after: second as never })).map(({ id }) => id)).to.deep.equal([3]);
+    expect(await queue.peek({ state: 'delayed' })).to.deep.equal([]);
+  });
+
+  it('lists dead letters with their reasons, and redrives, removes or purges them', async () => {
+    const { queue, produce, consume, ask } = createQueueAdmin();
+    await queue.settings({ max_deliver: 1 });
+    for (const value of ['a', 'b', 'c']) produce(value);
+    consume(ANN, 3);
+    for (const id of [1, 2])
+      ask(ANN, 'queue.fail', [id, 1, null, `no file ${id}`, `Error: no file ${id}\n    at x.js:1`]);
+    ask(ANN, 'queue.reject', [3, 1, 'no picture']);
+    const letters = await queue.dead();
+    expect(letters.map(({ id, body, reason, stack }) => [id, body, reason, stack])).to.deep.equal([
+      [1, 'a', 'no file 1', 'Error: no file 1\n    at x.js:1'],
+      [2, 'b', 'no file 2', 'Error: no file 2\n    at x.js:1'],
+      [3, 'c', 'no picture', ''],
+    ]);
+    expect(await queue.redrive({ n: 1 })).to.equal(1);
+    expect(await queue.remove(2)).to.equal('dead');
+    expect(await queue.purge({ state: 'dead' })).to.equal(1);
+    expect(await queue.counts()).to.include({ ready: 1, dead: 0 });
+    expect(await queue.purge()).to.equal(1);
+  });
+
+  it('pauses and resumes a queue, and changes only the given settings', async () => {
+    const { queue, produce, consume } = createQueueAdmin();
+    produce('a');
+    await queue.pause();
+    expect(consume(ANN)).to.deep.equal([]);
+    expect(await queue.settings({ concurrency: 3, visibility_ms: 5000 })).to.deep.equal({
+      ...{ concurrency: 3, max_deliver: 5, visibility_ms: 5000, dedup_window_ms: 300_000, paused: true },
+      keep_ms: 0,
+      rate: 0,
+    });
+    await queue.resume();
+    expect(consume(ANN)).to.have.length(1);
+    expect(await queue.settings({ concurrency: 0 })).to.include({ concurrency: 0, paused: false, visibility_ms: 5000 });
+  });
+
+  it('rejects invalid arguments without sending a request', async () => {
+    const { queue, requests } = createQueueAdmin();
+    const invalidCalls = [
+      () => queue.peek({ state: 'gone' as never }),
+      () => queue.redrive({ n: 0 }),
+      () => queue.remove('7' as never),
+      () => queue.settings({ paused: 1 as never }),
+    ];
+    for (const call of invalidCalls) expect(await call().catch(({ code }) => code)).to.equal('INVALID');
+    expect(requests).to.deep.equal([]);
+  });
+});

@@ -1,0 +1,109 @@
+/** Tests the graceful shutdown of a process with workers on SIGTERM and SIGINT. */
+import { EventEmitter, once } from 'node:events';
+import { expect } from 'chai';
+import { ShutdownSignals, type SignalProcess } from '../../../../../protocol/client/queues/shutdown-signals.js';
+import { SIGNAL_DEBOUNCE_MS } from '../../../../../protocol/platform/signal-debounce.js';
+
+describe('graceful shutdown of a process with workers', () => {
+  class FakeProcess extends EventEmitter implements SignalProcess {
+    readonly pid: number;
+    constructor(pid = 7) {
+      super();
+      this.pid = pid;
+    }
+    kill(pid: number, signal: string): void {
+      this.emit('ended', pid, signal);
+    }
+    exit(code: number): void {
+      this.emit('ended', 'exit', code);
+    }
+  }
+
+  /** Waits until a repeated signal no longer counts as a duplicate. */
+  const waitOutDuplicates = () => new Promise((resolve) => setTimeout(resolve, SIGNAL_DEBOUNCE_MS + 50));
+
+  it('notifies all workers on the first signal, and restores the default handling for a second signal', async () => {
+    const process = new FakeProcess();
+    const notified: string[] = [];
+    const termination = new ShutdownSignals(process);
+    termination.listen(() => notified.push('a'));
+    termination.listen(() => notified.push('b'));
+    process.emit('SIGTERM', 'SIGTERM');
+    expect(notified).to.deep.equal(['a', 'b']);
+    await waitOutDuplicates();
+    expect([process.listenerCount('SIGTERM'), process.listenerCount('SIGINT')]).to.deep.equal([0, 0]);
+  });
+
+  it('treats Ctrl-C and the copy that npm forwards as one signal', async () => {
+    const process = new FakeProcess();
+    let notified = 0;
+    new ShutdownSignals(process).listen(() => notified++);
+    for (const _ of ['keyboard', 'npm']) {
+      expect(process.listenerCount('SIGINT'), 'otherwise the signal would interrupt the job').to.equal(1);
+      process.emit('SIGINT', 'SIGINT');
+    }
+    await waitOutDuplicates();
+    expect(notified).to.equal(1);
+    expect(process.listenerCount('SIGINT'), 'a later signal terminates the process').to.equal(0);
+  });
+
+  it('re-raises the signal if all workers have finished and the process is still running', async () => {
+    const process = new FakeProcess();
+    const finished = new ShutdownSignals(process, 1).listen(() => finished());
+    const ended = once(process, 'ended');
+    process.emit('SIGTERM', 'SIGTERM');
+    // The shutdown timer is unreferenced, so another timer must keep the event loop alive.
+    const keepAlive = setInterval(() => {}, 10);
+    expect(await ended).to.deep.equal([7, 'SIGTERM']);
+    clearInterval(keepAlive);
+  });
+
+  it('exits explicitly as PID 1 of a container, which ignores its own signals', async () => {
+    const process = new FakeProcess(1);
+    const finished = new ShutdownSignals(process, 1).listen(() => finished());
+    const ended = once(process, 'ended');
+    process.emit('SIGTERM', 'SIGTERM');
+    const keepAlive = setInterval(() => {}, 10);
+    expect(await ended).to.deep.equal(['exit', 143]);
+    clearInterval(keepAlive);
+
+    const busy = new FakeProcess(1);
+    new ShutdownSignals(busy).listen(() => {});
+    busy.emit('SIGINT', 'SIGINT');
+    await waitOutDuplicates();
+    const exited = once(busy, 'ended');
+    busy.emit('SIGINT', 'SIGINT');
+    expect(await exited, 'exits on the second signal').to.deep.equal(['exit', 130]);
+  });
+
+  it('notifies workers that start after the signal', async () => {
+    const process = new FakeProcess();
+    const termination = new ShutdownSignals(process);
+    termination.listen(() => {});
+    process.emit('SIGTERM', 'SIGTERM');
+    await new Promise<void>((notified) => termination.listen(notified));
+    await waitOutDuplicates();
+    expect(process.listenerCount('SIGTERM'), 'a second signal ends the process immediately').to.equal(0);
+  });
+
+  it('does not end a process that has its own signal handler, and lets later workers run', async () => {
+    const process = new FakeProcess();
+    process.on('SIGINT', () => {});
+    const termination = new ShutdownSignals(process, 1);
+    const finished = termination.listen(() => finished());
+    process.emit('SIGINT', 'SIGINT');
+    await new Promise((resolve) => setTimeout(resolve, 10));
+    let notified = 0;
+    termination.listen(() => notified++);
+    await new Promise(setImmediate);
+    expect(notified).to.equal(0);
+    process.emit('SIGINT', 'SIGINT');
+    expect(notified).to.equal(1);
+  });
+
+  it('removes its signal handlers when no worker is left', () => {
+    const process = new FakeProcess();
+    new ShutdownSignals(process).listen(() => {})();
+    expect(process.listenerCount('SIGTERM')).to.equal(0);
+  });
+});

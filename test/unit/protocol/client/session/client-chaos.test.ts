@@ -1,0 +1,264 @@
+/**
+ * Tests exactly-once execution, ordering and truthful definite errors while leaders, nodes and connections fail at
+ * random.
+ */
+import { expect } from 'chai';
+import { describe, it } from 'mocha';
+import { type Cluster, type ConcordError, connect } from '../../../../../protocol/client/index.js';
+import { FakeCluster, type FakePlacement } from '../../../../support/client/fake-cluster.js';
+import { FakeEnv } from '../../../../support/client/fake-env.js';
+import type { FakeGroup } from '../../../../support/client/fake-group.js';
+import type { FakeNode } from '../../../../support/client/fake-node.js';
+
+const COMMANDS_PER_CLIENT = 150;
+
+/** The cluster layout of a run: either every node has every shard, or each shard is on only some nodes. */
+interface ClusterLayout {
+  readonly nodes: number;
+  readonly placement: FakePlacement;
+  readonly queues: readonly string[];
+}
+
+const ONE_SHARD: ClusterLayout = { nodes: 3, placement: { shards: 1, replicas: 3 }, queues: ['default'] };
+const SEVERAL_SHARDS: ClusterLayout = {
+  nodes: 5,
+  placement: { shards: 4, replicas: 3 },
+  queues: ['default', 'a', 'b', 'c', 'd'],
+};
+
+interface EnqueueOutcome {
+  readonly queue: string;
+  readonly value: string;
+  readonly id: number | undefined;
+  readonly error: ConcordError | undefined;
+}
+
+/** Injects one random fault, or reverts one. */
+function injectRandomFault(env: FakeEnv, fake: FakeCluster): void {
+  const node = fake.nodes[env.randomBelow(fake.nodes.length)] as FakeNode;
+  const shard = `s${env.randomBelow(fake.shards.length)}`;
+  const holders = fake.nodes.filter(({ replicaGroups }) => replicaGroups.has(shard));
+  const holder = holders[env.randomBelow(holders.length)] as FakeNode;
+  switch (env.randomBelow(9)) {
+    case 0:
+      if (!node.replicaGroups.has(shard)) fake.move(shard, holder.id, node.id);
+      fake.knowsAllLeaders = !fake.knowsAllLeaders;
+      break;
+    case 1:
+      fake.elect(shard, env.randomBelow(4) === 0 ? '' : holder.id);
+      break;
+    case 2:
+      fake.elect('c', node.id);
+      break;
+    case 3:
+      node.resetConnections();
+      break;
+    case 4:
+      if (node.stopped) node.resume();
+      else node.stop();
+      break;
+    case 5:
+      node.mute = !node.mute;
+      if (!node.mute) node.resetConnections();
+      break;
+    case 6:
+      node.intercept = createRandomRejecter(env, node);
+      break;
+    case 7:
+      node.intercept = () => false;
+      break;
+    default:
+      fake.commitsBlocked = !fake.commitsBlocked;
+      fake.commit();
+  }
+}
+
+/**
+ * Returns an interceptor that rejects about a third of the commands with an error that a leader can return at any time.
+ */
+function createRandomRejecter(env: FakeEnv, node: FakeNode): FakeNode['intercept'] {
+  const codes = ['RETRY', 'OVERLOADED', 'STOPPING', 'DEADLINE', 'NO_SPACE', 'NO_LEADER'] as const;
+  return (message, connection) => {
+    if (message.kind !== 'command' || env.randomBelow(3) > 0) return false;
+    node.fail(connection, message.correlation, codes[env.randomBelow(codes.length)] ?? 'RETRY');
+    return true;
+  };
+}
+
+function heal(fake: FakeCluster): void {
+  fake.commitsBlocked = false;
+  for (const node of fake.nodes) {
+    node.intercept = () => false;
+    node.mute = false;
+    if (node.stopped) node.resume();
+    node.resetConnections();
+  }
+  for (const { name } of Object.values(fake.groups))
+    fake.elect(name, fake.nodes.findLast(({ replicaGroups }) => replicaGroups.has(name))?.id ?? '');
+}
+
+/** Enqueues into the queues round-robin, and records each outcome. */
+async function enqueueAll(
+  env: FakeEnv,
+  cluster: Cluster,
+  name: string,
+  queues: readonly string[],
+  results: EnqueueOutcome[],
+): Promise<void> {
+  const calls: Promise<void>[] = [];
+  for (let i = 0; i < COMMANDS_PER_CLIENT; i++) {
+    const value = `${name}-${i}`;
+    const queue = queues[i % queues.length] ?? '';
+    const call = cluster.queue(queue).enqueue(value, { timeout_ms: 200 + env.randomBelow(6000) });
+    calls.push(
+      call.then(
+        (id) => void results.push({ queue, value, id, error: undefined }),
+        (error: ConcordError) => void results.push({ queue, value, id: undefined, error }),
+      ),
+    );
+    if (env.randomBelow(3) === 0) await sleep(env, env.randomBelow(60));
+  }
+  await Promise.all(calls);
+}
+
+async function runProducers(seed: number, { nodes, placement, queues }: ClusterLayout): Promise<void> {
+  const env = new FakeEnv(seed);
+  const fake = new FakeCluster(env, nodes, undefined, placement);
+  const clusters = await env.result(
+    Promise.all(['a', 'b'].map((clientId) => connect({ nodes: fake.addresses, env, clientId }))),
+  );
+  const results: EnqueueOutcome[] = [];
+  let done = false;
+  const work = Promise.all(clusters.map((cluster) => enqueueAll(env, cluster, cluster.clientId, queues, results))).then(
+    () => {
+      done = true;
+    },
+  );
+  while (!done) {
+    await env.pass(env.randomBelow(300));
+    if (env.scheduler.now() < 30_000) injectRandomFault(env, fake);
+    else heal(fake);
+  }
+  await work;
+  heal(fake);
+  const enqueued = () => fake.shards.flatMap((shard) => shard.enqueued);
+  expect(results.length).to.equal(2 * COMMANDS_PER_CLIENT);
+  expect(new Set(enqueued()).size, 'nothing runs twice').to.equal(enqueued().length);
+  for (const { queue, value, id, error } of results) {
+    const group = fake.group(clusters[0]?.groupOf(queue) ?? '');
+    if (id !== undefined)
+      expect(group.queue(queue).enqueued[id - 1], 'the returned ID belongs to this command').to.equal(value);
+    if (error?.definite)
+      expect(enqueued(), `${value} ran despite the definite error ${error.code}`).not.to.include(value);
+  }
+  for (const { clientId } of clusters) for (const shard of fake.shards) checkOrder(shard, clientId);
+  // Every lane must still accept commands, even after calls were abandoned.
+  const finalCalls = clusters.flatMap((cluster) =>
+    queues.map((name) => cluster.queue(name).enqueue(`${cluster.clientId}-end ${name}`, { timeout_ms: 20_000 })),
+  );
+  await env.result(Promise.all(finalCalls));
+  await env.pass(10_000);
+  const before = enqueued().length;
+  for (const { value, error } of results) {
+    if (error?.definite)
+      expect(enqueued(), `${value} ran later despite the definite error ${error.code}`).not.to.include(value);
+  }
+  await env.result(Promise.all(clusters.map((cluster) => cluster.close())));
+  expect(enqueued().length).to.equal(before);
+}
+
+function checkOrder({ enqueued }: FakeGroup, clientId: string): void {
+  const ownValues = enqueued.map(String).filter((value) => value.startsWith(clientId));
+  const order = ownValues.map((value) => Number(value.slice(2)));
+  expect(order, 'commands run in call order').to.deep.equal([...order].sort((a, b) => a - b));
+}
+
+/**
+ * Runs four dequeue loops until `stop` returns true. Returns the received bodies and the number of indefinite errors.
+ */
+async function consume(
+  env: FakeEnv,
+  cluster: Cluster,
+  stop: () => boolean,
+): Promise<{ bodies: unknown[]; indefiniteErrors: number }> {
+  const bodies: unknown[] = [];
+  let indefiniteErrors = 0;
+  const consumeLoop = async () => {
+    while (!stop()) {
+      try {
+        const wait_ms = env.randomBelow(3) * 1000;
+        const message = await cluster.queue().dequeue({ wait_ms, timeout_ms: 300 + env.randomBelow(6000) });
+        if (message !== undefined) bodies.push(message.body);
+        else await sleep(env, 20);
+      } catch (error) {
+        if (!(error as ConcordError).definite) indefiniteErrors++;
+        await sleep(env, 20);
+      }
+    }
+  };
+  await Promise.all([consumeLoop(), consumeLoop(), consumeLoop(), consumeLoop()]);
+  return { bodies, indefiniteErrors };
+}
+
+async function runConsumers(seed: number): Promise<void> {
+  const env = new FakeEnv(seed);
+  const fake = new FakeCluster(env);
+  const clusters = await env.result(
+    Promise.all(['a', 'b', 'c'].map((clientId) => connect({ nodes: fake.addresses, env, clientId }))),
+  );
+  const [producer, ...consumers] = clusters as [Cluster, ...Cluster[]];
+  const results: EnqueueOutcome[] = [];
+  let produced = false;
+  let stop = false;
+  let done = false;
+  const production = enqueueAll(env, producer, 'a', ONE_SHARD.queues, results).then(() => {
+    produced = true;
+  });
+  const consumption = Promise.all(consumers.map((cluster) => consume(env, cluster, () => stop)));
+  void consumption.then(() => {
+    done = true;
+  });
+  while (!produced || env.scheduler.now() < 8000) {
+    await env.pass(env.randomBelow(300));
+    if (env.scheduler.now() >= 30_000) heal(fake);
+    else if (env.randomBelow(12) === 0) fake.expire(consumers[env.randomBelow(consumers.length)]?.session.id ?? 0);
+    else injectRandomFault(env, fake);
+  }
+  heal(fake);
+  await production;
+  await env.pass(5000);
+  stop = true;
+  await env.until(() => done);
+  const all = await consumption;
+  const bodies = all.flatMap((result) => result.bodies);
+  const indefiniteErrors = all.reduce((sum, result) => sum + result.indefiniteErrors, 0);
+  const { enqueued, lanes } = fake.groups.s0;
+  expect(new Set(bodies).size, 'nothing is delivered twice').to.equal(bodies.length);
+  expect(enqueued).to.include.members(bodies);
+  const missing = enqueued.length - fake.groups.s0.queue('').messages.length - bodies.length;
+  expect(missing, 'only calls with an indefinite error can lose a message').to.be.within(0, indefiniteErrors);
+  for (const { value, error } of results) if (error?.definite) expect(enqueued).not.to.include(value);
+  await env.pass(5000);
+  const unconfirmedOutcomes = [...lanes.values()].reduce((sum, lane) => sum + lane.outcomes.size, 0);
+  expect(unconfirmedOutcomes, 'every outcome is confirmed').to.equal(0);
+  await env.result(Promise.all(clusters.map((cluster) => cluster.close())));
+}
+
+function sleep(env: FakeEnv, ms: number): Promise<void> {
+  return new Promise((resolve) => {
+    env.scheduler.after(ms, resolve);
+  });
+}
+
+describe('the client under random faults', () => {
+  for (let seed = 1; seed <= 12; seed++) {
+    it(`runs commands exactly once and in order, and never after a definite error (seed ${seed})`, () =>
+      runProducers(seed, ONE_SHARD));
+    it(`runs commands exactly once and in order while shards move between nodes (seed ${seed})`, () =>
+      runProducers(seed, SEVERAL_SHARDS));
+    it(`loses no message to waiting consumers while their sessions expire (seed ${seed})`, () => runConsumers(seed));
+  }
+  for (const seed of [75, 84])
+    it(`does not reuse the sequence number of a command that was resent while its response was arriving (seed ${seed})`, () =>
+      runProducers(seed, SEVERAL_SHARDS));
+});

@@ -1,0 +1,157 @@
+/** Tests reading secrets from strings, bytes, functions and files, including the error messages. */
+import { spawn, spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { expect } from 'chai';
+import { generateSecret } from '../../../../protocol/secrets/secret.js';
+import { type SecretSource, SecretStore } from '../../../../protocol/secrets/secret-store.js';
+import { parseSecrets } from '../../../../protocol/secrets/secret-text.js';
+import { createLoginEnv } from '../../../../tui/config/login.js';
+
+const CLUSTER = { tls_name: 'concord', authorityId: Buffer.alloc(16, 7) };
+const SECRET = generateSecret('ann', CLUSTER).text;
+const NEXT_SECRET = generateSecret('ann', CLUSTER).text;
+
+describe('parsing a secret', () => {
+  const utf16 = (text: string) => Buffer.from(text, 'utf16le');
+
+  it('accepts UTF-8 and UTF-16 of both byte orders, with or without a byte order mark', () => {
+    for (const text of [SECRET, `${SECRET}\r\n`, `\uFEFF${SECRET}\r\n`])
+      for (const value of [
+        text,
+        Uint8Array.from(Buffer.from(text)),
+        utf16(text),
+        utf16(text).swap16(),
+        `${utf16(text)}`,
+      ])
+        expect(parseSecrets(value, 'it')[0].text).to.equal(SECRET);
+  });
+
+  it('accepts a second secret that was appended in another encoding', () => {
+    const bytes = Buffer.concat([Buffer.from(`${SECRET}\n`), utf16(`\uFEFF${NEXT_SECRET}\r\n`)]);
+    expect(parseSecrets(bytes, 'it').map(({ text }) => text)).to.deep.equal([SECRET, NEXT_SECRET]);
+  });
+
+  it('reports the source and the cause of an error in one line, without the secret', () => {
+    const cases: [unknown, string][] = [
+      [' \n', 'is empty'],
+      [utf16('\uFEFF'), 'is empty'],
+      [`"${SECRET}"`, 'in quotes'],
+      [`'${SECRET}'\n`, 'in quotes'],
+      [`CONCORD_SECRET=${SECRET}`, 'an assignment'],
+      [SECRET.slice(0, -3), '40 characters after the slash'],
+      [`10.0.0.1:7101/${SECRET}`, 'an invitation'],
+      [`${SECRET}\n${generateSecret('bob', CLUSTER).text}`, 'different users'],
+      [`secret ${SECRET}`, 'other text'],
+      [Buffer.alloc(70_000), 'larger than 64 KiB'],
+      [{ secret: SECRET }, 'got object'],
+      [null, 'got null'],
+    ];
+    for (const [value, cause] of cases)
+      expect(() => parseSecrets(value, 'the source'))
+        .to.throw(cause)
+        .with.property('message')
+        .that.matches(/^the source [^\n]+$/)
+        .and.does.not.contain(SECRET.slice(12, 24));
+  });
+});
+
+describe('the secret store', () => {
+  let source: () => unknown;
+  let warnings: string[];
+  let store: SecretStore;
+  const refresh = () => new Promise<Error | null>((resolve) => store.refresh(resolve));
+
+  beforeEach(async () => {
+    source = async () => Buffer.from(SECRET);
+    warnings = [];
+    const options = { timeout_ms: 10, warn: (text: string) => void warnings.push(text) };
+    store = await SecretStore.open((() => source()) as SecretSource, 60_000, options);
+    await nextTurn();
+  });
+
+  const failures: Record<string, readonly [() => unknown, string]> = {
+    throws: [() => JSON.parse('{'), 'function failed: '],
+    rejects: [() => Promise.reject(new Error(`cannot use\n${SECRET}`)), 'cannot use ann@concord/REDACTED'],
+    hangs: [() => new Promise(() => {}), 'did not return within 10 ms'],
+    'returns no secret': [async () => undefined, 'got undefined'],
+  };
+  for (const [name, [failing, cause]] of Object.entries(failures))
+    it(`warns once and recovers if the source function ${name}`, async () => {
+      source = failing;
+      expect((await refresh())?.message).to.contain(cause);
+      await refresh();
+      expect(store.problem).to.contain(cause);
+      expect(warnings).to.have.length(1);
+      expect(store.current[0].text).to.equal(SECRET);
+      source = () => NEXT_SECRET;
+      expect([await refresh(), store.problem, store.current[0].text]).to.deep.equal([null, undefined, NEXT_SECRET]);
+    });
+
+  it('shares one call of an async source function among concurrent refreshes', async () => {
+    let calls = 0;
+    source = async () => (++calls === 1 ? NEXT_SECRET : '');
+    expect(await Promise.all([refresh(), refresh(), refresh()])).to.deep.equal([null, null, null]);
+    expect(calls).to.equal(1);
+  });
+
+  it('uses a result that arrives after its timeout, unless a newer result has arrived', async () => {
+    const resolvers: ((text: string) => void)[] = [];
+    source = () => new Promise((resolve) => resolvers.push(resolve));
+    await refresh();
+    await refresh();
+    const third = refresh();
+    resolvers[1]?.(NEXT_SECRET);
+    expect(await third).to.equal(null);
+    resolvers[0]?.(SECRET);
+    await nextTurn();
+    expect(store.current[0].text).to.equal(NEXT_SECRET);
+  });
+
+  it('does not call back after a refresh is cancelled', async () => {
+    let isCalled = false;
+    store.refresh(() => (isCalled = true)).cancel();
+    await refresh();
+    expect(isCalled).to.equal(false);
+  });
+});
+
+describe('--secret-file', () => {
+  let directory = '';
+  const identityOf = (file: string) => createLoginEnv({ by: 'secret', file }).env.network.identity;
+
+  before(() => {
+    directory = mkdtempSync(join(tmpdir(), 'concord-secret-'));
+  });
+  after(() => rmSync(directory, { recursive: true }));
+
+  it('reports the file and the cause if the file is missing, a directory or too large', () => {
+    expect(() => identityOf(join(directory, 'none'))).to.throw(/secret file .*none cannot be read: no such file/);
+    expect(() => identityOf(directory)).to.throw('it is a directory');
+    expect(() => identityOf('/dev/zero')).to.throw('larger than 64 KiB');
+  });
+
+  it('does not print a secret that was given instead of a path', () => {
+    expect(() => identityOf(SECRET)).to.throw('ann@concord/REDACTED cannot be read');
+  });
+
+  it('reads a regular file again for each connection', async () => {
+    const file = join(directory, 'secret');
+    writeFileSync(file, SECRET);
+    const identity = identityOf(file);
+    writeFileSync(file, NEXT_SECRET);
+    await new Promise((resolve) => identity?.source?.refresh(resolve));
+    expect(`${identity?.secret()}`).to.equal(NEXT_SECRET);
+  });
+
+  it('reads a FIFO once and keeps the secret for reconnects', async () => {
+    const file = join(directory, 'fifo');
+    spawnSync('mkfifo', [file]);
+    spawn('sh', ['-c', 'echo "$S" > "$F"'], { env: { ...process.env, S: SECRET, F: file } });
+    const identity = identityOf(file);
+    expect(await new Promise((resolve) => identity?.source?.refresh(resolve))).to.equal(null);
+    expect(`${identityOf(file)?.secret()}`).to.equal(SECRET);
+  });
+});

@@ -1,0 +1,187 @@
+/**
+ * Tests that a node rejects certificate files that would fail a TLS handshake, names the cause, and keeps its working
+ * certificate.
+ */
+import { generateKeyPairSync, X509Certificate } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import {
+  CertificateReloader,
+  describeLockout,
+  readCertificates,
+} from '../../../../node/startup/certificate-reloader.js';
+import { pemPathsIn } from '../../../../protocol/tls/certificate-files.js';
+import { type PemFiles, parseCredentials } from '../../../../protocol/tls/credentials.js';
+import { TlsNetwork } from '../../../../protocol/tls/network.js';
+import {
+  type CertificateOptions,
+  generateKeys,
+  TestCertificateAuthority,
+} from '../../../support/certificate-authority.js';
+import { until } from '../../../support/until.js';
+
+type CertificateContents = Record<keyof PemFiles, string | Buffer>;
+
+const NAME = 'concord';
+const EXPIRED = { from: -9, days: -1 };
+const FUTURE = { from: 1 };
+const DAY_MS = 86_400_000;
+
+describe('certificate file validation', () => {
+  const root = new TestCertificateAuthority('Root');
+  const validFiles = root.issueNodeCertificate(NAME);
+  let directory: string;
+  before(() => {
+    directory = mkdtempSync(join(tmpdir(), 'concord-validation-'));
+  });
+  after(() => rmSync(directory, { recursive: true }));
+
+  const writeFiles = (files: CertificateContents) => {
+    const paths = pemPathsIn(directory);
+    for (const name of ['cert', 'key', 'ca'] as const) writeFileSync(paths[name], files[name]);
+    return { ...paths, tls_name: '' };
+  };
+  const validate = (files: CertificateContents) =>
+    readCertificates(writeFiles(files)).then(
+      () => 'accepted',
+      (error: Error) => error.message,
+    );
+  const chainWithIntermediate = (options: CertificateOptions): PemFiles => {
+    const issuer = new TestCertificateAuthority('Issuing', { ...options, issuer: root });
+    const files = issuer.issueNodeCertificate(NAME);
+    return { ...files, cert: files.cert + issuer.ca, ca: root.ca };
+  };
+  const issuing = new TestCertificateAuthority('Issuing', { issuer: root });
+  const issued = issuing.issueNodeCertificate(NAME);
+  const createEncryptedKey = (type: 'pkcs8' | 'sec1') =>
+    generateKeys().privateKey.export({ type, format: 'pem', cipher: 'aes-128-cbc', passphrase: 'secret' });
+
+  const rejectedCases: Record<string, readonly [() => CertificateContents, RegExp]> = {
+    'an expired certificate': [() => root.issueNodeCertificate(NAME, EXPIRED), /cert expired at/],
+    'a certificate that is not yet valid': [() => root.issueNodeCertificate(NAME, FUTURE), /cert is not yet valid/],
+    'an expired intermediate': [() => chainWithIntermediate(EXPIRED), /intermediate certificate "CN=Issuing" expired/],
+    'an intermediate that is not yet valid': [() => chainWithIntermediate(FUTURE), /"CN=Issuing" is not yet valid/],
+    'an expired root': [() => ({ ...validFiles, ca: root.reissue(EXPIRED) }), /root certificate "CN=Root" expired/],
+    'an expired root next to its intermediate': [
+      () => ({ ...issued, ca: issuing.ca + root.reissue(EXPIRED) }),
+      /"CN=Root" expired/,
+    ],
+    'an issuer that is restricted to server authentication': [
+      () => chainWithIntermediate({ purposes: 'serverAuth' }),
+      /extended key usage of the issuer/,
+    ],
+    'a server-only issuer that is the only certificate in `ca`': [
+      () => ({ ...issued, ca: issuing.reissue({ issuer: root, purposes: 'serverAuth' }) }),
+      /extended key usage of the issuer/,
+    ],
+    'an issuer that is not permitted to sign certificates': [
+      () => chainWithIntermediate({ usage: 'digitalSignature' }),
+      /keyCertSign/,
+    ],
+    'a name outside the name constraints of the issuer': [
+      () => chainWithIntermediate({ permittedDomain: 'corp.example' }),
+      /name constraints/,
+    ],
+    'a key that is not permitted to sign': [
+      () => root.issueNodeCertificate(NAME, { usage: 'keyEncipherment' }),
+      /digitalSignature/,
+    ],
+    'a weak key': [
+      () => root.issueNodeCertificate(NAME, { keys: generateKeyPairSync('rsa', { modulusLength: 512 }) }),
+      /key in the chain is too weak/,
+    ],
+    'a weak digest': [() => root.issueNodeCertificate(NAME, { digest: 'sha1' }), /weak digest/],
+    'a curve that TLS 1.3 lacks': [
+      () => root.issueNodeCertificate(NAME, { keys: generateKeyPairSync('ec', { namedCurve: 'secp256k1' }) }),
+      /this type of key/,
+    ],
+    'an encrypted PKCS#8 key': [() => ({ ...validFiles, key: createEncryptedKey('pkcs8') }), /key is encrypted/],
+    'an encrypted SEC1 key': [() => ({ ...validFiles, key: createEncryptedKey('sec1') }), /key is encrypted/],
+    'a chain in the wrong order': [() => ({ ...issued, cert: issuing.ca + issued.cert }), /wrong order/],
+    'a missing intermediate': [() => ({ ...issued, ca: root.ca }), /"CN=Issuing".*missing intermediate/],
+    'PEM blocks in `ca` that are joined without a newline': [
+      () => ({ ...validFiles, ca: issuing.ca.trim() + root.ca }),
+      /without a newline/,
+    ],
+    'a truncated ca': [() => ({ ...validFiles, ca: root.ca + issuing.ca.slice(0, 200) }), /ca is truncated/],
+    'a DER file': [() => ({ ...validFiles, cert: new X509Certificate(validFiles.cert).raw }), /cert is in DER format/],
+    'a PKCS#12 file': [
+      () => ({ ...validFiles, key: Buffer.from('308204000201033082', 'hex') }),
+      /key is a PKCS#12 file/,
+    ],
+    'swapped files': [() => ({ ...validFiles, cert: validFiles.key }), /paths are not swapped/],
+  };
+  for (const [label, [files, cause]] of Object.entries(rejectedCases))
+    it(`rejects ${label}, and names the cause`, async () => {
+      expect(await validate(files())).to.match(cause);
+    });
+
+  it('accepts files with a byte order mark, CRLF or UTF-16, and PEM blocks in `cert` without a newline between them', async () => {
+    const toWindowsText = (text: string) => `\uFEFF${text.replaceAll('\n', '\r\n')}`;
+    const cert = toWindowsText(issued.cert.trim() + issuing.ca);
+    const key = Buffer.from(toWindowsText(issued.key), 'utf16le');
+    expect(await validate({ cert, key, ca: Buffer.from(toWindowsText(root.ca), 'utf16le').swap16() })).to.equal(
+      'accepted',
+    );
+  });
+
+  it('ignores expired and short-lived copies of a CA certificate in any order, including for the expiry date', async () => {
+    const copies = [EXPIRED, { days: 2 }, {}].flatMap((dates) => [
+      root.reissue(dates),
+      issuing.reissue({ ...dates, issuer: root }),
+    ]);
+    for (const ca of [copies.join(''), copies.reverse().join('')]) {
+      const credentials = await readCertificates(writeFiles({ ...issued, ca }));
+      expect(credentials?.expires_at).to.be.above(Date.now() + 29 * DAY_MS);
+    }
+  });
+
+  describe('certificate reload', () => {
+    const startReloader = () => {
+      const events: string[] = [];
+      const reloader = new CertificateReloader(writeFiles(validFiles), new TlsNetwork(parseCredentials(validFiles)), {
+        onChanged: () => events.push('changed'),
+        onInvalid: ({ message }) => events.push(message),
+      });
+      return { reloader, events };
+    };
+
+    it('keeps the working certificate if the new files are invalid, and reports the cause once', async () => {
+      const { reloader, events } = startReloader();
+      writeFiles(root.issueNodeCertificate(NAME, EXPIRED));
+      await Promise.all([reloader.reload(), reloader.reload()]);
+      expect(reloader.files).to.deep.equal(validFiles);
+      expect(events).to.deep.equal([reloader.rejectionReason]);
+      writeFiles(validFiles);
+      await reloader.reload();
+      expect(reloader.rejectionReason).to.equal(null);
+    });
+
+    it('loads a not-yet-valid certificate automatically once it becomes valid @long', async () => {
+      const { reloader, events } = startReloader();
+      const futureFiles = root.issueNodeCertificate(NAME, { from: 3000 / DAY_MS });
+      writeFiles(futureFiles);
+      await reloader.reload();
+      expect(events[0]).to.match(/not yet valid/);
+      await until('the certificate is in use', () => reloader.files.cert === futureFiles.cert);
+    });
+
+    it('names the users that a certificate from another CA would lock out', () => {
+      const [older, newer] = [
+        parseCredentials(validFiles),
+        parseCredentials(new TestCertificateAuthority('Other').issueNodeCertificate(NAME)),
+      ];
+      const user = (...authorities: (Buffer | null)[]) => ({
+        rights: [],
+        expiresAt: 0,
+        authorities,
+        secretHashes: authorities.map(() => Buffer.alloc(32)),
+      });
+      const users = Object.entries({ old: user(older.rootId), ready: user(newer.rootId, null), unknown: user(null) });
+      expect(describeLockout(newer, older, users)).to.include({ count: 2, users: 'old, unknown' });
+      expect(describeLockout(parseCredentials(root.issueNodeCertificate(NAME)), older, users)).to.equal(null);
+    });
+  });
+});

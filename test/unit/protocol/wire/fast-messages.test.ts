@@ -1,0 +1,196 @@
+/**
+ * Tests that the hand-written encoding of commands, appends and their replies matches the general codec and the schema.
+ */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { decode } from '../../../../protocol/encoding/codec.js';
+import { ConcordError } from '../../../../protocol/errors.js';
+import { LIMITS } from '../../../../protocol/limits.js';
+import { FrameDecoder, FrameWriter } from '../../../../protocol/wire/frame.js';
+import {
+  addMessage,
+  decodeFast,
+  decodeInPlace,
+  decodeMessage,
+  encodeMessage,
+} from '../../../../protocol/wire/message-codec.js';
+import { type Message, messageFromArray } from '../../../../protocol/wire/messages.js';
+import { arbitraryMessage } from '../../../support/protocol/wire-arbitraries.js';
+
+const BUFFERS = [0, 1, 24, 25, 254, 255, 256, 65_535, 65_536].map((length) => Buffer.alloc(length, 7));
+const INTEGERS = [0, 127, 128, 255, 256, 65_535, 65_536, 2 ** 32 - 1];
+const LARGE_INTEGERS = [...INTEGERS, 2 ** 32, Number.MAX_SAFE_INTEGER];
+const GROUPS = ['', 's0', 'x'.repeat(16), 'é'.repeat(16), '€'.repeat(16)];
+const BATCH_LISTS = [15, 16, LIMITS.runs_per_append_max].map((length) =>
+  new Array<Buffer>(length).fill(Buffer.from('run')),
+);
+
+const fastPathMessage: fc.Arbitrary<Message> = fc.oneof(
+  arbitraryMessage('command'),
+  arbitraryMessage('read'),
+  arbitraryMessage('reply'),
+  arbitraryMessage('cache_read'),
+  arbitraryMessage('append'),
+  arbitraryMessage('append_reply'),
+  arbitraryMessage('chunk_write'),
+  fc.record({
+    kind: fc.constant('answer' as const),
+    correlation: fc.constantFrom(...INTEGERS),
+    value: fc.constantFrom(...BUFFERS),
+  }),
+  fc.record({
+    kind: fc.constant('command' as const),
+    correlation: fc.constantFrom(...INTEGERS),
+    envelope: fc.constantFrom(...BUFFERS),
+  }),
+  fc.record({
+    kind: fc.constant('read' as const),
+    correlation: fc.constantFrom(...INTEGERS),
+    deadline_ms: fc.constantFrom(...INTEGERS),
+    group: fc.constantFrom(...GROUPS),
+    name: fc.constantFrom('', 'jobs', '€'.repeat(LIMITS.name_length_max)),
+    fence: fc.constantFrom('', 'lock:7'),
+    operation: fc.constantFrom(...INTEGERS),
+    body: fc.constantFrom(...BUFFERS),
+  }),
+  fc.record({
+    kind: fc.constant('reply' as const),
+    correlation: fc.constantFrom(...INTEGERS),
+    group: fc.constantFrom(...GROUPS),
+    term: fc.constantFrom(...LARGE_INTEGERS),
+    index: fc.constantFrom(...LARGE_INTEGERS),
+    ok: fc.boolean(),
+    result: fc.constantFrom(...BUFFERS),
+  }),
+  fc.record({
+    kind: fc.constant('append' as const),
+    group: fc.constantFrom(...GROUPS),
+    term: fc.constantFrom(...LARGE_INTEGERS),
+    previousIndex: fc.constantFrom(...LARGE_INTEGERS),
+    previousTerm: fc.constantFrom(...LARGE_INTEGERS),
+    commit: fc.constantFrom(...LARGE_INTEGERS),
+    runs: fc.oneof(fc.array(fc.constantFrom(...BUFFERS), { maxLength: 3 }), fc.constantFrom(...BATCH_LISTS)),
+  }),
+  fc.record({
+    kind: fc.constant('append_reply' as const),
+    group: fc.constantFrom(...GROUPS),
+    term: fc.constantFrom(...LARGE_INTEGERS),
+    rejected: fc.boolean(),
+    match: fc.constantFrom(...LARGE_INTEGERS),
+    hintIndex: fc.constantFrom(...LARGE_INTEGERS),
+    hintTerm: fc.constantFrom(...LARGE_INTEGERS),
+    repairing: fc.boolean(),
+  }),
+);
+
+const APPEND = { kind: 'append' as const, group: 's0', term: 1, previousIndex: 1, previousTerm: 1, commit: 1 };
+
+/** Returns the bodies of the frames that the writer has buffered. */
+function bodiesOf(writer: FrameWriter): Buffer[] {
+  const bodies: Buffer[] = [];
+  new FrameDecoder(LIMITS.frame_bytes_max).push(writer.take() ?? Buffer.alloc(0), (body) => bodies.push(body));
+  return bodies;
+}
+
+/** Decodes with the general codec. Returns undefined if the bytes are invalid. */
+function decodeWithCodec(bytes: Buffer): Message | undefined {
+  try {
+    return messageFromArray(decode(bytes));
+  } catch {
+    return undefined;
+  }
+}
+
+describe('fast-path message encoding', () => {
+  it('writes the same bytes as the general codec', () => {
+    fc.assert(
+      fc.property(fc.array(fastPathMessage, { minLength: 1, maxLength: 5 }), (messages) => {
+        const writer = new FrameWriter();
+        for (const message of messages) addMessage(writer, message);
+        const expected = messages.map((message) => Buffer.from(encodeMessage(message)));
+        expect(bodiesOf(writer)).to.deep.equal(expected);
+      }),
+    );
+  });
+
+  it('decodes the same messages as the general codec', () => {
+    fc.assert(
+      fc.property(fastPathMessage, (message) => {
+        const bytes = Buffer.from(encodeMessage(message));
+        expect(decodeFast(bytes)).to.deep.equal(message);
+        expect(decodeMessage(bytes)).to.deep.equal(decodeWithCodec(bytes));
+      }),
+    );
+  });
+
+  it('decodes a message in place inside a larger buffer if the message has no binary fields', () => {
+    fc.assert(
+      fc.property(fastPathMessage, fc.uint8Array({ maxLength: 20 }), (message, padding) => {
+        const body = encodeMessage(message);
+        const bytes = Buffer.concat([padding, body, padding]);
+        const plain = message.kind === 'cache_read' || message.kind === 'append_reply' ? message : undefined;
+        expect(decodeInPlace(bytes, padding.length, padding.length + body.length)).to.deep.equal(plain);
+        // The decoder must not read past the given end offset.
+        if (body.length > 1)
+          expect(decodeInPlace(bytes, padding.length, padding.length + body.length - 1)).to.equal(undefined);
+      }),
+    );
+  });
+
+  it('leaves malformed messages and other message kinds to the general codec', () => {
+    const change = fc.tuple(fc.nat(40), fc.nat(255), fc.integer({ min: -3, max: 3 }));
+    fc.assert(
+      fc.property(fastPathMessage, change, (message, [at, byte, lengthDelta]) => {
+        const original = Buffer.from(encodeMessage(message));
+        const bytes = Buffer.concat([original, Buffer.alloc(3, byte)]).subarray(
+          0,
+          Math.max(0, original.length + lengthDelta),
+        );
+        bytes[at % Math.max(1, bytes.length)] = byte;
+        const fastResult = decodeFast(bytes);
+        if (fastResult !== undefined) expect(fastResult).to.deep.equal(decodeWithCodec(bytes));
+      }),
+      { numRuns: 2000 },
+    );
+    expect(decodeFast(Buffer.from(encodeMessage({ kind: 'ping', correlation: 1 })))).to.equal(undefined);
+    expect(decodeFast(Buffer.alloc(0))).to.equal(undefined);
+  });
+
+  it('accepts fields up to their size limits, and no larger', () => {
+    const command = (length: number) => ({ kind: 'command' as const, correlation: 1, envelope: Buffer.alloc(length) });
+    const largest = Buffer.from(encodeMessage(command(LIMITS.envelope_bytes_max)));
+    expect(decodeFast(largest)).to.have.property('kind', 'command');
+    expect(decodeFast(Buffer.from(encodeMessage(command(LIMITS.envelope_bytes_max + 1))))).to.equal(undefined);
+    const append = (length: number) => ({ ...APPEND, runs: new Array<Buffer>(length).fill(Buffer.from('run')) });
+    expect(decodeFast(Buffer.from(encodeMessage(append(LIMITS.runs_per_append_max))))).to.have.property(
+      'kind',
+      'append',
+    );
+    expect(decodeFast(Buffer.from(encodeMessage(append(LIMITS.runs_per_append_max + 1))))).to.equal(undefined);
+  });
+
+  it('writes nothing if a message exceeds the frame size limit', () => {
+    const writer = new FrameWriter();
+    const reply = { kind: 'reply' as const, correlation: 1, group: 's0', term: 1, index: 1, ok: true };
+    const tooBig = { ...reply, result: Buffer.alloc(LIMITS.frame_bytes_max) };
+    expect(() => addMessage(writer, tooBig))
+      .to.throw(ConcordError)
+      .with.property('code', 'FRAME_TOO_BIG');
+    expect([writer.bytes, writer.take()]).to.deep.equal([0, null]);
+    addMessage(writer, { ...reply, result: Buffer.from([1]) });
+    expect(() => addMessage(writer, tooBig)).to.throw(ConcordError);
+    addMessage(writer, { ...reply, result: Buffer.from([2]) });
+    expect(bodiesOf(writer).map((body) => body.at(-1))).to.deep.equal([1, 2]);
+    expect(() => addMessage(writer, { ...APPEND, runs: [Buffer.alloc(LIMITS.frame_bytes_max)] })).to.throw(
+      ConcordError,
+    );
+    expect(writer.bytes).to.equal(0);
+  });
+
+  it('leaves a decoded message intact when the next message is decoded', () => {
+    const bytes = Buffer.from(encodeMessage({ kind: 'command', correlation: 1, envelope: Buffer.from('first') }));
+    const first = decodeFast(bytes);
+    decodeFast(Buffer.from(encodeMessage({ kind: 'command', correlation: 2, envelope: Buffer.from('second') })));
+    expect(first).to.deep.include({ correlation: 1, envelope: Buffer.from('first') });
+  });
+});

@@ -1,0 +1,87 @@
+/** Checks that every mutation still matches the source. */
+import { expect } from 'chai';
+import { MUTATIONS } from '../../mutations/all-mutations.js';
+import { checkMutations } from '../../mutations/check.js';
+import type { Mutation } from '../../mutations/mutation.js';
+import { projectRoot, simulatorFiles } from '../../mutations/project-files.js';
+
+describe('list of mutations (injected bugs)', () => {
+  const root = projectRoot();
+
+  it('gives each mutation a unique kebab-case name', () => {
+    const names = MUTATIONS.map(({ name }) => name);
+    expect(new Set(names).size).to.equal(names.length);
+    for (const name of names) expect(name).to.match(/^[a-z]+(-[a-z]+)*$/);
+  });
+
+  it('describes the bug and names its source for each mutation', () => {
+    for (const { name, description, source } of MUTATIONS) {
+      expect(description, name).to.match(/^\p{Lu}.*\.$/u);
+      expect(source, name).to.not.equal('');
+    }
+  });
+
+  it('contains no two mutations with the same edits', () => {
+    const edits = MUTATIONS.map((mutation) => JSON.stringify(mutation.edits));
+    expect(new Set(edits).size).to.equal(edits.length);
+  });
+
+  it('changes at least one file in each mutation, and only files that the simulator imports', () => {
+    const files = new Set(simulatorFiles(root));
+    for (const { name, edits } of MUTATIONS) {
+      expect(edits, name).to.not.have.length(0);
+      for (const { file, before, after } of edits) {
+        expect(files.has(file), `${name}: ${file} is part of the simulator`).to.equal(true);
+        expect(after, name).to.not.equal(before);
+      }
+    }
+  });
+
+  it('has only mutations that apply, compile and name an existing test', () => {
+    const problems = checkMutations(root, MUTATIONS);
+    expect(problems, `\n${problems.join('\n')}\n`).to.have.length(0);
+  });
+});
+
+describe('checkMutations', () => {
+  const root = projectRoot();
+  const file = 'test/mutations/mutation.ts';
+  const before = '.length - 1';
+  const mutation = (name: string, fields: Partial<Mutation>) => ({
+    name,
+    description: '',
+    source: '',
+    edits: [],
+    ...fields,
+  });
+
+  it('reports a mutation that does not compile, and not a valid mutation of the same file', () => {
+    const problems = checkMutations(root, [
+      mutation('valid', { edits: [{ file, before, after: '.length' }] }),
+      mutation('wrong-type', { edits: [{ file, before, after: '.length > 1' }] }),
+    ]);
+    expect(problems).to.deep.equal([
+      `wrong-type: does not compile: ${file}: error TS2322: Type 'boolean' is not assignable to type 'number'.`,
+    ]);
+  });
+
+  it('reports a mutation whose text or file does not exist', () => {
+    const [text, path] = checkMutations(root, [
+      mutation('no-text', { edits: [{ file, before: 'removed code', after: '' }] }),
+      mutation('no-file', { edits: [{ file: 'removed.ts', before, after: '' }] }),
+    ]);
+    expect(text).to.match(/^no-text: does not apply: .*removed code$/);
+    expect(path).to.match(/^no-file: does not apply: .*removed\.ts/);
+  });
+
+  it('reports a mutation whose directed test does not exist', () => {
+    const problems = checkMutations(root, [
+      mutation('no-title', { test: { file, title: 'removed' } }),
+      mutation('no-file', { test: { file: 'removed.test.ts', title: 'removed' } }),
+    ]);
+    expect(problems).to.deep.equal([
+      `no-title: ${file} has 0 tests titled 'removed', expected 1`,
+      "no-file: removed.test.ts has 0 tests titled 'removed', expected 1",
+    ]);
+  });
+});

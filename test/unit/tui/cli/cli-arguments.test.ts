@@ -1,0 +1,262 @@
+/**
+ * Tests the `concord` command line: options before and after a command, and arguments that reach the parser unchanged.
+ */
+import { expect } from 'chai';
+import { CommanderError } from 'commander';
+import { runProgram, toExecLines } from '../../../../tui/cli/program.js';
+import { parseCommand } from '../../../../tui/commands/parser/index.js';
+import { DEFAULT_OPTIONS, faultModeOf, type GlobalOptions } from '../../../../tui/config/global-options.js';
+import { WITH_LOCK_DEFAULTS } from '../../../../tui/tools/with-lock/options.js';
+
+interface Invocation {
+  readonly action: string;
+  readonly lines: readonly string[];
+  readonly options: GlobalOptions;
+}
+
+/** Accumulated error output about invalid arguments. */
+let errorOutput = '';
+
+/** Runs the CLI with stub actions, and returns the one action that the arguments select. */
+async function concord(...args: string[]): Promise<Invocation> {
+  const invocations: Invocation[] = [];
+  const stubAction =
+    (action: string) =>
+    async (...actionArgs: [GlobalOptions] | [readonly string[], GlobalOptions]): Promise<number> => {
+      const options = actionArgs.at(-1) as GlobalOptions;
+      invocations.push({ action, lines: actionArgs.length === 2 ? actionArgs[0] : [], options });
+      return 7;
+    };
+  const actions = {
+    interact: stubAction('interact'),
+    run: stubAction('run'),
+    up: stubAction('up'),
+    down: stubAction('down'),
+    invite: stubAction('invite'),
+    createCerts: (directory: string, options: GlobalOptions) => stubAction('certs')([directory], options),
+    renewCerts: stubAction('renew'),
+    doctor: stubAction('doctor'),
+    dashboard: stubAction('dashboard'),
+    bench: (kind: string, options: GlobalOptions) => stubAction('bench')([kind], options),
+    batch: stubAction('batch'),
+    drill: (files: readonly string[], options: GlobalOptions) => stubAction('drill')(files, options),
+    replay: (file: string, options: GlobalOptions) => stubAction('replay')([file], options),
+    withLock: (lock: string, program: readonly string[], options: GlobalOptions) =>
+      stubAction('with-lock')([lock, ...program], options),
+  };
+  const writeError = (text: string) => {
+    errorOutput += text;
+  };
+  expect(await runProgram(args, () => '1.2.3', actions, writeError)).to.equal(7);
+  expect(invocations).to.have.length(1);
+  return invocations[0] as Invocation;
+}
+
+describe('concord command line', () => {
+  it('starts the TUI or line mode if no command is given', async () => {
+    expect(await concord()).to.deep.equal({ action: 'interact', lines: [], options: DEFAULT_OPTIONS });
+    const { options } = await concord(
+      '--temp',
+      '--json',
+      '--connect',
+      'a:1,[::1]:2',
+      '--no-follow',
+      '--timeout',
+      '200ms',
+    );
+    expect(options).to.deep.equal({
+      ...DEFAULT_OPTIONS,
+      temp: true,
+      json: true,
+      connect: ['a:1', '[::1]:2'],
+      follow: false,
+      timeout: 200,
+    });
+  });
+
+  it('parses the fault injection options --faults and --faults-hold-writes', async () => {
+    const faults = async (...args: string[]) => faultModeOf((await concord(...args)).options);
+    expect(await faults()).to.equal(undefined);
+    expect(await faults('--faults')).to.equal('on');
+    expect(await faults('up', '--faults')).to.equal('on');
+    expect(await faults('--faults-hold-writes')).to.equal('hold-writes');
+  });
+
+  it('parses --config and --data for the local cluster', async () => {
+    const { options } = await concord('--config', 'a.yaml', 'size', '--data', '/data');
+    expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, config: 'a.yaml', data: '/data' });
+  });
+
+  it('accepts options both before and after a subcommand', async () => {
+    const before = await concord('--connect', 'a:1', '--json', 'log', '5', '--from', '3', '@n2');
+    const after = await concord('log', '5', '--connect', 'a:1', '--from', '3', '@n2', '--json');
+    expect(before).to.deep.equal(after);
+    expect(before.lines).to.deep.equal(['log 5 --from 3 @n2']);
+    expect(before.options).to.deep.include({ connect: ['a:1'], json: true });
+    expect((await concord('--no-follow', 'size', '--temp')).options).to.deep.include({ follow: false, temp: true });
+    expect((await concord('quit')).lines).to.deep.equal(['exit']);
+  });
+
+  it('limits a command that otherwise waits indefinitely only if --timeout is given', async () => {
+    expect((await concord('remove', 'n4', '--timeout', '20s')).options).to.deep.include({ explicitTimeout: 20_000 });
+    expect((await concord('--timeout', '20s', 'remove', 'n4')).options).to.deep.include({ explicitTimeout: 20_000 });
+    expect((await concord('remove', 'n4')).options).not.to.have.property('explicitTimeout');
+  });
+
+  it('passes values to the command parser unchanged', async () => {
+    const value = async (...args: string[]) => {
+      const { lines } = await concord('enqueue', ...args);
+      return (parseCommand(lines[0] ?? '').arguments as { x: unknown }).x;
+    };
+    expect(await value('-5')).to.equal(-5);
+    expect(await value('-x')).to.equal('-x');
+    expect(await value('hello world')).to.equal('hello world');
+    expect(await value('--', '--json')).to.equal('--json');
+    expect(await value('--temp', '--', '--json')).to.equal('--json');
+    expect(await value('{a: 1}')).to.deep.equal({ a: 1 });
+    expect(await value('-hello')).to.equal('-hello');
+  });
+
+  it('accepts a whole command as a single shell argument', async () => {
+    expect((await concord('enqueue(5)', '--json')).lines).to.deep.equal(['enqueue(5)']);
+    expect((await concord('nonsense')).lines).to.deep.equal(['nonsense']);
+  });
+
+  it('parses the arguments of `exec` as several commands or as one split command', () => {
+    expect(toExecLines(['enqueue(5)', 'dequeue --wait 5s'])).to.deep.equal(['enqueue(5)', 'dequeue --wait 5s']);
+    expect(toExecLines(['status', 'nodes'])).to.deep.equal(['status', 'nodes']);
+    expect(toExecLines(['enqueue', '5'])).to.deep.equal(['enqueue 5']);
+    expect(toExecLines(['dequeue', '--wait', '5s'])).to.deep.equal(['dequeue --wait 5s']);
+    expect(toExecLines(['enqueue', 'hello world'])).to.deep.equal(['enqueue "hello world"']);
+    expect(toExecLines(['status', 'nonsense('])).to.deep.equal(['status', 'nonsense(']);
+  });
+
+  it('accepts global options for `exec`, `up` and `down`', async () => {
+    const exec = await concord('exec', 'dequeue', '--wait', '5s', '--json');
+    expect([exec.lines, exec.options.json]).to.deep.equal([['dequeue --wait 5s'], true]);
+    expect(await concord('up', '--json')).to.deep.include({
+      action: 'up',
+      options: { ...DEFAULT_OPTIONS, json: true },
+    });
+    expect(await concord('down')).to.deep.include({ action: 'down' });
+  });
+
+  it('accepts benchmark options for `bench` in addition to global options', async () => {
+    const queue = [
+      'bench',
+      'queue',
+      '--in-flight',
+      '1,64',
+      '--json',
+      '--clients',
+      '2',
+      '--profile',
+      '--slow-disk',
+      '2ms',
+      '--queues',
+      '16',
+    ];
+    const { action, lines, options } = await concord(...queue);
+    expect([action, lines]).to.deep.equal(['bench', ['queue']]);
+    const benchOptions = { inFlight: [1, 64], clients: 2, profile: true, slowDisk: 2, queues: 16 };
+    expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, ...benchOptions });
+    expect((await concord('bench', 'failover', '--trials', '3')).options).to.deep.equal({
+      ...DEFAULT_OPTIONS,
+      trials: 3,
+    });
+    expect((await concord('bench', 'idle', '--seconds', '3')).lines).to.deep.equal(['idle']);
+    expect((await concord('--connect', 'a:1', 'bench', 'queue')).options).to.deep.equal({
+      ...DEFAULT_OPTIONS,
+      connect: ['a:1'],
+    });
+  });
+
+  it('accepts files and a JUnit report path for `drill`', async () => {
+    const { action, lines, options } = await concord('drill', 'a.yaml', 'b.yaml', '--junit', 'x.xml', '--json');
+    expect([action, lines]).to.deep.equal(['drill', ['a.yaml', 'b.yaml']]);
+    expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, junit: 'x.xml', recordings: '.' });
+  });
+
+  it("treats --raw as a global option before the command, and as the command's flag after it", async () => {
+    expect(await concord('--raw', 'read', 'k')).to.deep.include({
+      lines: ['read k'],
+      options: { ...DEFAULT_OPTIONS, raw: true },
+    });
+    expect(await concord('read', 'k', '--raw')).to.deep.include({ lines: ['read k --raw'], options: DEFAULT_OPTIONS });
+  });
+
+  it('accepts files, --set variables and --check for `run`', async () => {
+    const { action, lines, options } = await concord(
+      'run',
+      '--set',
+      'n=5',
+      'a.txt',
+      'b.yaml',
+      '--set',
+      'x=a b=c',
+      '--temp',
+    );
+    expect([action, lines]).to.deep.equal(['batch', ['a.txt', 'b.yaml']]);
+    expect(options).to.deep.include({
+      temp: true,
+      set: new Map<string, unknown>([
+        ['n', 5],
+        ['x', 'a b=c'],
+      ]),
+    });
+    expect((await concord('--json', 'run', 'b.yaml', '--check')).options).to.deep.include({ json: true, check: true });
+  });
+
+  it('accepts a lock, options, and a program with its own flags for `with-lock`', async () => {
+    const args = ['with-lock', 'build', '--wait', '5s', '--mode', 's', '--', 'make', '-j2', '--', '--json'];
+    const { action, lines, options } = await concord('--connect', 'a:1', ...args);
+    expect([action, lines]).to.deep.equal(['with-lock', ['build', 'make', '-j2', '--', '--json']]);
+    expect(options).to.deep.equal({
+      ...DEFAULT_OPTIONS,
+      ...WITH_LOCK_DEFAULTS,
+      connect: ['a:1'],
+      wait: 5000,
+      mode: 's',
+    });
+  });
+
+  it('fails with exit code 1 and an error message for invalid options or arguments', async () => {
+    for (const args of [
+      ['--nonsense'],
+      ['--connect', 'nowhere'],
+      ['--timeout', '5'],
+      ['size', '--timeout', '0'],
+      ['--connect'],
+      ['--connect', 'a:1', 'size', '--data', '/data'],
+      ['bench'],
+      ['bench', 'nonsense'],
+      ['bench', 'queue', '--in-flight', '1,x'],
+      ['bench', 'queue', '--seconds', '0'],
+      ['bench', 'queue', '--slow-disk', '0'],
+      ['bench', 'idle', '--in-flight', '1'],
+      ['run'],
+      ['with-lock'],
+      ['with-lock', 'build'],
+      ['with-lock', 'build', '--mode', 'y', '--', 'make'],
+      ['with-lock', 'build', '--wait', '5', '--', 'make'],
+      ['with-lock', 'build', '--note', 'x'.repeat(256), '--', 'make'],
+      // A user who names one node must not stop all nodes by accident.
+      ['down', 'n1'],
+      ['up', 'n1'],
+      ['dashboard', 'n1'],
+      ['bench', 'idle', 'n1'],
+      ['down', 'n1'],
+      ['up', 'n1'],
+      ['dashboard', 'n1'],
+      ['bench', 'idle', 'n1'],
+      ['run', 'a.yaml', '--set', '5=n'],
+      ['run', 'a.yaml', '--set', 'n=hex:0'],
+    ]) {
+      const error = await concord(...args).catch((caught: unknown) => caught);
+      expect(error, args.join(' ')).to.be.instanceOf(CommanderError).and.have.property('exitCode', 1);
+    }
+    expect(errorOutput)
+      .to.contain("unknown option '--nonsense'")
+      .and.contain('"nowhere" is neither a host:port address');
+  });
+});

@@ -1,0 +1,92 @@
+/** Tests the cache commands of the CLI, and the library calls that they make. */
+import { expect } from 'chai';
+import type { Cache, WriteOptions } from '../../../../../protocol/client/types.js';
+import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
+import { createContext, FakeCluster, runForResult, runLine } from '../../../../support/tui/command-fakes.js';
+
+const ENTRY = { value: 11 as never, version: 3, state: 'E', source: 'hit', node: 'n1' } as const;
+
+describe('CLI cache commands', () => {
+  it('passes --if-version of `write` and `del` to the library', async () => {
+    const calls: [string, number | undefined][] = [];
+    const written = { version: 4, state: 'M', durability: 'memory' } as const;
+    const cache: Partial<Cache> = {
+      entry: async () => ENTRY,
+      set: async (key, _value, options: WriteOptions = {}) => {
+        calls.push([key, options.ifVersion]);
+        return written;
+      },
+      delete: async (key, options: WriteOptions = {}) => {
+        calls.push([key, options.ifVersion]);
+        return written;
+      },
+    };
+    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    for (const line of ['write seat 12 --if-version 3', 'del seat --if-version 0', 'write seat 12'])
+      await runForResult(context, line);
+    expect(calls).to.deep.equal([
+      ['seat', 3],
+      ['seat', 0],
+      ['seat', undefined],
+    ]);
+  });
+
+  it('explains that `keys` takes a prefix if a pattern matches nothing', async () => {
+    const cache = { async *keys() {} } as unknown as Cache;
+    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    expect((await runLine(context, 'keys user:*')).notes).to.deep.equal([
+      '`keys` takes a prefix, not a pattern: omit the *',
+    ]);
+    expect((await runLine(context, 'keys user:')).notes).to.equal(undefined);
+  });
+
+  it('reports that `del` found no such key, because the key may be mistyped', async () => {
+    const deleted: string[] = [];
+    const cache: Partial<Cache> = {
+      entry: async (key) => (key === 'seat' ? (ENTRY as never) : undefined),
+      delete: async (key) => {
+        deleted.push(key);
+        return { version: 4, state: 'M', durability: 'memory' };
+      },
+    };
+    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    const messageOf = async (line: string) => summarizeReply(await runLine(context, line));
+    expect(await messageOf('del seta')).to.equal('key seta does not exist: nothing was deleted');
+    expect(await messageOf('del seat')).to.equal('deleted key seat');
+    expect(deleted).to.deep.equal(['seat']);
+  });
+
+  it('lists the first page of `keys` with a prefix, and suggests the command for the next page', async () => {
+    const all = ['user:1', 'user:2', 'user:30'];
+    const cache: Partial<Cache> = {
+      async *keys(prefix = '', { after = '' } = {}) {
+        yield* all.filter((key) => key.startsWith(prefix) && key > after);
+      },
+    };
+    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    const first = await runLine(context, 'keys user: --n 2');
+    expect(first.result).to.deep.equal([{ key: 'user:1' }, { key: 'user:2' }]);
+    expect(first.notes).to.deep.equal(['more keys exist: continue with `keys user: --after user:2`']);
+    const rest = await runLine(context, 'keys user: --after user:2');
+    expect([rest.result, rest.notes]).to.deep.equal([[{ key: 'user:30' }], undefined]);
+  });
+
+  it('shows the holders of a key in `line` by node name, or by near cache name for an application', async () => {
+    const sessions = [
+      { id: 3, client: 'cache:n2' },
+      { id: 6, client: 'cache:n1' },
+      { id: 9, client: 'near:shop' },
+    ];
+    const holdersOf = async (found: readonly unknown[]) => {
+      const context = createContext(new FakeCluster({ 'line.find': found, sessions, lines: [] }));
+      const { owner, backup, sharers } = (await runForResult(context, 'line seat @n2')) as Record<string, unknown>;
+      return { owner, backup, sharers };
+    };
+    expect(await holdersOf([152, 2, 3, 6, [], 0, 4, 0])).to.deep.equal({ owner: 'n2', backup: 'n1', sharers: [] });
+    expect(await holdersOf([152, 1, 0, 0, [9, 6, 14], 0, 4, 0])).to.deep.equal({
+      owner: null,
+      backup: null,
+      sharers: ['n1', 'near:shop', 'session 14'],
+    });
+  });
+});

@@ -1,0 +1,337 @@
+/** Tests the queue commands of the CLI: the requests that they send and the results that they return. */
+import { expect } from 'chai';
+import { encode } from '../../../../../protocol/encoding/codec.js';
+import { ConcordError } from '../../../../../protocol/errors.js';
+import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
+import { renderText } from '../../../../../tui/line-mode/render.js';
+import {
+  createContext,
+  FakeCluster,
+  type RecordedRequest,
+  runForErrorCode,
+  runForResult,
+  runLine,
+} from '../../../../support/tui/command-fakes.js';
+
+const SETTINGS = [1_000_000, 5, 30_000, 300_000, false];
+const QUEUE_DETAILS = [0, 0, 0, 0, 0, 0, SETTINGS, 0, 0];
+/** The responses about a queue with default settings. */
+const CONFIGURED = { 'queue.set': SETTINGS, 'queue.find': QUEUE_DETAILS, 'queue.configure': [], 'queue.settings': [] };
+const configure = (change: object) => ['queue.configure', [Object.entries(change)]];
+
+describe('CLI queue commands', () => {
+  /** Runs `line` and returns the operation, argument and queue of each request that it sent. */
+  async function sentRequests(line: string, responses: Record<string, unknown>) {
+    const cluster = new FakeCluster(responses);
+    await runForResult(createContext(cluster), line);
+    return cluster.requests.map(({ name, argument, options }) => [name, argument, options?.queue]);
+  }
+
+  it('adds a message with `produce` or `publish`, passing all options', async () => {
+    const responses = { 'queue.produce': [[12, false]] };
+    expect(await runForResult(createContext(new FakeCluster(responses)), 'produce jobs {id: 7}')).to.deep.equal({
+      queue: 'jobs',
+      id: 12,
+      duplicate: false,
+    });
+    expect(
+      await sentRequests('publish(mail, hi) --delay 5s --priority 9 --dedup a --expire 1m --every 1h', responses),
+    ).to.deep.equal([['queue.produce', [[[encode('hi'), 5000, 9, 'a', 60_000]], 3_600_000], 'mail']]);
+    expect(await runForErrorCode(createContext(new FakeCluster()), 'produce jobs 5 --priority 10')).to.equal('USAGE');
+  });
+
+  it('adds a message to a message group with `produce --group`', async () => {
+    const responses = { 'queue.line': [[12, false]] };
+    expect(await sentRequests('produce jobs {pay: 7} --group "customer 7" --priority 9', responses)).to.deep.equal([
+      ['queue.line', ['customer 7', [[encode({ pay: 7 }), 0, 9, '', 0]]], 'jobs'],
+    ]);
+    expect(
+      await runForErrorCode(createContext(new FakeCluster(responses)), 'produce jobs 5 --group a --delay 1s'),
+    ).to.equal('USAGE');
+  });
+
+  it('returns a receipt from `consume` that `ack` accepts', async () => {
+    const cluster = new FakeCluster({ 'queue.consume': [[3, encode('a'), 2, 1]], 'queue.ack': [[1, 2]] });
+    const context = createContext(cluster);
+    const row = { id: 3, body: 'a', receipt: 's0.jobs.3.2', deliveries: 2, failures: 1 };
+    expect(await runForResult(context, 'consume jobs --n 5 --wait 1s --visibility 2s')).to.deep.equal([row]);
+    expect(await runForResult(context, `ack ${row.receipt}`)).to.deep.equal([{ receipt: row.receipt, late: true }]);
+    expect(cluster.requests.map(({ name, argument }) => [name, argument])).to.deep.equal([
+      ['queue.consume', [5, 1000, 2000, false]],
+      ['queue.ack', [[[3, 2]], []]],
+    ]);
+  });
+
+  it('reports progress for `consume` and `dequeue` only if they have to wait', async () => {
+    const progressMessages: string[] = [];
+    const context = (responses: Record<string, unknown>) => ({
+      ...createContext(new FakeCluster(responses)),
+      onProgress: (text: string) => void progressMessages.push(text),
+    });
+    await runForResult(context({ 'queue.dequeue': [1, encode(5)] }), 'dequeue --wait 5s');
+    await runForResult(context({ 'queue.consume': [[3, encode('a'), 2, 1]] }), 'consume jobs --wait 5s');
+    expect(progressMessages).to.deep.equal([]);
+    const never = () => new Promise(() => {});
+    await new Promise<void>((resolve) => {
+      const onProgress = (text: string) => resolve(void progressMessages.push(text));
+      void runLine({ ...context({ 'queue.dequeue': never }), onProgress }, 'dequeue --wait 5s');
+    });
+    expect(progressMessages).to.deep.equal(['waiting for a message']);
+  });
+
+  it('removes messages, settings and deduplication IDs with `queue delete`', async () => {
+    const custom = { concurrency: 3, max_deliver: 1, visibility_ms: 1, dedup_window_ms: 0, paused: true };
+    const responses = {
+      ...CONFIGURED,
+      'queue.clear': [3, 0],
+      'queue.configure': Object.entries({ ...custom, keep_ms: 1, rate: 1 }),
+    };
+    expect(
+      (await sentRequests('queue jobs delete --yes', { ...responses, 'queue.schedules': [] })).map(
+        ([name, argument]) => [name, argument],
+      ),
+    ).to.deep.equal([
+      ['queue.schedules', ['', 1000]],
+      ['queue.clear', ['', 0]],
+      ['queue.clear', ['taken', 0]],
+      configure({ dedup_window_ms: 0 }),
+      configure({
+        concurrency: 1_000_000,
+        max_deliver: 5,
+        visibility_ms: 30_000,
+        dedup_window_ms: 300_000,
+        paused: false,
+        keep_ms: 0,
+        rate: 0,
+      }),
+      // The queue as it is: counts and settings.
+      ['queue.find', []],
+      ['queue.settings', []],
+    ]);
+  });
+
+  it('produces a follow-up message atomically with `ack --produce`', async () => {
+    const line = 'ack s0.jobs{a}.3.1 --produce done{a} {id: 7}'.replace('jobs{a}', 'jobs%7Ba%7D');
+    expect(await sentRequests(line, { 'queue.ack': [[0, 1]] })).to.deep.equal([
+      ['queue.ack', [[[3, 1]], [['done{a}', encode({ id: 7 }), 0, 4]]], 'jobs{a}'],
+    ]);
+    expect(await runForErrorCode(createContext(new FakeCluster()), 'ack s0.a.1.1 --produce done')).to.equal('USAGE');
+    expect(await runForErrorCode(createContext(new FakeCluster()), 'ack s0.a.1.1 s0.b.1.1 --produce c 5')).to.equal(
+      'USAGE',
+    );
+  });
+
+  it('reports which receipts of an `ack` were stale and which were acknowledged', async () => {
+    const cluster = new FakeCluster({
+      'queue.ack': [
+        [0, 1],
+        [2, 4],
+      ],
+    });
+    const { error } = await runLine(createContext(cluster), 'ack s0.jobs.1.1 s0.jobs.2.3');
+    expect(error).to.include({ code: 'STALE_RECEIPT', definite: false });
+    expect(error?.message).to.equal(
+      'stale receipt: message 2 in queue jobs was redelivered (current delivery: 4); these receipts were acknowledged: s0.jobs.1.1',
+    );
+  });
+
+  it('rejects a malformed receipt or a receipt from another cluster', async () => {
+    for (const line of ['ack 17', 'nack jobs', 'extend s0.jobs.1'])
+      expect(await runForErrorCode(createContext(new FakeCluster()), line)).to.equal('USAGE');
+    expect(await runForErrorCode(createContext(new FakeCluster()), 'ack s7.jobs.1.1')).to.equal('INVALID');
+  });
+
+  it("returns the message's new state from `nack`, `extend` and `reject`", async () => {
+    const cluster = new FakeCluster({
+      'queue.nack': ['delayed', 900],
+      'queue.extend': 120_000,
+      'queue.reject': 'dead',
+    });
+    const context = createContext(cluster);
+    expect(await runForResult(context, 'nack s0.jobs.3.1')).to.deep.equal({ id: 3, state: 'delayed', until: 900 });
+    expect(await runForResult(context, 'extend s0.jobs.3.1 2m')).to.deep.equal({
+      id: 3,
+      state: 'taken',
+      until: 120_000,
+    });
+    expect(await runForResult(context, 'reject s0.jobs.3.1 "no file"')).to.deep.equal({
+      id: 3,
+      state: 'dead',
+      until: null,
+    });
+    expect(cluster.requests.map(({ argument }) => argument)).to.deep.equal([
+      [3, 1, null, false],
+      [3, 1, 120_000],
+      [3, 1, 'no file'],
+    ]);
+  });
+
+  it('returns no retry time from `nack` if the message became a dead letter', async () => {
+    const context = createContext(new FakeCluster({ 'queue.nack': ['dead', 0] }));
+    expect(await runForResult(context, 'nack s0.jobs.3.1')).to.deep.equal({ id: 3, state: 'dead', until: null });
+  });
+
+  it('repeats `redrive` and `purge` until no messages remain', async () => {
+    let left = 20_000;
+    const redriveBatch = () => {
+      left -= 10_000;
+      return [10_000, left];
+    };
+    const cluster = new FakeCluster({ 'queue.redrive': redriveBatch, 'queue.clear': [3, 0] });
+    expect(await runForResult(createContext(cluster), 'redrive jobs')).to.deep.equal({ queue: 'jobs', count: 20_000 });
+    expect(await runForErrorCode(createContext(cluster), 'purge jobs')).to.equal('CONFIRM');
+    expect(await runForResult(createContext(cluster), 'purge jobs --yes')).to.deep.equal({ queue: 'jobs', count: 3 });
+    expect(await runForResult(createContext(cluster), 'purge jobs dead --yes')).to.deep.equal({
+      queue: 'jobs',
+      count: 3,
+    });
+    const purged = cluster.requests.filter(({ name }) => name === 'queue.clear');
+    expect(purged.map(({ argument }) => argument)).to.deep.equal([
+      ['', 0],
+      ['dead', 0],
+    ]);
+  });
+
+  it('fetches several pages for `peek` until it has the requested number of messages', async () => {
+    let id = 0;
+    const nextPage = () => (++id > 3 ? [] : [[id, 'ready', encode(`job ${id}`), 0, 0, 0, '', 10 - id]]);
+    const cluster = new FakeCluster({
+      'queue.peek': nextPage,
+      'queue.look': nextPage,
+      'queue.stacks': ['at a.js:7', ''],
+    });
+    const ids = async (line: string) =>
+      ((await runForResult(createContext(cluster), line)) as { id: number }[]).map((row) => row.id);
+    expect(await ids('peek jobs')).to.deep.equal([1, 2, 3]);
+    expect(cluster.requests.map(({ argument }) => argument)).to.deep.equal([
+      ['', 9, 0, 20],
+      ['', 9, 1, 19],
+      ['', 8, 2, 18],
+      ['', 7, 3, 17],
+    ]);
+    id = 0;
+    const deadLetters = (await runForResult(createContext(cluster), 'dead jobs 2')) as {
+      id: number;
+      stack: string | null;
+    }[];
+    expect(deadLetters.map((deadLetter) => [deadLetter.id, deadLetter.stack])).to.deep.equal([
+      [1, 'at a.js:7'],
+      [2, null],
+    ]);
+  });
+
+  it("queries every shard for `queues`, and shows each queue's counts", async () => {
+    const cluster = new FakeCluster({ 'queue.list': [['jobs', 5, 8, 2, 0, 1200, 3, SETTINGS, 7]] });
+    const settings = { concurrency: null, maxDeliver: 5, visibility: 30_000, dedupWindow: 300_000, paused: false };
+    const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
+    const response = await runLine(createContext(cluster), 'queues jo*');
+    expect(response.result).to.deep.equal([{ queue: 'jobs', ...counts, group: 's0', settings }]);
+    expect(renderText(response, 'queues')).to.match(/^queue +ready.*\njobs +5 +1 +7 +2 +0 +1s +3 +s0/);
+    expect(cluster.requests[0]).to.deep.include({ name: 'queue.list', argument: ['jo*', '', 1000] });
+    expect(cluster.requests[0]?.options?.group).to.equal('s0');
+  });
+
+  it('shows all counts and settings of one queue with `queue`', async () => {
+    const cluster = new FakeCluster({
+      'queue.find': [5, 8, 2, 0, 1200, 3, [3, 0, 30_000, 0, true], 3_600_000, 10, 7],
+      'queue.settings': Object.entries({
+        concurrency: 3,
+        max_deliver: 0,
+        dedup_window_ms: 0,
+        paused: true,
+        keep_ms: 3_600_000,
+        rate: 10,
+      }),
+    });
+    const limits = { concurrency: 3, maxDeliver: null, visibility: 30_000, dedupWindow: 0, paused: true };
+    const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
+    const settings = { ...limits, keep: 3_600_000, rate: 10 };
+    expect(await runForResult(createContext(cluster), 'queue jobs')).to.deep.equal({
+      queue: 'jobs',
+      ...counts,
+      group: 's0',
+      settings,
+    });
+  });
+
+  it('returns the next three runs of an interval from `schedule`, aligned with the stored next run', async () => {
+    const pulse = ['pulse', encode(1), 4, '', '', 3_600_000, false, 600_000];
+    const cluster = new FakeCluster({ 'queue.schedule': true, 'queue.schedules': [pulse] });
+    const { next } = (await runForResult(createContext(cluster), 'schedule jobs pulse 1 --every 1h')) as {
+      next: string[];
+    };
+    expect(next.map((run) => Math.round((Date.parse(run) - Date.now()) / 600_000))).to.deep.equal([1, 7, 13]);
+  });
+
+  it('removes the schedules first in `queue delete`, and reports their number', async () => {
+    const rows = ['a', 'b'].map((name) => [name, encode(1), 4, '', '', 1000, false, 5]);
+    const cluster = new FakeCluster({
+      'queue.schedules': ({ argument }: RecordedRequest) => ((argument as [string])[0] === '' ? rows : []),
+      'queue.unschedule': true,
+      'queue.clear': [0, 0],
+      ...CONFIGURED,
+    });
+    expect(summarizeReply(await runLine(createContext(cluster), 'queue jobs delete --yes'))).to.contain(
+      'and 2 schedules',
+    );
+    const names = cluster.requests.map(({ name }) => name);
+    expect(names.slice(2, 5)).to.deep.equal(['queue.unschedule', 'queue.unschedule', 'queue.clear']);
+  });
+
+  it('creates, lists and deletes schedules with `schedule`, `schedules` and `unschedule`', async () => {
+    const nightly = ['nightly', encode({ clean: true }), 4, '0 3 * * *', '', 0, false, 7_200_000];
+    const pulse = ['pulse', encode(1), 9, '', '', 60_000, true, null];
+    const cluster = new FakeCluster({
+      'queue.schedule': true,
+      'queue.schedules': ({ argument }: RecordedRequest) => ((argument as [string])[0] === '' ? [nightly, pulse] : []),
+      'queue.unschedule': ({ argument }: RecordedRequest) => (argument as [string])[0] === 'pulse',
+    });
+    const messageOf = async (line: string) => summarizeReply(await runLine(createContext(cluster), line));
+    expect(await messageOf('schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin')).to.match(
+      /^scheduled nightly in queue jobs with cron 0 3 \* \* \*; next: ([\d-]{10}T03:00:00\+0[12]:00(, |$)){3}$/,
+    );
+    expect(await messageOf('schedule jobs pulse 1 --every 1m --missed skip --priority 9')).to.equal(
+      'scheduled pulse in queue jobs every 1m 00s',
+    );
+    expect(cluster.requests.slice(0, 2).map(({ argument }) => argument)).to.deep.equal([
+      ['nightly', encode({ clean: true }), 4, '0 3 * * *', 'Europe/Berlin', 0, false],
+      ['pulse', encode(1), 9, '', '', 60_000, true],
+    ]);
+    expect(await runForErrorCode(createContext(cluster), 'schedule jobs never 1')).to.equal('INVALID');
+    const text = renderText(await runLine(createContext(cluster), 'schedules jobs'), 'schedules');
+    expect(text).to.match(
+      /\nnightly +2h +0 3 \* \* \* +UTC +- +once +4 +{"clean":true} +-\npulse +- +- +- +60s +skip +9 +1/,
+    );
+    expect(await messageOf('unschedule jobs pulse')).to.equal('deleted schedule pulse from queue jobs');
+    expect(await messageOf('unschedule jobs plus')).to.equal('queue jobs has no schedule plus');
+  });
+
+  it('pauses a queue, changes its settings and removes a single message with `queue`', async () => {
+    const responses = { ...CONFIGURED, 'queue.discard': 'delayed', 'queue.list': [] };
+    const firstRequest = async (line: string) => (await sentRequests(line, responses))[0];
+    expect(await firstRequest('queue jobs pause')).to.deep.equal(['queue.set', [null, null, null, null, true], 'jobs']);
+    expect(await firstRequest('queue jobs set concurrency=3 visibility=2m')).to.deep.equal([
+      ...configure({ concurrency: 3, visibility_ms: 120_000 }),
+      'jobs',
+    ]);
+    expect(await firstRequest('queue jobs set concurrency=0 max-deliver=0'), 'no limits').to.deep.equal([
+      ...configure({ concurrency: 1_000_000, max_deliver: 0 }),
+      'jobs',
+    ]);
+    expect(await firstRequest('queue jobs set keep=1h')).to.deep.equal([...configure({ keep_ms: 3_600_000 }), 'jobs']);
+    expect(await firstRequest('queue jobs remove 17 --yes')).to.deep.equal(['queue.discard', [17], 'jobs']);
+    for (const line of [
+      'queue jobs set',
+      'queue jobs set speed=3',
+      'queue jobs set paused=true',
+      'queue jobs pause now',
+      'queue jobs remove a --yes',
+    ])
+      expect(await runForErrorCode(createContext(new FakeCluster(responses)), line), line).to.equal('USAGE');
+  });
+
+  it('suggests `produce` if `enqueue` is given a second value', async () => {
+    const { error } = await runLine(createContext(new ConcordError('UNREACHABLE')), 'enqueue(jobs, 5)');
+    expect(error?.message).to.contain('produce jobs 5');
+  });
+});

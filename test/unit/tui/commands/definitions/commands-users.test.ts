@@ -1,0 +1,28 @@
+/** Tests how the `user` command shows a new secret. */
+import { expect } from 'chai';
+import { parseSecret } from '../../../../../protocol/secrets/secret.js';
+import { renderText } from '../../../../../tui/line-mode/render.js';
+import { replyRows } from '../../../../../tui/screen/view/output-rows.js';
+import { rowText } from '../../../../../tui/screen/view/row.js';
+import { createTheme } from '../../../../../tui/screen/view/theme.js';
+import { okReply } from '../../../../support/tui/fake-cluster.js';
+
+const look = createTheme({ ascii: false, colour: false });
+const secret = `resizer@concord/${'k'.repeat(43)}`;
+const result = { user: 'resizer', may: 'write queue=jobs*', secrets: 1, secret };
+
+describe('`user` command', () => {
+  it('shows a secret untruncated, even on a narrow screen', () => {
+    const rows = replyRows(okReply('user resizer write queue=jobs*', result, { ms: 2 }), 70, look);
+    const lines = rows.map((row) => rowText(row, look).trim());
+    expect(lines).to.include(secret);
+    expect(parseSecret(secret)?.user).to.equal('resizer');
+  });
+
+  it('prints a new secret after a colon in plain output', () => {
+    const text = (overrides: typeof result | { secret: null }) =>
+      renderText(okReply('user resizer secret', { ...result, ...overrides }), 'user');
+    expect(text(result)).to.equal(`resizer may write queue=jobs*\nits secret, shown once: ${secret}`);
+    expect(text({ secret: null })).to.equal('resizer may write queue=jobs*');
+  });
+});

@@ -1,0 +1,99 @@
+/** Tests that listings across shards or nodes report which shards or nodes are unavailable. */
+import { expect } from 'chai';
+import { listKeys } from '../../../../../protocol/client/cache/key-listing.js';
+import type { KeysOptions } from '../../../../../protocol/client/types.js';
+import { ConcordError, type ErrorCode } from '../../../../../protocol/errors.js';
+import { exitCodeOf } from '../../../../../tui/line-mode/exit-code.js';
+import { renderJson } from '../../../../../tui/line-mode/render.js';
+import {
+  createContext,
+  FakeCluster,
+  type RecordedRequest,
+  runForErrorCode,
+  runLine,
+} from '../../../../support/tui/command-fakes.js';
+
+describe('cache.keys', () => {
+  /**
+   * Lists the keys of three shards: s0 has key a, s1 fails with `failure`, and s2 has c and d. The owner of d times
+   * out.
+   */
+  async function list(failure: ErrorCode, options?: KeysOptions): Promise<string[]> {
+    const pages: Record<string, unknown> = {
+      s0: [['a', true]],
+      s2: [
+        ['c', true],
+        ['d', null],
+      ],
+    };
+    const readAt = async ({ group }: { group: string }, _name: string, [, after]: string[]) => {
+      if (group === 's1') throw new ConcordError(failure);
+      return after === '' ? pages[group] : [];
+    };
+    const connection = { links: { shards: 3 }, checkCall() {}, readAt };
+    const keys: string[] = [];
+    const has = () => Promise.reject(new ConcordError('DEADLINE'));
+    for await (const key of listKeys(connection as never, '', options, has)) keys.push(key);
+    return keys;
+  }
+  const codeOf = (listing: Promise<unknown>) => listing.catch((error: ConcordError) => error.code);
+
+  it('throws by default if a shard is unavailable', async () => {
+    expect(await codeOf(list('NO_LEADER'))).to.equal('NO_LEADER');
+  });
+
+  it('reports each incomplete shard to onUnavailable and returns the other keys', async () => {
+    const shards: string[] = [];
+    expect(await list('NO_LEADER', { onUnavailable: (shard) => shards.push(shard) })).to.deep.equal(['a', 'c']);
+    expect(shards).to.have.members(['s1', 's2']);
+  });
+
+  it('throws other errors despite onUnavailable', async () => {
+    expect(await codeOf(list('FORBIDDEN', { onUnavailable() {} }))).to.equal('FORBIDDEN');
+  });
+});
+
+describe('CLI listings with unavailable shards or nodes', () => {
+  function contextWithoutShards(...unavailableShards: string[]) {
+    const row = ['jobs', 1, 0, 0, 0, 0, 0, [1, 1, 1, 1, false]];
+    const page = ({ options }: RecordedRequest) =>
+      unavailableShards.includes(options?.group ?? '') ? new ConcordError('NO_LEADER') : [row];
+    const cluster = new FakeCluster({ 'queue.list': page });
+    cluster.groups = ['c', 's0', 's1'];
+    return createContext(cluster);
+  }
+
+  it('fails with NO_LEADER, not DEADLINE, if the shards have no leader', async () => {
+    const cluster = new FakeCluster({ 'queue.list': new ConcordError('DEADLINE') });
+    expect(await runForErrorCode(createContext(cluster), 'queues')).to.equal('DEADLINE');
+    cluster.leader = '';
+    expect(await runForErrorCode(createContext(cluster), 'queues')).to.equal('NO_LEADER');
+  });
+
+  it('returns the available queues, names the unavailable shards and exits with 1', async () => {
+    const partial = await runLine(contextWithoutShards('s1'), 'queues');
+    expect(partial.result).to.have.length(1);
+    expect(partial.notes?.[0]).to.contain('s1 is unavailable');
+    expect(JSON.parse(renderJson(partial)).unavailable).to.deep.equal({ groups: ['s1'], nodes: [] });
+    expect(exitCodeOf(partial)).to.equal(1);
+  });
+
+  it('fails if no shard is available', async () => {
+    expect(await runForErrorCode(contextWithoutShards('s0', 's1'), 'queues')).to.equal('NO_LEADER');
+  });
+
+  it('names the nodes whose cache lines are missing', async () => {
+    const lines = ({ options }: RecordedRequest) => (options?.node === 'n2' ? new ConcordError('UNREACHABLE') : []);
+    const { unavailable } = await runLine(createContext(new FakeCluster({ lines })), 'lines');
+    expect(unavailable).to.deep.equal({ groups: [], nodes: ['n2'] });
+  });
+
+  it('compares the groups that have a reachable leader, and names the others', async () => {
+    const compare = { index: 1, compared: ['n1', 'n2'], absent: [], nodes: [], tables: [] };
+    const cluster = Object.assign(new FakeCluster({ compare }), {
+      leaderOf: (group = '') => (group === 'c' ? 'n1' : ''),
+    });
+    const { unavailable } = await runLine(createContext(cluster), 'compare --timeout 1ms');
+    expect(unavailable).to.deep.equal({ groups: ['s0'], nodes: [] });
+  });
+});

@@ -1,0 +1,210 @@
+/** Tests how the CLI parses tokens into values, and formats values as text. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { formatValue, parseCommand, toJson } from '../../../../../tui/commands/parser/index.js';
+import { failureOf } from '../../../../support/failure.js';
+
+/** Parses `text` as the argument of enqueue, and asserts that shell and call syntax agree. */
+function parseValue(text: string): unknown {
+  const plain = parseCommand(`enqueue ${text}`);
+  const call = parseCommand(`enqueue(${text})`);
+  expect(call.arguments).to.deep.equal(plain.arguments);
+  return (plain.arguments as { x: unknown }).x;
+}
+
+function errorPositionOf(line: string): unknown {
+  const error = failureOf(() => parseCommand(line));
+  expect(error.code).to.equal('USAGE');
+  const { position } = error.details;
+  return position;
+}
+
+describe('percentage arguments', () => {
+  const part = (text: string) => (parseCommand(`lose n2 ${text}`).arguments as { part: number }).part;
+
+  it('accepts 0% to 100%, including fractions', () => {
+    expect(['0%', '10%', '2.5%', '100%'].map(part)).to.deep.equal([0, 10, 2.5, 100]);
+  });
+
+  it('rejects a value that is out of range, quoted or lacks a single percent sign', () => {
+    for (const text of ['10', '101%', '-1%', '%', '1e1%', '"10%"', '10%%'])
+      expect(errorPositionOf(`lose n2 ${text}`), text).to.equal(8);
+  });
+});
+
+describe('parsing of values', () => {
+  it('parses a token that is valid JSON as that value', () => {
+    expect(parseValue('41')).to.equal(41);
+    expect(parseValue('-5')).to.equal(-5);
+    expect(parseValue('1.5e3')).to.equal(1500);
+    expect(parseValue('true')).to.equal(true);
+    expect(parseValue('false')).to.equal(false);
+    expect(parseValue('null')).to.equal(null);
+    expect(parseValue('"41"')).to.equal('41');
+    expect(parseValue('"a \\"b\\", (c) \\u00e9"')).to.equal('a "b", (c) é');
+  });
+
+  it('keeps a numeric-looking token as a string if parsing it as a number would lose characters', () => {
+    for (const text of [
+      '72225e2',
+      '1E5',
+      '1e400',
+      '12345678901234567890',
+      '9007199254740993',
+      '9007199254740992.0',
+      '0.12345678901234567891',
+      '1e-400',
+    ])
+      expect(parseValue(text), text).to.equal(text);
+    expect([parseValue('1e-7'), parseValue('1e+21')], 'exponent notation as used in replies').to.deep.equal([
+      1e-7, 1e21,
+    ]);
+  });
+
+  it('adds a note if a number will be printed differently than it was typed', () => {
+    const notes = (line: string) => parseCommand(line).notes;
+    expect(notes('write v 3.10')).to.deep.equal([
+      '3.10 is stored as the number 3.1; to store a string, quote it: "3.10"',
+    ]);
+    for (const line of ['enqueue(1.0)', 'produce jobs 1.5e3', 'cas v 3.1 3.10', 'ack s0.jobs.1.1 --produce done -0'])
+      expect(notes(line), line).to.have.lengthOf(1);
+    for (const text of ['3.1', '-5', '"3.10"', '72225e2', '{v: 3.10}', 'v3.10'])
+      expect(notes(`write v ${text}`), text).to.deep.equal([]);
+  });
+
+  it('parses any token that is not JSON as a string', () => {
+    for (const text of [
+      'abc',
+      '007',
+      '+5',
+      '1e',
+      'NaN',
+      'nul',
+      'TRUE',
+      "it's",
+      'a=b',
+      '-x',
+      'a"b',
+      'jobs{a}',
+      'naïve',
+      '#5',
+    ])
+      expect(parseValue(text)).to.equal(text);
+  });
+
+  it('parses nested objects and arrays, with or without quotes around keys', () => {
+    expect(parseValue('{a: 1, "b c": [true, null, "x ) , }"], tag-1: {}}')).to.deep.equal({
+      a: 1,
+      'b c': [true, null, 'x ) , }'],
+      'tag-1': {},
+    });
+    expect(parseValue('[ ]')).to.deep.equal([]);
+    expect(parseValue('[[1,2],[3]]')).to.deep.equal([[1, 2], [3]]);
+  });
+
+  it('parses every JSON value unchanged', () => {
+    fc.assert(
+      fc.property(fc.jsonValue({ maxDepth: 4 }), (value) => {
+        const text = JSON.stringify(value);
+        fc.pre(!text.includes('__proto__'));
+        expect(parseValue(text)).to.deep.equal(JSON.parse(text));
+      }),
+    );
+  });
+
+  it('parses `hex:` followed by pairs of hex digits as bytes, and rejects other digits', () => {
+    expect(parseValue('hex:00fF')).to.deep.equal(Buffer.from([0, 255]));
+    expect(parseValue('hex:')).to.deep.equal(Buffer.alloc(0));
+    expect(parseValue('"hex:00ff"')).to.equal('hex:00ff');
+    expect(errorPositionOf('enqueue hex:0')).to.equal(8);
+    expect(errorPositionOf('enqueue hex:zz')).to.equal(8);
+  });
+
+  it('rejects a number inside an array or object only if it would be rounded or overflow', () => {
+    expect(parseValue('9007199254740991')).to.equal(Number.MAX_SAFE_INTEGER);
+    expect(parseValue('[1e21, -1.5e300, 1000000000000000000000, 72225e2, 0.10000000000000001]')).to.deep.equal([
+      1e21, -1.5e300, 1e21, 7222500, 0.1,
+    ]);
+    expect(errorPositionOf('enqueue [1, 9007199254740993]')).to.equal(12);
+    expect(errorPositionOf('enqueue {id: -12345678901234567890}')).to.equal(13);
+    expect(errorPositionOf('enqueue [1e400]')).to.equal(9);
+  });
+
+  it('reports the position of malformed brackets and quotes', () => {
+    expect(errorPositionOf('enqueue "abc')).to.equal(8);
+    expect(errorPositionOf('enqueue {a: 1')).to.equal(8);
+    expect(errorPositionOf('enqueue {a 1}')).to.equal(11);
+    expect(errorPositionOf('enqueue [1 2]')).to.equal(11);
+    expect(errorPositionOf('enqueue [1,]')).to.equal(11);
+    expect(errorPositionOf('enqueue {a: b}')).to.equal(12);
+    expect(errorPositionOf('enqueue "a"b')).to.equal(11);
+    expect(errorPositionOf('enqueue {a:1}}')).to.equal(13);
+    expect(errorPositionOf('enqueue {__proto__: 1}')).to.equal(9);
+    expect(errorPositionOf('enqueue "\\x"')).to.equal(8);
+  });
+
+  it('limits nesting to 32 levels', () => {
+    expect(parseValue(`${'['.repeat(32)}${']'.repeat(32)}`)).to.be.an('array');
+    expect(errorPositionOf(`enqueue ${'['.repeat(33)}${']'.repeat(33)}`)).to.equal(40);
+    expect(errorPositionOf(`enqueue ${'['.repeat(500_000)}`)).to.equal(40);
+  });
+
+  it('parses durations with the units ms, s, m, h and d, and a bare 0', () => {
+    const wait = (text: string) => (parseCommand(`dequeue --wait ${text}`).flags as { wait: number }).wait;
+    expect(['200ms', '5s', '2m', '1h', '0'].map(wait)).to.deep.equal([200, 5000, 120_000, 3_600_000, 0]);
+    for (const text of ['5', '5 s', '1.5s', '-1s', '"5s"', '5w', '99999999999999999999d', '[1]'])
+      expect(errorPositionOf(`dequeue --wait ${text}`), text).to.equal(15);
+  });
+
+  it('accepts long durations for expiry and delay, and caps waits at the maximum timer duration', () => {
+    const day = 86_400_000;
+    expect(parseCommand('write k v --expire 30d').flags).to.include({ expire: 30 * day });
+    expect(parseCommand('produce q v --delay 720h --every 365d').flags).to.include({
+      delay: 30 * day,
+      every: 365 * day,
+    });
+    expect(parseCommand('acquire k --hold 30d --wait 30d --timeout 720h').flags).to.deep.equal({
+      hold: 30 * day,
+      wait: 2 ** 31 - 1,
+      timeout: 2 ** 31 - 1,
+    });
+    expect(errorPositionOf('acquire k --hold 50d')).to.equal(17);
+  });
+});
+
+describe('formatting of values', () => {
+  it('formats values as they would be typed', () => {
+    expect(formatValue(5)).to.equal('5');
+    expect(formatValue('abc')).to.equal('abc');
+    expect(formatValue('5')).to.equal('"5"');
+    expect(formatValue('a b')).to.equal('"a b"');
+    expect(formatValue('@n1')).to.equal('"@n1"');
+    expect(formatValue(Buffer.from('hi'))).to.equal('hex:6869');
+    expect(formatValue({ a: [1, 'x'] })).to.equal('{"a":[1,"x"]}');
+    expect(formatValue(null)).to.equal('null');
+  });
+
+  it('escapes control characters and bidirectional overrides', () => {
+    expect(formatValue('a\u001b[2Jb\u009b')).to.equal('"a\\u001b[2Jb\\u009b"');
+    expect(formatValue({ k: '\u202egnp.exe' })).to.equal('{"k":"\\u202egnp.exe"}');
+  });
+
+  it('produces text that parses back to the same value, in shell and call syntax', () => {
+    const text = fc.oneof(
+      fc.string({ unit: 'binary' }),
+      fc.string({ unit: 'grapheme' }),
+      fc.constantFrom('null', 'hex:00', '-5', '--x', '@n', '(a'),
+    );
+    fc.assert(
+      fc.property(fc.oneof(text, fc.jsonValue({ maxDepth: 3 }), fc.uint8Array().map(Buffer.from)), (value) => {
+        fc.pre(!JSON.stringify(value).includes('__proto__'));
+        const reparsed = parseValue(formatValue(value));
+        expect(reparsed).to.deep.equal(Buffer.isBuffer(value) ? value : JSON.parse(JSON.stringify(value)));
+      }),
+    );
+  });
+
+  it('converts bytes to {"$bytes": base64} in JSON output at any depth', () => {
+    expect(toJson({ a: [Buffer.from([0, 255])] })).to.deep.equal({ a: [{ $bytes: 'AP8=' }] });
+  });
+});

@@ -1,0 +1,89 @@
+/** Tests named clusters in clusters.yaml, and the default cluster in CONCORD_CONNECT. */
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../../../../tui/config/global-options.js';
+import { clustersFilePath, findNamedCluster } from '../../../../tui/config/named-clusters.js';
+
+describe('named clusters', () => {
+  let home = '';
+  const originalEnv = { ...process.env };
+  beforeEach(() => {
+    home = mkdtempSync(join(tmpdir(), 'named-'));
+    process.env['XDG_CONFIG_HOME'] = home;
+    mkdirSync(join(home, 'concord'));
+  });
+  afterEach(() => {
+    for (const name of ['XDG_CONFIG_HOME', 'CONCORD_CONNECT'])
+      if (originalEnv[name] === undefined) delete process.env[name];
+      else process.env[name] = originalEnv[name];
+    rmSync(home, { recursive: true });
+  });
+
+  const writeClustersFile = (text: string) => writeFileSync(join(home, 'concord', 'clusters.yaml'), text);
+  const connect = async (options: Partial<GlobalOptions>, allowsDefault = true) =>
+    (await resolveAddresses({ ...DEFAULT_OPTIONS, ...options }, allowsDefault)).connect;
+
+  it("locates clusters.yaml in the user's XDG configuration directory", () => {
+    expect(clustersFilePath('/home/ann', '')).to.equal('/home/ann/.config/concord/clusters.yaml');
+    expect(clustersFilePath('/home/ann', 'relative')).to.equal('/home/ann/.config/concord/clusters.yaml');
+    expect(clustersFilePath('/home/ann', '/etc/ann')).to.equal('/etc/ann/concord/clusters.yaml');
+  });
+
+  it('resolves a name to addresses given as a comma-separated string or a list', async () => {
+    writeClustersFile('prod: a:1, b:2\nstage: ["[::1]:3"]\n');
+    expect(await connect({ connect: ['prod'] })).to.deep.equal(['a:1', 'b:2']);
+    expect(await connect({ connect: ['stage'] })).to.deep.equal(['[::1]:3']);
+    expect(await connect({ connect: ['c:4'] })).to.deep.equal(['c:4']);
+  });
+
+  it('resolves secret_file relative to clusters.yaml, and lets --secret-file override it', async () => {
+    writeClustersFile('prod: { nodes: "a:1,b:2", secret_file: prod.secret }\n');
+    const login = async (options: Partial<GlobalOptions>) =>
+      (await resolveAddresses({ ...DEFAULT_OPTIONS, connect: ['prod'], ...options }, true)).login;
+    expect(await connect({ connect: ['prod'] })).to.deep.equal(['a:1', 'b:2']);
+    expect(await login({})).to.deep.equal({ by: 'secret', file: join(home, 'concord', 'prod.secret') });
+    expect(await login({ secretFile: '/run/secret' })).to.deep.equal({ by: 'secret', file: '/run/secret' });
+  });
+
+  it('reads clusters.yaml in UTF-16 as written by PowerShell, and rejects invalid UTF-8', async () => {
+    writeFileSync(clustersFilePath(), Buffer.from('\uFEFFprod: a:1\r\n', 'utf16le'));
+    expect(await connect({ connect: ['prod'] })).to.deep.equal(['a:1']);
+    writeFileSync(clustersFilePath(), Buffer.from('# n\u00E4chste\nprod: a:1\n', 'latin1'));
+    expect(() => findNamedCluster('prod', clustersFilePath())).to.throw('line 1, column 4: invalid UTF-8');
+  });
+
+  it('reports an unknown name or a malformed entry, and suggests a fix', () => {
+    const file = clustersFilePath();
+    expect(() => findNamedCluster('prod', file)).to.throw(
+      `nor a cluster name in ${file}; add "prod: host:port,..." to that file`,
+    );
+    writeClustersFile('prod: a:1\nlocal: 7101\n');
+    expect(() => findNamedCluster('prd', file)).to.throw('did you mean prod?');
+    expect(() => findNamedCluster('local', file)).to.throw('local must be host:port,host:port');
+    expect(() => findNamedCluster('toString', file)).to.throw('nor a cluster name in');
+    writeClustersFile('- a:1\n');
+    expect(() => findNamedCluster('prod', file)).to.throw('expected lines such as');
+  });
+
+  it('uses CONCORD_CONNECT only if no option selects a cluster and the command allows a default cluster', async () => {
+    writeClustersFile('prod: a:1\n');
+    process.env['CONCORD_CONNECT'] = 'prod';
+    expect(await connect({})).to.deep.equal(['a:1']);
+    expect(await connect({ connect: ['b:2'] })).to.deep.equal(['b:2']);
+    for (const local of [{ temp: true }, { config: 'c.yaml' }, { data: '/data' }])
+      expect(await connect(local)).to.deep.equal([]);
+    expect(await connect({}, false)).to.deep.equal([]);
+    process.env['CONCORD_CONNECT'] = 'a:1,b';
+    const error = await connect({}).catch((caught: unknown) => caught);
+    expect(error)
+      .to.be.an('error')
+      .with.property('message')
+      .that.matches(/^CONCORD_CONNECT: Expected host:port, got "b"/);
+    // The error names the variable, because a user who ran `concord size` did not type the cluster name.
+    process.env['CONCORD_CONNECT'] = 'gone';
+    const unknown = await connect({}).catch((caught: Error) => caught.message);
+    expect(unknown).to.match(/^CONCORD_CONNECT: "gone" is neither a host:port address nor a cluster name/);
+  });
+});

@@ -1,0 +1,246 @@
+/** Tests the replication factor and zones: in the settings, the cluster map, the cache and the CLI's reports. */
+import { expect } from 'chai';
+import { BackupReplication } from '../../../../node/cache/backup-replication.js';
+import { readConfig } from '../../../../node/config/config.js';
+import { ZoneReporter } from '../../../../node/placement/zone-reporter.js';
+import { ConcordError } from '../../../../protocol/errors.js';
+import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
+import type { NodeState } from '../../../../protocol/schema/node-state.js';
+import { formatToleranceLines } from '../../../../tui/commands/definitions/tolerance-text.js';
+import { parseCommand } from '../../../../tui/commands/parser/index.js';
+import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
+import { computeTolerance } from '../../../../tui/health/failure-tolerance.js';
+import { summarizeHealth } from '../../../../tui/screen/state/health-summary.js';
+import { parseConfig } from '../../../../tui/supervisor/config.js';
+import { SimulatedTime } from '../../../simulation/time.js';
+import { STUB_HOST, STUB_PEERS } from '../../../support/cache/backup-replication-stubs.js';
+import { ClusterMapFixture } from '../../../support/services/cluster-map-fixture.js';
+import {
+  createContext,
+  FakeCluster,
+  runForErrorCode,
+  runForResult,
+  runLine,
+  statusWithout,
+} from '../../../support/tui/command-fakes.js';
+import { addressOf, groupState, leaderState, statusEvent } from '../../../support/tui/fake-cluster.js';
+import { HeadlessScreen } from '../../../support/tui/headless-screen.js';
+
+const FIVE = ['n1', 'n2', 'n3', 'n4', 'n5'];
+
+describe('the settings `replicas` and `zone`', () => {
+  const configWith = (...flags: string[]) =>
+    readConfig(['--id', 'n1', '--listen', '127.0.0.1:1', '--data', 'd', '--peers', 'n1=127.0.0.1:1', ...flags], '1');
+
+  it('accepts `copies` as the old name of `replicas`, unless their values differ', () => {
+    for (const flag of ['--replicas', '--copies']) expect(configWith(flag, '5')).to.include({ replicas: 5, copies: 5 });
+    expect(() => configWith('--replicas', '3', '--copies', '5')).to.throw('newer name replicas');
+  });
+
+  it('rejects a zone name that the cluster map would reject', () => {
+    expect(configWith('--zone', 'eu-west-1a').zone).to.equal('eu-west-1a');
+    expect(() => configWith('--zone', 'rack 1')).to.throw('zone: must be');
+  });
+
+  it('reads replicas and zones from the configuration file of a local cluster', () => {
+    const text = 'version: 1\ncluster: a\ndata: d\nnodes: { n1: "127.0.0.1:1" }\nreplicas: 5\nzones: { n1: a }';
+    const { settings, zones } = parseConfig(text, '/c.yaml');
+    expect([settings.replicas, zones]).to.deep.equal([5, { n1: 'a' }]);
+  });
+});
+
+describe('the zone of a member on the cluster map', () => {
+  it('can be set only for a member, and is deleted when the member is removed', () => {
+    const c = new ClusterMapFixture().bootstrap(1).place(['s0', 1, ['n1', 'n2'], '']);
+    const client = c.group.openSession();
+    const set = (id: string, zone: string) => client.run('member.zone', [id, zone]).status;
+    expect([set('n3', 'a'), set('n3', 'a'), set('n3', 'a b'), set('n9', 'a')]).to.deep.equal([
+      true,
+      false,
+      'INVALID',
+      'UNKNOWN_NODE',
+    ]);
+    c.leave('n3');
+    expect(c.map.zoneOf('n3')).to.equal('a');
+    expect([c.completeRemoval('n3').map.zoneOf('n3'), set('n3', 'a')]).to.deep.equal(['', 'UNKNOWN_NODE']);
+  });
+
+  it('is reported again after a delay, until the cluster map matches the setting', () => {
+    const { map } = new ClusterMapFixture().bootstrap();
+    const pending: (() => void)[] = [];
+    const reporter = new ZoneReporter('n1', 'a', { map: () => map, report: (done) => pending.push(done) });
+    const reportsBy = (now: number) => {
+      reporter.onIterationEnd(now);
+      return pending.length;
+    };
+    expect([reportsBy(0), reportsBy(10)]).to.deep.equal([1, 1]);
+    pending[0]?.();
+    expect([reportsBy(20), reportsBy(1000), reportsBy(5000)]).to.deep.equal([1, 2, 2]);
+  });
+});
+
+describe("choice of a cache's backup replica with zones", () => {
+  it('prefers another zone, and falls back to its own zone if no other zone is up', () => {
+    const zones = new Map<string, string>();
+    let up = ['n2', 'n3'];
+    const host = {
+      ...STUB_HOST,
+      alarms: new TimerHeap(new SimulatedTime().createProcess('n1')),
+      session: { id: 1, state: 'open' as const },
+    };
+    const replication = new BackupReplication(host, {
+      ...STUB_PEERS,
+      self: 'n1',
+      sessions: (from) => [1, 2, 3].filter((id) => id >= from).map((id) => ({ id, node: `n${id}` })),
+      connected: () => up,
+      zoneOf: (id) => zones.get(id) ?? '',
+      send: () => {},
+    });
+    replication.checkSessions();
+    expect(replication.backupNode).to.equal('n2');
+    zones.set('n1', 'a').set('n2', 'a').set('n3', 'b');
+    replication.chooseBackup();
+    expect(replication.backupNode).to.equal('n3');
+    up = ['n2'];
+    replication.chooseBackup();
+    expect(replication.backupNode).to.equal('n2');
+  });
+});
+
+describe('failure tolerance reported by `status`', () => {
+  interface ToleranceScenario {
+    /** The voters of the only shard, separated by spaces. */
+    readonly shard: string;
+    readonly c?: string;
+    readonly replicas?: number;
+    /** The zones of the five nodes, one character each. `-` means no zone. */
+    readonly zones?: string;
+    readonly down?: string;
+  }
+
+  function clusterStatusOf({
+    shard,
+    c = FIVE.join(' '),
+    replicas = 3,
+    zones = '-----',
+    down = '',
+  }: ToleranceScenario): ClusterStatus {
+    const members = FIVE.map((id, i) => ({ id, ...(zones[i] !== '-' && { zone: zones[i] }) }));
+    const groups = { c: groupState({ voters: c.split(' ') }), s0: groupState({ voters: shard.split(' ') }) };
+    const state = { replicas, members, groups } as unknown as NodeState;
+    return {
+      cluster: 'demo',
+      groups: ['c', 's0'],
+      members: FIVE.map((id) => ({
+        id,
+        address: '',
+        condition: '',
+        reason: '',
+        state: down.includes(id) ? null : state,
+      })),
+    };
+  }
+
+  function lines(scenario: ToleranceScenario): string[] {
+    const nodes = FIVE.map((id, i) => ({ id, zone: scenario.zones?.[i]?.replace('-', '') || null }));
+    return formatToleranceLines(computeTolerance(clusterStatusOf(scenario)), nodes);
+  }
+
+  it('reports one node failure for five nodes with three replicas, and the command to raise it', () => {
+    expect(lines({ shard: 'n1 n2 n3' })).to.deep.equal([
+      'survives 1 node failure (5 nodes, replication factor 3); to survive 2, run `concord replicas 5`',
+      'zone failures are not covered: no node has the `zone` setting',
+      'cache writes with `memory` durability survive 1 node failure',
+    ]);
+  });
+
+  it('is based on the actual voters, not on the replication factor or the zone settings', () => {
+    expect(lines({ shard: 'n1 n2 n3', replicas: 5 })[0]).to.match(
+      /^survives 1 node failure .*once the replicas have moved/,
+    );
+    expect(lines({ shard: FIVE.join(' '), replicas: 5 })[0]).to.equal(
+      'survives 2 node failures (5 nodes, replication factor 5)',
+    );
+    const zoneFailures = (shard: string, c: string) =>
+      computeTolerance(clusterStatusOf({ shard, c, zones: 'aaabc' })).zone_failures;
+    const onePerZone = 'n1 n4 n5';
+    expect([
+      zoneFailures(onePerZone, onePerZone),
+      zoneFailures('n1 n2 n4', onePerZone),
+      zoneFailures(onePerZone, FIVE.join(' ')),
+    ]).to.deep.equal([1, 0, 0]);
+  });
+
+  it('reports the remaining tolerance separately while nodes are down', () => {
+    const toleranceWith = (down: string) =>
+      computeTolerance(clusterStatusOf({ shard: FIVE.join(' '), replicas: 5, down }));
+    expect(['', 'n1', 'n1 n2', 'n1 n2 n3'].map((down) => toleranceWith(down).node_failures_left)).to.deep.equal([
+      2,
+      1,
+      0,
+      null,
+    ]);
+    expect(toleranceWith('n1 n2').node_failures).to.equal(2);
+  });
+
+  it('reports the outage instead while there is no quorum', () => {
+    expect(lines({ shard: 'n1 n2 n3', down: 'n1 n2 n3' }).join())
+      .to.contain('too many nodes are down')
+      .and.not.contain('survive');
+  });
+
+  it('accounts for files, which need a majority of all members', () => {
+    const scenario = { shard: 'n1 n2 n3', c: 'n1 n2 n3', down: 'n4 n5' };
+    expect(lines(scenario).at(-1)).to.equal('with the nodes that are up now, survives no further node failure');
+  });
+
+  it('names the nodes without a zone, and the number of zones needed', () => {
+    expect(lines({ shard: 'n1 n3 n5', zones: 'aabb-' })[1]).to.contain('no zone is set on n5');
+    expect(lines({ shard: 'n1 n2 n5', zones: 'aaabb' })[1]).to.contain('spread the nodes over 3 zones');
+  });
+
+  it("matches the TUI's health summary with five replicas", () => {
+    const members = FIVE.map((id) => ({ id, address: addressOf(id), connected: true, leaving: false }));
+    const states = FIVE.map((id) => {
+      const replica = id === 'n1' ? leaderState(id, { voters: FIVE }) : groupState({ voters: FIVE });
+      return statusEvent(id, { c: replica, s0: replica }, { members });
+    });
+    const healthSummary = (running: number) => {
+      const processes = FIVE.map((id, i): [string, 'running' | 'killed'] => [id, i < running ? 'running' : 'killed']);
+      const { label, texts } = summarizeHealth(
+        new HeadlessScreen().observe(...states).setProcesses(...processes).state,
+      );
+      return label + texts[0];
+    };
+    expect([5, 4, 3, 2].map(healthSummary)).to.deep.equal([
+      'AVAILABLE, any 2 nodes can fail',
+      'AVAILABLE, but n5 is missing',
+      'AVAILABLE, but one more failure stops it',
+      'UNAVAILABLE without n3, n4 and n5',
+    ]);
+  });
+});
+
+describe('the command `replicas`', () => {
+  const context = (response: unknown) =>
+    createContext(new FakeCluster({ 'shard.replicas': response, status: statusWithout() }));
+
+  it('counts as a change only if a replication factor is given', () => {
+    expect([parseCommand('replicas').effect, parseCommand('replicas 5').effect]).to.deep.equal(['reads', 'changes']);
+  });
+
+  it('returns the new and the previous factor, and warns about an even one', async () => {
+    expect(await runForResult(context(3), 'replicas 5')).to.include({ replicas: 5, previous: 3 });
+    expect(JSON.stringify(await runLine(context(3), 'replicas 4'))).to.contain('prefer an odd number');
+  });
+
+  it('rejects a replication factor outside 1 to 9', async () => {
+    expect(await runForErrorCode(context(3), 'replicas 10')).to.equal('USAGE');
+    expect(() => parseCommand('replicas 0')).to.throw('1 to 9,');
+  });
+
+  it('names the required release if the nodes are too old', async () => {
+    for (const line of ['replicas', 'replicas 5'])
+      expect(JSON.stringify(await runLine(context(new ConcordError('UNKNOWN_COMMAND')), line))).to.contain('0.3.0');
+  });
+});

@@ -1,0 +1,440 @@
+/** Tests keyboard input in the TUI, from the first keystroke to the command's reply. */
+import { expect } from 'chai';
+import type { Reply } from '../../../../tui/commands/runtime/reply.js';
+import { CommandRunner, type ScreenStore } from '../../../../tui/screen/command-runner.js';
+import { InputHandler } from '../../../../tui/screen/input-handler.js';
+import { Recording } from '../../../../tui/screen/recording/recording.js';
+import type { ScreenContext } from '../../../../tui/screen/screen-context.js';
+import { reduceScreen } from '../../../../tui/screen/state/reducer.js';
+import { initialScreenState, SCREEN_LIMITS, type ScreenState } from '../../../../tui/screen/state/screen-state.js';
+import { ReducerStore } from '../../../../tui/screen/state/store.js';
+import { KeyReader } from '../../../../tui/terminal/key-reader.js';
+import { FakeClock } from '../../../support/tui/fake-clock.js';
+import {
+  errorReply,
+  fakeGrammar,
+  leaderState,
+  okReply,
+  statusEvent,
+  upEvent,
+} from '../../../support/tui/fake-cluster.js';
+
+const [ENTER, TAB, UP, DOWN, ESC] = ['\r', '\t', '\u001b[A', '\u001b[B', '\u001b'];
+const [CTRL_A, CTRL_C, CTRL_D, CTRL_O, CTRL_R, CTRL_U, BACKSPACE] = [
+  '\u0001',
+  '\u0003',
+  '\u0004',
+  '\u000f',
+  '\u0012',
+  '\u0015',
+  '\u007f',
+];
+const paste = (text: string) => `\u001b[200~${text}\u001b[201~`;
+
+/** Simulates a user at the keyboard. Commands that start with `wait` run until they are cancelled or finished. */
+class TuiDriver {
+  readonly executed: string[] = [];
+  readonly savedHistory: string[] = [];
+  readonly copied: string[] = [];
+  exitCount = 0;
+  /** The nodes that stop when the TUI exits. */
+  nodesToStop: readonly string[] = [];
+  readonly #finishers: (() => void)[] = [];
+  readonly recording = new Recording();
+  readonly clock = new FakeClock();
+  readonly store: ScreenStore = new ReducerStore(
+    initialScreenState('demo', false, 0),
+    reduceScreen,
+    this.clock,
+    this.recording.onAction,
+  );
+  readonly #input: InputHandler;
+
+  constructor(history: readonly string[] = []) {
+    const context: ScreenContext = {
+      title: 'demo',
+      grammar: fakeGrammar,
+      history: { load: async () => [], add: (line) => this.savedHistory.push(line) },
+      view: { use: 'auto', focus: 'auto', onChange: () => () => {} },
+      options: { ascii: false, readonly: false },
+      recording: this.recording,
+      observe: () => () => {},
+      names: () => ({ nodes: ['n1', 'n2'], groups: ['s0'], heldLocks: [] }),
+      heldLocks: () => [],
+      onNotice: () => () => {},
+      session: () => ({ id: 12, state: 'open' }),
+      confirmationFor: (line) => confirmationFor(line),
+      isQuitCommand: (line) => line === 'exit',
+      execute: (line, signal) => this.#execute(line, signal),
+      nodesStoppedOnExit: () => this.nodesToStop,
+      close: async () => {},
+    };
+    const quit = () => {
+      this.exitCount += 1;
+    };
+    const runner = new CommandRunner(context, this.store, quit, () => {});
+    const scrollRange = () => ({ page: 10, max: 25 });
+    this.#input = new InputHandler({
+      context,
+      store: this.store,
+      runner,
+      quit,
+      repaint() {},
+      suspend() {},
+      copy: (text) => this.copied.push(text) > 0,
+      scrollRange,
+    });
+    this.store.dispatch({ kind: 'edit', command: { do: 'load', history } });
+  }
+
+  /** Types each text and waits for the resulting asynchronous work. */
+  async type(...texts: string[]): Promise<this> {
+    for (const text of texts) {
+      const reader = new KeyReader();
+      this.#input.onKeys([...reader.push(Buffer.from(text)), ...reader.flush()]);
+      await new Promise(setImmediate);
+    }
+    return this;
+  }
+
+  /** Completes the oldest pending `wait` command. */
+  async finishCommand(): Promise<this> {
+    this.#finishers.shift()?.();
+    await new Promise(setImmediate);
+    return this;
+  }
+
+  get state(): ScreenState {
+    return this.store.get();
+  }
+
+  get line(): string {
+    return this.state.editor.line.text;
+  }
+
+  get output(): string[] {
+    return this.state.output.map((entry) => (entry.form === 'note' ? entry.text : `${entry.form} ${entry.line}`));
+  }
+
+  #execute(line: string, signal: AbortSignal): Promise<Reply> {
+    this.executed.push(line);
+    if (!line.startsWith('wait')) return Promise.resolve(okReply(line, line === 'dequeue' ? 'a b' : 41));
+    return new Promise((resolve) => {
+      this.#finishers.push(() => resolve(okReply(line, 41)));
+      signal.addEventListener('abort', () => resolve(errorReply(line, 'CANCELLED')), { once: true });
+    });
+  }
+}
+
+function confirmationFor(line: string) {
+  return line.startsWith('kill') ? { text: 'sure?', line: `${line} --yes` } : null;
+}
+
+describe('TUI command entry', () => {
+  it('runs a command and adds it to the history', async () => {
+    const tui = await new TuiDriver().type('log', ENTER);
+    expect([tui.executed, tui.savedHistory, tui.line]).to.deep.equal([['log'], ['log'], '']);
+    expect(tui.output).to.deep.equal(['done log']);
+    expect(tui.state.session.id).to.equal(12);
+  });
+
+  it('processes a burst of input in order without losing keys', async () => {
+    const tui = await new TuiDriver().type(`hel`, `loabc${ENTER}second${BACKSPACE}${BACKSPACE}é👩‍💻${BACKSPACE}`);
+    expect([tui.executed, tui.line]).to.deep.equal([['helloabc'], 'secoé']);
+  });
+
+  it('runs commands sequentially', async () => {
+    const tui = await new TuiDriver().type(`wait${ENTER}log${ENTER}nodes${ENTER}`);
+    expect(tui.output).to.deep.equal(['running wait', 'queued log', 'queued nodes']);
+    await tui.finishCommand();
+    expect(tui.output).to.deep.equal(['done wait', 'done log', 'done nodes']);
+  });
+
+  it('ignores a blank line', async () => {
+    const tui = await new TuiDriver().type(ENTER, '   ', ENTER);
+    expect([tui.executed, tui.output, tui.savedHistory]).to.deep.equal([[], [], []]);
+  });
+
+  it('ignores a comment line, as batch files and pipes do', async () => {
+    const tui = await new TuiDriver().type(`# starts the three nodes${ENTER}`);
+    expect([tui.executed, tui.output]).to.deep.equal([[], []]);
+  });
+
+  it('rejects further commands when the command queue is full', async () => {
+    const tui = await new TuiDriver().type(`wait${ENTER}`, `log${ENTER}`.repeat(SCREEN_LIMITS.queued_lines_max + 5));
+    await tui.type(CTRL_C);
+    expect(tui.executed).to.deep.equal(['wait']);
+    expect(tui.output.at(-1)).to.match(/^Too many commands/);
+  });
+});
+
+describe('queued TUI commands', () => {
+  it('keeps commands in the output until they complete, even beyond the output limit', async () => {
+    const lines = SCREEN_LIMITS.output_entries_max + 100;
+    const tui = await new TuiDriver().type(`wait 1${ENTER}wait 2${ENTER}`, `log${ENTER}`.repeat(lines));
+    await tui.finishCommand();
+    expect([tui.output.length, ...tui.output.slice(0, 2)]).to.deep.equal([lines + 2, 'done wait 1', 'running wait 2']);
+    await tui.finishCommand();
+    expect(tui.output).to.deep.equal(Array(SCREEN_LIMITS.output_entries_max).fill('done log'));
+  });
+
+  it('moves the last queued command back to the input line on Up', async () => {
+    const tui = await new TuiDriver(['older']).type(`wait${ENTER}log${ENTER}nodes${ENTER}`, UP, UP);
+    expect([tui.line, tui.output], 'Up unqueues a command only if the input line is empty').to.deep.equal([
+      'nodes',
+      ['running wait', 'queued log'],
+    ]);
+    await tui.type(CTRL_U, UP, CTRL_U, UP);
+    expect([tui.line, tui.output], 'with no queued commands, Up recalls the history').to.deep.equal([
+      'nodes',
+      ['running wait'],
+    ]);
+    await tui.finishCommand();
+    expect(tui.executed).to.deep.equal(['wait']);
+  });
+});
+
+describe('rewind with F9', () => {
+  const [F9, LEFT, RIGHT, HOME, END] = ['\u001b[20~', '\u001b[D', '\u001b[C', '\u001b[H', '\u001b[F'];
+
+  /** Returns a TUI with a half-typed line and ten seconds of recording, with events at seconds 4 and 6. */
+  async function tuiWithRecording(): Promise<TuiDriver> {
+    const tui = await new TuiDriver().type('half a line');
+    const emitWarning = (text: string) =>
+      tui.store.dispatch({ kind: 'event', event: { kind: 'warn', text, cause: '' } });
+    for (let second = 1; second <= 10; second++) {
+      tui.clock.advance(1000);
+      if (second === 4 || second === 6) emitWarning(`second ${second}`);
+      else tui.store.dispatch({ kind: 'tick' });
+    }
+    return tui;
+  }
+
+  it('freezes the screen, navigates the recording with arrow keys, and keeps the input line', async () => {
+    const tui = await tuiWithRecording();
+    const positions: (number | undefined)[] = [];
+    for (const keys of [F9, LEFT, UP, UP, DOWN, LEFT + LEFT, RIGHT, HOME, DOWN]) {
+      await tui.type(keys);
+      positions.push(tui.state.past?.at);
+    }
+    expect(positions).to.deep.equal([11_000, 10_900, 7000, 5000, 7000, 6800, 6900, 2000, 5000]);
+    expect(tui.line).to.equal('half a line');
+    expect(tui.recording.opensAt, 'a saved recording opens at the current position').to.equal(5000);
+  });
+
+  it('returns to the live view on F9, Esc, End or moving past the latest frame', async () => {
+    const tui = await tuiWithRecording();
+    for (const keys of [F9, ESC, END, RIGHT]) {
+      await tui.type(F9, UP);
+      expect(tui.state.past?.at).to.equal(7000);
+      await tui.type(keys === RIGHT ? RIGHT.repeat(50) : keys);
+      expect(tui.state.past, JSON.stringify(keys)).to.equal(null);
+    }
+  });
+
+  it('navigates with comma and period only if the input line is empty', async () => {
+    const tui = await tuiWithRecording();
+    await tui.type(F9, ',.', CTRL_U, ',');
+    expect(tui.line).to.equal('');
+    expect(tui.state.past?.at, 'jumps back to the last event').to.equal(7000);
+    await tui.type('size', ENTER);
+    expect([tui.executed, tui.state.past?.at], 'run now').to.deep.equal([['size'], 7000]);
+  });
+});
+
+describe('copying with ^O', () => {
+  it('copies the latest result, without quotes if it is a string', async () => {
+    const tui = await new TuiDriver().type(`log${ENTER}`, CTRL_O, `dequeue${ENTER}`, CTRL_O);
+    expect(tui.copied).to.deep.equal(['41', 'a b']);
+    expect(tui.output.at(-1)).to.equal('sent 3 B to the clipboard (your terminal must allow OSC 52)');
+  });
+});
+
+describe('^C in the TUI', () => {
+  it('cancels the running command and reports the queued commands as dropped', async () => {
+    const tui = await new TuiDriver().type(`wait${ENTER}log${ENTER}half a line`, CTRL_C);
+    expect(tui.executed).to.deep.equal(['wait']);
+    expect(tui.output).to.deep.equal(['done wait', 'dropped log']);
+    expect(tui.line).to.equal('half a line');
+  });
+
+  it('summarizes hundreds of dropped commands, so that the last result stays visible', async () => {
+    const tui = await new TuiDriver().type(`nodes${ENTER}wait${ENTER}`, `log${ENTER}`.repeat(600), CTRL_C);
+    expect(tui.output).to.deep.equal([
+      'done nodes',
+      'done wait',
+      'dropped log',
+      'dropped log',
+      'dropped log',
+      'and 597 more lines were not run',
+    ]);
+  });
+
+  it('clears the input line if no command is running', async () => {
+    expect((await new TuiDriver().type('half', CTRL_C)).line).to.equal('');
+  });
+
+  it('explains how to quit on the second press on an empty line', async () => {
+    const tui = await new TuiDriver().type(CTRL_C);
+    expect(tui.output).to.deep.equal([]);
+    await tui.type(CTRL_C);
+    expect(tui.output).to.deep.equal(['To quit, press ^D or type exit.']);
+    expect(tui.exitCount).to.equal(0);
+  });
+});
+
+describe('quitting the TUI', () => {
+  it('quits on ^D if the input line is empty, and otherwise deletes a character', async () => {
+    const tui = await new TuiDriver().type('ab', '\u0001', CTRL_D);
+    expect([tui.line, tui.exitCount]).to.deep.equal(['b', 0]);
+    expect((await tui.type(BACKSPACE, '\u0005', BACKSPACE, CTRL_D)).exitCount).to.equal(1);
+  });
+
+  it('asks for confirmation if quitting stops nodes that other clients are connected to', async () => {
+    const tui = new TuiDriver();
+    tui.nodesToStop = ['n1', 'n2', 'n3'];
+    const setClientCount = (clients: number) => {
+      const news = [upEvent('n1'), statusEvent('n1', { s0: leaderState('n1') }, { clients })];
+      for (const each of news) tui.store.dispatch({ kind: 'observation', news: each });
+    };
+    setClientCount(3);
+    for (const leave of [CTRL_D, `exit${ENTER}`]) {
+      await tui.type(leave);
+      expect(tui.state.question?.text).to.match(/^Quitting stops n1 n2 n3, and 2 other clients are still connected/);
+      await tui.type('n');
+      expect([tui.exitCount, tui.state.question]).to.deep.equal([0, null]);
+    }
+    expect(tui.output).to.deep.equal(['dropped exit']);
+    expect((await tui.type(CTRL_D, 'y')).exitCount).to.equal(1);
+    setClientCount(1);
+    expect((await tui.type(CTRL_D)).exitCount, 'only this TUI is connected').to.equal(2);
+    setClientCount(3);
+    tui.nodesToStop = [];
+    expect((await tui.type(CTRL_D)).exitCount, 'the nodes keep running').to.equal(3);
+  });
+
+  it('quits on the `exit` command', async () => {
+    const tui = await new TuiDriver().type(`exit${ENTER}`);
+    expect([tui.exitCount, tui.executed]).to.deep.equal([1, []]);
+  });
+});
+
+describe('confirmation prompts', () => {
+  it('prompts before a destructive command, and runs it on y', async () => {
+    const tui = await new TuiDriver().type(`kill n1${ENTER}`);
+    expect([tui.executed, tui.state.question?.text]).to.deep.equal([[], 'sure?']);
+    await tui.type('y');
+    expect([tui.executed, tui.state.question]).to.deep.equal([['kill n1 --yes'], null]);
+    expect(tui.output).to.deep.equal(['done kill n1']);
+  });
+
+  it('drops the command on n, Esc or ^C', async () => {
+    for (const declineKey of ['n', ESC, CTRL_C]) {
+      const tui = await new TuiDriver().type(`kill n1${ENTER}`, declineKey);
+      expect([tui.executed, tui.output]).to.deep.equal([[], ['dropped kill n1']]);
+    }
+  });
+
+  it('shows multiple prompts one at a time', async () => {
+    const tui = await new TuiDriver().type(`wait${ENTER}kill n1${ENTER}`, paste('log\nnodes'));
+    await tui.finishCommand();
+    expect(tui.state.question?.text).to.equal('Run 2 pasted lines?');
+    await tui.type('n');
+    expect(tui.state.question?.text).to.equal('sure?');
+    expect((await tui.type('y')).executed).to.deep.equal(['wait', 'kill n1 --yes']);
+  });
+
+  it('blocks queued commands until the prompt is answered', async () => {
+    const tui = await new TuiDriver().type(`wait${ENTER}kill n1${ENTER}log${ENTER}`);
+    await tui.finishCommand();
+    expect(tui.output).to.deep.equal(['done wait', 'queued kill n1', 'queued log']);
+    await tui.type('y');
+    expect(tui.executed).to.deep.equal(['wait', 'kill n1 --yes', 'log']);
+  });
+});
+
+describe('pasting', () => {
+  it('inserts a single pasted line into the input without running it', async () => {
+    const tui = await new TuiDriver().type('enqueue(', paste('a\tb\n'), ')');
+    expect([tui.line, tui.executed]).to.deep.equal(['enqueue(a b)', []]);
+  });
+
+  it('asks for confirmation before running several pasted lines in order', async () => {
+    const tui = await new TuiDriver().type('en', paste('queue(1)\n\nlog\nnodes'));
+    expect([tui.executed, tui.state.question?.text]).to.deep.equal([[], 'Run 3 pasted lines?']);
+    await tui.type('y');
+    expect([tui.executed, tui.line]).to.deep.equal([['enqueue(1)', 'log', 'nodes'], '']);
+  });
+
+  it('runs nothing and keeps the typed text if the user declines', async () => {
+    const tui = await new TuiDriver().type('en', paste('queue(1)\nlog'), 'n');
+    expect([tui.executed, tui.line]).to.deep.equal([[], 'en']);
+  });
+
+  it('asks for separate confirmation of each destructive pasted command', async () => {
+    const tui = await new TuiDriver().type(paste('log\nkill n1\nnodes'), 'y');
+    expect(tui.executed).to.deep.equal(['log']);
+    expect((await tui.type('y')).executed).to.deep.equal(['log', 'kill n1 --yes', 'nodes']);
+  });
+
+  it('truncates a paste of one megabyte', async () => {
+    const tui = await new TuiDriver().type(paste('x'.repeat(1_000_000)));
+    expect(tui.line).to.have.lengthOf(16_384);
+    expect(tui.output.at(-1)).to.match(/^Input truncated/);
+  });
+});
+
+describe('tab completion', () => {
+  it('opens the candidate list, and accepts the selected candidate without running it', async () => {
+    const tui = await new TuiDriver().type('e', TAB);
+    expect(tui.state.editor.completion?.candidates).to.have.lengthOf(2);
+    await tui.type(TAB, TAB, ENTER);
+    expect([tui.line, tui.executed, tui.state.editor.completion]).to.deep.equal(['exit', [], null]);
+  });
+
+  it('runs the input line on Enter if no candidate is selected', async () => {
+    expect((await new TuiDriver().type('e', TAB, ENTER)).executed).to.deep.equal(['e']);
+  });
+
+  it('filters candidates as the user types, and closes on Esc', async () => {
+    const tui = await new TuiDriver().type('e', TAB, 'x');
+    expect(tui.state.editor.completion?.candidates.map((each) => each.text)).to.deep.equal(['exit']);
+    expect((await tui.type(ESC)).state.editor.completion).to.equal(null);
+  });
+
+  it('closes when the input is cleared or shortened, or the cursor moves away', async () => {
+    for (const key of [CTRL_U, BACKSPACE, CTRL_A]) {
+      const tui = await new TuiDriver().type('e', TAB, key);
+      expect(tui.state.editor.completion, JSON.stringify(key)).to.equal(null);
+    }
+  });
+});
+
+describe('command history navigation', () => {
+  it('restores the draft after browsing the history', async () => {
+    const tui = await new TuiDriver(['log 5', 'nodes']).type('lo', UP);
+    expect(tui.line).to.equal('log 5');
+    expect((await tui.type(DOWN)).line).to.equal('lo');
+  });
+
+  it('runs the ^R search match on Enter, and restores the draft on ^C', async () => {
+    expect((await new TuiDriver(['log 5', 'nodes']).type(CTRL_R, 'lo', ENTER)).executed).to.deep.equal(['log 5']);
+    expect((await new TuiDriver(['log 5']).type('x', CTRL_R, 'lo', CTRL_C)).line).to.equal('x');
+  });
+});
+
+describe('help and scrolling keys', () => {
+  it('opens help on ? only if the input line is empty, and closes it on q', async () => {
+    const tui = await new TuiDriver().type('?');
+    expect(tui.state.help).to.equal(true);
+    expect((await tui.type('x', 'q')).state.help).to.equal(false);
+    expect((await tui.type('a?')).line).to.equal('a?');
+  });
+
+  it('scrolls by pages within bounds, and returns to the bottom when a command is entered', async () => {
+    const tui = await new TuiDriver().type('\u001b[5~', '\u001b[5~', '\u001b[5~');
+    expect(tui.state.scroll).to.equal(25);
+    expect((await tui.type('\u001b[6~')).state.scroll).to.equal(15);
+    expect((await tui.type(`log${ENTER}`)).state.scroll).to.equal(0);
+  });
+});

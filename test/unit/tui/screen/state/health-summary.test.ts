@@ -1,0 +1,85 @@
+/** Tests that the one-line health summary is accurate at each stage of a failure, and suggests a remedy. */
+import { expect } from 'chai';
+import type { Fault } from '../../../../../protocol/schema/node-state.js';
+import { summarizeHealth } from '../../../../../tui/screen/state/health-summary.js';
+import { downEvent, groupState, leaderState, statusEvent, upEvent } from '../../../../support/tui/fake-cluster.js';
+import { HeadlessScreen, healthyScreen } from '../../../../support/tui/headless-screen.js';
+
+/** Formats the health summary as the screen shows it. */
+function formatSummary(screen: HeadlessScreen): string {
+  const { label, texts, command } = summarizeHealth(screen.state);
+  return `${label}${texts[0]}${command === '' ? '' : `: ${command}`}`;
+}
+
+const localCluster = () => healthyScreen().setProcesses(['n1'], ['n2'], ['n3']);
+
+describe('cluster health summary', () => {
+  it('tracks each stage of a node failure', () => {
+    const screen = localCluster();
+    expect(formatSummary(screen)).to.equal('AVAILABLE, any one node can fail');
+    screen.setProcesses(['n1', 'killed'], ['n2'], ['n3']);
+    expect(formatSummary(screen)).to.equal('ELECTING new leaders for 2 of 2 groups');
+    screen.observe(statusEvent('n2', { c: leaderState('n2', { term: 4 }), s0: leaderState('n2', { term: 8 }) }));
+    expect(formatSummary(screen)).to.equal('AVAILABLE, but one more failure stops it: start n1');
+    screen.setProcesses(['n1', 'killed'], ['n2'], ['n3', 'paused']);
+    expect(formatSummary(screen)).to.equal('UNAVAILABLE without n1 and n3: start n1');
+  });
+
+  it('tolerates a brief leadership transfer, but reports an election after a second without a leader', () => {
+    const leaderless = groupState({ term: 8, leader: '' });
+    const screen = localCluster().observe(
+      ...['n1', 'n2', 'n3'].map((id) => statusEvent(id, { c: groupState({ term: 3 }), s0: leaderless })),
+    );
+    screen.observe(statusEvent('n1', { c: leaderState('n1', { term: 3 }), s0: leaderless }));
+    expect(formatSummary(screen)).to.equal('AVAILABLE, any one node can fail');
+    expect(formatSummary(screen.advance(1000))).to.equal('ELECTING new leaders for 1 of 2 groups');
+  });
+
+  it('reports the stages of cluster startup', () => {
+    const screen = new HeadlessScreen();
+    expect(formatSummary(screen)).to.equal('CONNECTING');
+    expect(formatSummary(screen.setProcesses(['n1', 'starting'], ['n2', 'starting']))).to.equal('STARTING');
+    const leaderless = groupState({ leader: '', term: 1 });
+    screen.setProcesses(['n1'], ['n2']).observe(upEvent('n1'), statusEvent('n1', { c: leaderless, s0: leaderless }));
+    screen.observe(upEvent('n2'), statusEvent('n2', { c: leaderless, s0: leaderless }));
+    expect(formatSummary(screen)).to.equal('STARTING: electing leaders');
+  });
+
+  it('reports a node that is isolated from its peers, even though the TUI can reach it', () => {
+    const screen = localCluster().observe(
+      statusEvent('n3', { c: groupState({ term: 3, leader: '', commit: 17 }), s0: groupState({ leader: '' }) }),
+    );
+    screen.advance(2000);
+    expect(formatSummary(screen)).to.equal('AVAILABLE, but one more failure stops it while n3 is missing');
+  });
+
+  it('reports an injected fault', () => {
+    const fault: Fault = { fault: 'fill', peer: null, way: null, ms: null, percent: null };
+    const screen = localCluster().observe({ kind: 'status', node: 'n2', whole: false, state: { faults: [fault] } });
+    expect(formatSummary(screen)).to.equal('AVAILABLE, but faults are injected on n2: heal');
+  });
+
+  it('reports the certificate that expires first', () => {
+    const certificateExpiry = (node: string, day: number) =>
+      ({ kind: 'status', node, whole: false, state: { certificate_ends: Date.UTC(2027, 0, day) } }) as const;
+    const screen = localCluster().observe(certificateExpiry('n1', 3), certificateExpiry('n2', 2));
+    expect(formatSummary(screen)).to.equal('AVAILABLE, but the certificate of n2 expires on 2027-01-02');
+  });
+
+  it('does not warn about a node that only the TUI cannot reach', () => {
+    const members = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '', connected: true, leaving: false }));
+    const screen = healthyScreen().observe({
+      kind: 'status',
+      node: 'n1',
+      whole: false,
+      state: { members, responsive: ['n2', 'n3'] },
+    });
+    expect(formatSummary(screen.observe(downEvent('n3', 'ETIMEDOUT')))).to.equal('AVAILABLE, any one node can fail');
+  });
+
+  it('reports the connection error if no node responds', () => {
+    const screen = healthyScreen();
+    for (const id of ['n1', 'n2', 'n3']) screen.observe(downEvent(id, 'ECONNREFUSED'));
+    expect(formatSummary(screen)).to.equal('NO RESPONSE from any node: ECONNREFUSED');
+  });
+});

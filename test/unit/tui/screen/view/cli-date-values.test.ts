@@ -1,0 +1,48 @@
+import { expect } from 'chai';
+import { decodePlainBody } from '../../../../../protocol/encoding/body-value.js';
+import { encodeValue } from '../../../../../protocol/encoding/user-value.js';
+import { formatEncoded as logText } from '../../../../../protocol/schema/services/command-format.js';
+import type { Reply } from '../../../../../tui/commands/runtime/reply.js';
+import { renderJson, renderText } from '../../../../../tui/line-mode/render.js';
+import { decodeEntry, encodeEntry } from '../../../../../tui/screen/recording/action-codec.js';
+import type { OutputEntry } from '../../../../../tui/screen/state/screen-state.js';
+import { isTable } from '../../../../../tui/screen/view/table.js';
+import { formatCellValue } from '../../../../../tui/screen/view/value-row.js';
+import { findDifference } from '../../../../../tui/tools/batch/expectation.js';
+
+const ISO = '1969-07-20T20:17:40.500Z';
+const body = encodeValue({ at: new Date(ISO) });
+const replyOf = (result: unknown) => ({ command: 'dequeue', ok: true, result, error: null }) as Reply;
+const reply = replyOf(decodePlainBody(body));
+
+describe('a Date value in the CLI and TUI', () => {
+  it('is printed as {"$date"} in plain output, in --json output and in log entries', () => {
+    const text = `{"at":{"$date":"${ISO}"}}`;
+    expect([renderText(reply, 'dequeue'), logText(body)]).to.deep.equal([text, text]);
+    expect(renderJson(reply)).to.contain(`"result":${text}`);
+  });
+
+  it('is shown as an unquoted ISO 8601 time in the TUI', () => {
+    expect(formatCellValue(reply.result)).to.equal(`{at: ${ISO}}`);
+    expect(isTable([new Date(ISO)])).to.equal(false);
+  });
+
+  it('is restored as a Date when a recording is replayed, unlike an object that merely has the key $date', () => {
+    const result = [new Date(ISO), { $date: 'tomorrow' }];
+    const recorded = JSON.stringify(encodeEntry({ form: 'done', reply: replyOf(result) } as OutputEntry));
+    expect(decodeEntry(JSON.parse(recorded))).to.have.deep.nested.property('reply.result', result);
+  });
+
+  it('is compared by its time in the expectations of a batch file', () => {
+    expect(findDifference({ equals: { at: { $date: ISO } } }, reply)).to.equal(null);
+    expect(findDifference({ equals: { at: {} } }, reply)).not.to.equal(null);
+  });
+});
+
+describe('a BigInt or Map that a client in another language stored in a key', () => {
+  it('is shown with its contents', () => {
+    const value = new Map([[1, 2n ** 60n]]);
+    expect(renderText(replyOf(value), null)).to.equal('{"$map":[[1,{"$bigint":"1152921504606846976"}]]}');
+    expect(formatCellValue(value)).to.equal('{"$map": [[1, 1152921504606846976]]}');
+  });
+});

@@ -1,0 +1,67 @@
+/** Tests how the owner of a port that a node needs is identified and described to the user. */
+import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
+import { expect } from 'chai';
+import { describePortOwner, findPortOwner, type PortOwner } from '../../../../tui/supervisor/port-owner.js';
+import { frameMessage } from '../../../support/processes/raw-client.js';
+import { welcome } from '../../../support/protocol/handshake-messages.js';
+
+const MODULE_URL = new URL('../../../../tui/supervisor/port-owner.js', import.meta.url).href;
+
+/**
+ * A script that listens on a port and prints whether it is identified as the owner, on the platform in its argument.
+ */
+const LISTENER_SCRIPT = `
+  Object.defineProperty(process, 'platform', { value: process.argv[1] });
+  const { portOwner } = await import('${MODULE_URL}');
+  const server = require('node:net').createServer((socket) => socket.destroy()).listen(0, '127.0.0.1', async () => {
+    console.log(process.pid === (await portOwner('127.0.0.1:' + server.address().port)).pid);
+    process.exit();
+  });`;
+
+describe('identifying the owner of a port', () => {
+  const other: PortOwner = {
+    address: '127.0.0.1:7101',
+    pid: 7,
+    command: 'python3 -m http.server',
+    cluster: null,
+    data: null,
+  };
+
+  it('reports the cluster name and the process ID of a listening node', async () => {
+    const server = createServer((socket) => {
+      socket.on('data', () => socket.write(frameMessage(welcome({ cluster: 'shop#1' }))));
+      socket.on('error', () => {});
+    }).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    expect(await findPortOwner(address)).to.deep.include({ address, cluster: 'shop#1', pid: process.pid, data: null });
+    server.close();
+  });
+
+  it('finds the owning process on Linux and on macOS', function () {
+    try {
+      execFileSync('lsof', ['-v'], { stdio: 'ignore' });
+    } catch {
+      // Skips the test without `lsof`, which is always installed on macOS.
+      this.skip();
+    }
+    for (const platform of ['linux', 'darwin'])
+      expect(
+        execFileSync(process.execPath, ['-e', `(async () => {${LISTENER_SCRIPT}})()`, platform], { encoding: 'utf8' }),
+      ).to.equal('true\n');
+  });
+
+  it('describes the owner, with the command to connect if it is another cluster', () => {
+    expect(describePortOwner({ ...other, command: null, pid: null })).to.equal('another process.');
+    expect(describePortOwner(other)).to.equal('"python3 -m http.server" (pid 7).');
+    expect(describePortOwner({ ...other, cluster: 'shop#1' })).to.equal(
+      'another cluster, shop. Connect to it with `concord --connect 127.0.0.1:7101`.',
+    );
+    expect(describePortOwner({ ...other, cluster: 'shop#1', data: "/home/ada/it's/data" })).to.equal(
+      "another cluster, shop, with data in /home/ada/it's/data. " +
+        "Open it with `concord --data '/home/ada/it'\\''s/data'`, or stop it with `concord down --data '/home/ada/it'\\''s/data'`.",
+    );
+  });
+});

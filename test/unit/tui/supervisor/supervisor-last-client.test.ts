@@ -1,0 +1,65 @@
+/** Tests that the supervisor notifies each attached CLI of whether the nodes stop when that CLI exits. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { connectToSupervisor } from '../../../../tui/supervisor/supervisor-client.js';
+import { SupervisorServer } from '../../../../tui/supervisor/supervisor-server.js';
+import type { AttachedSupervisor } from '../../../../tui/supervisor/types.js';
+
+describe('last CLI attached to a supervisor', () => {
+  const directory = mkdtempSync(join(tmpdir(), 'concord-last-'));
+  const path = join(directory, 'socket');
+  let isStaying = false;
+  const control = async () => {
+    throw new Error('there are no nodes');
+  };
+  const host = { cluster: 'local', nodes: () => [], control, add: control, forget: control };
+  const terminals = new SupervisorServer(
+    {
+      ...host,
+      keepNodesRunning: () => {
+        isStaying = true;
+      },
+      shouldKeepNodesRunning: () => isStaying,
+    },
+    () => false,
+  );
+  before(() => terminals.listen(path));
+  after(() => {
+    terminals.stopAccepting();
+    terminals.closeConnections();
+    rmSync(directory, { recursive: true });
+  });
+
+  async function attach(stay = false): Promise<AttachedSupervisor> {
+    const supervisor = await connectToSupervisor(path, stay);
+    if (supervisor === null) throw new Error('no supervisor is listening');
+    return supervisor;
+  }
+
+  /** Resolves once the supervisor reports the given value of `last`. */
+  function waitForLast(supervisor: AttachedSupervisor, last: boolean): Promise<void> {
+    return new Promise((resolve) => {
+      const check = () => {
+        if (supervisor.isLastAttached === last) resolve();
+      };
+      supervisor.watch(check);
+      check();
+    });
+  }
+
+  it('tracks whether it is the last CLI as others attach and detach', async () => {
+    const first = await attach();
+    expect(first.isLastAttached).to.equal(true);
+    const second = await attach();
+    expect(second.isLastAttached).to.equal(false);
+    await waitForLast(first, false);
+    await second.detach();
+    await waitForLast(first, true);
+    const up = await attach(true);
+    await up.detach();
+    await waitForLast(first, false);
+    await first.detach();
+  });
+});

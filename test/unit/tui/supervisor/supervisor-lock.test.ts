@@ -1,0 +1,91 @@
+/** Tests how the CLI detects the supervisor of a data directory, also across containers and directory renames. */
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import {
+  acquireSupervisorLock,
+  findUsableHolder,
+  hasDeadSupervisor,
+  supervisorArgs,
+} from '../../../../tui/supervisor/supervisor-lock.js';
+import { expectRejection } from '../../../support/processes/local-cluster.js';
+
+const LOCK_MODULE_URL = new URL('../../../../tui/supervisor/supervisor-lock.js', import.meta.url).href;
+
+/** Script of a stub supervisor that only locks the directory in its last argument. */
+const SUPERVISOR_SCRIPT = `
+  const { takeLock } = await import('${LOCK_MODULE_URL}');
+  console.log(await takeLock(process.argv.at(-1), '/socket'));
+  setInterval(() => {}, 1000);
+`;
+
+const UNSHARE_COMMAND = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount-proc'];
+
+describe('supervisor lock on a data directory', () => {
+  let home: string;
+  let directory: string;
+  let supervisor: ChildProcess;
+
+  async function start(...prefix: string[]): Promise<void> {
+    const [program = '', ...args] = [...prefix, process.execPath, '--input-type=module', '-e', SUPERVISOR_SCRIPT, '--'];
+    supervisor = spawn(program, [...args, ...supervisorArgs(directory)], { stdio: ['ignore', 'pipe', 'inherit'] });
+    expect(String(await once(supervisor.stdout as NodeJS.ReadableStream, 'data'))).to.equal('true\n');
+  }
+
+  async function kill(): Promise<void> {
+    supervisor.kill('SIGKILL');
+    await once(supervisor, 'close');
+  }
+
+  beforeEach(() => {
+    home = mkdtempSync(join(tmpdir(), 'keeper-lock-'));
+    directory = join(home, 'data');
+    mkdirSync(directory);
+  });
+
+  afterEach(async () => {
+    if (supervisor.signalCode === null) await kill();
+    rmSync(home, { recursive: true });
+  });
+
+  it('identifies the supervisor until it dies, and rejects access through another path to the directory', async () => {
+    await start();
+    expect(await findUsableHolder(directory)).to.deep.include({ pid: supervisor.pid, socket: '/socket' });
+    expect(await acquireSupervisorLock(directory, '/other')).to.equal(false);
+    const renamed = join(home, 'renamed');
+    renameSync(directory, renamed);
+    const { message } = await expectRejection(findUsableHolder(renamed), 'START_FAILED');
+    expect(message).to.contain(`${renamed} is in use`).and.contain(`another path, ${directory}`);
+    expect(await hasDeadSupervisor(renamed)).to.equal(false);
+    await kill();
+    expect(await findUsableHolder(renamed)).to.equal(null);
+    expect(await hasDeadSupervisor(renamed)).to.equal(true);
+  });
+
+  it("reuses the previous supervisor's lock file, so that locking works on a full disk", async () => {
+    await start();
+    const { ino } = statSync(join(directory, 'keeper.1.lock'));
+    await kill();
+    await start();
+    expect(statSync(join(directory, 'keeper.2.lock')).ino).to.equal(ino);
+    expect(await findUsableHolder(directory)).to.include({ pid: supervisor.pid });
+  });
+
+  it('stays in effect if the supervisor runs in another container', async function () {
+    try {
+      execFileSync(UNSHARE_COMMAND[0] ?? '', [...UNSHARE_COMMAND.slice(1), 'true'], { stdio: 'ignore' });
+    } catch {
+      // `unshare` requires Linux and root.
+      this.skip();
+    }
+    await start(...UNSHARE_COMMAND);
+    const { message } = await expectRejection(findUsableHolder(directory), 'START_FAILED');
+    expect(message).to.contain(`${directory} is in use`).and.contain('another container').and.contain('--data');
+    expect(await acquireSupervisorLock(directory, '/other')).to.equal(false);
+    await kill();
+    expect(await findUsableHolder(directory)).to.equal(null);
+  });
+});

@@ -1,0 +1,83 @@
+/** Tests the lock workload of `concord bench`: how locks are shared, and how the handover between holders is timed. */
+import { expect } from 'chai';
+import type { Cluster } from '../../../../../protocol/client/types.js';
+import { LockWorkload } from '../../../../../tui/tools/bench/load/lock-load.js';
+
+/** A fake cluster whose lock grants and releases complete only when the test triggers them. */
+class FakeLocks {
+  /** Lock names, in the order in which they were requested. */
+  readonly requestedNames: string[] = [];
+  readonly #pendingGrants: (() => void)[] = [];
+  readonly #pendingReleases: (() => void)[] = [];
+
+  /** The subset of `Cluster` that the workload uses. */
+  get cluster(): Cluster {
+    const defer = (pending: (() => void)[], value?: unknown) =>
+      new Promise((resolve) => pending.push(() => resolve(value)));
+    const acquire = (name: string) => {
+      this.requestedNames.push(name);
+      return defer(this.#pendingGrants, { release: () => defer(this.#pendingReleases) });
+    };
+    return { lock: (name: string) => ({ acquire: () => acquire(name) }) } as unknown as Cluster;
+  }
+
+  /** Grants the oldest pending lock request. */
+  grant(): Promise<void> {
+    return this.#completeOldest(this.#pendingGrants);
+  }
+
+  /** Completes the oldest pending release. */
+  release(): Promise<void> {
+    return this.#completeOldest(this.#pendingReleases);
+  }
+
+  async #completeOldest(pending: (() => void)[]): Promise<void> {
+    pending.shift()?.();
+    for (let i = 0; i < 10; i++) await Promise.resolve();
+  }
+}
+
+describe('the lock benchmark workload', () => {
+  it('gives each pipeline slot its own lock, or distributes the shared locks among the slots', async () => {
+    const countLocks = (shared: number) => {
+      const locks = new FakeLocks();
+      for (const call of new LockWorkload([locks.cluster], shared).createCalls(6)) void call();
+      return new Set(locks.requestedNames).size;
+    };
+    expect([countLocks(0), countLocks(4), countLocks(1)]).to.deep.equal([6, 4, 1]);
+  });
+
+  it('times a handover from the start of a release to the next grant, only while measuring', async () => {
+    const locks = new FakeLocks();
+    let now = 0;
+    const load = new LockWorkload([locks.cluster], 1, () => now);
+    const slots = load.createCalls(4);
+    for (const call of slots) void call();
+    load.setRecording(true);
+    await locks.grant();
+    expect(load.handOvers?.count, 'the first holder has no predecessor').to.equal(0);
+    now = 3;
+    await locks.grant();
+    await locks.release();
+    expect([load.handOvers?.count, load.handOvers?.max_ms]).to.deep.equal([1, 3]);
+    now = 4;
+    await locks.grant();
+    expect(load.handOvers?.count).to.equal(2);
+    expect(load.handOvers?.quantile(0), 'the completion of an earlier release does not affect the timing').to.be.within(
+      1,
+      1.02,
+    );
+    await locks.release();
+    await locks.release();
+    await locks.grant();
+    expect(load.handOvers?.count, 'the lock was free in between').to.equal(2);
+    load.setRecording(false);
+    void slots[0]?.();
+    await locks.grant();
+    expect(load.handOvers?.count).to.equal(2);
+  });
+
+  it('records no handovers if no lock is shared', () => {
+    expect(new LockWorkload([], 0).handOvers).to.equal(null);
+  });
+});

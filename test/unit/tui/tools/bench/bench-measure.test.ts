@@ -1,0 +1,136 @@
+/** Tests how `concord bench` measures a workload: which calls count, split intervals, and interrupts. */
+import { expect } from 'chai';
+import { ConcordError } from '../../../../../protocol/errors.js';
+import { type MonitoredCluster, measureWorkload } from '../../../../../tui/tools/bench/measurement/measure.js';
+import type { Workload } from '../../../../../tui/tools/bench/measurement/workload.js';
+
+const FAKE_TARGET: MonitoredCluster = {
+  cluster: {
+    members: [],
+    admin: () => Promise.reject(new ConcordError('UNREACHABLE')),
+    leaderOf: () => 'n1',
+  },
+  pids: new Map(),
+};
+
+/** A workload that uses no cluster and counts the calls that it receives. */
+class FakeWorkload implements Workload {
+  readonly group = 's0';
+  readonly handOvers = null;
+  calls_max = Number.POSITIVE_INFINITY;
+  failures = 0;
+  checkCount = 0;
+  cleanupCount = 0;
+  callCount = 0;
+  shouldFail = false;
+  #actionAtCall = Number.POSITIVE_INFINITY;
+  #action = () => {};
+
+  createCalls() {
+    return [
+      () => {
+        if (++this.callCount === this.#actionAtCall) this.#action();
+        if (this.shouldFail) return Promise.reject(new ConcordError('TIMEOUT'));
+        return new Promise((resolve) => setTimeout(resolve, 1));
+      },
+    ];
+  }
+
+  setRecording(): void {}
+
+  /** Runs `action` during the nth call from now, where n is `calls`. */
+  runAfterCalls(calls: number, action: () => void): void {
+    this.#actionAtCall = this.callCount + calls;
+    this.#action = action;
+  }
+
+  async prepare(): Promise<void> {}
+  async cleanUp(): Promise<void> {}
+
+  recordFailures(calls: number): void {
+    this.failures += calls;
+  }
+
+  async check(): Promise<void> {
+    this.checkCount++;
+  }
+
+  async drain(): Promise<void> {
+    this.cleanupCount++;
+  }
+}
+
+const MEASURE_OPTIONS = { depth: 4, seconds: 0.2 };
+const NEVER_ABORTED = new AbortController().signal;
+
+describe('benchmark measurement', () => {
+  it('excludes responses from before and after the measured interval', async () => {
+    const workload = new FakeWorkload();
+    const { latencies, usage, failures, interrupted, leader } = await measureWorkload(
+      FAKE_TARGET,
+      workload,
+      MEASURE_OPTIONS,
+      NEVER_ABORTED,
+    );
+    expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.callCount);
+    expect(usage.ms).to.be.at.least(MEASURE_OPTIONS.seconds * 1000 - 1);
+    expect([failures.size, interrupted, leader]).to.deep.equal([0, false, 'n1']);
+    expect([workload.failures, workload.checkCount]).to.deep.equal([0, 1]);
+  });
+
+  it('frees capacity and resumes until the full duration has been measured', async () => {
+    const workload = new FakeWorkload();
+    workload.calls_max = 500;
+    const { latencies, usage } = await measureWorkload(FAKE_TARGET, workload, MEASURE_OPTIONS, NEVER_ABORTED);
+    expect(usage.ms).to.be.at.least(MEASURE_OPTIONS.seconds * 1000 - 1);
+    expect(workload.cleanupCount).to.be.greaterThan(1);
+    expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.callCount);
+  });
+
+  it('returns partial results when interrupted', async () => {
+    const workload = new FakeWorkload();
+    const interruption = new AbortController();
+    let adminRequests = 0;
+    const cluster: MonitoredCluster['cluster'] = {
+      ...FAKE_TARGET.cluster,
+      members: [{ id: 'n1', address: 'a:1', connected: true }],
+      admin() {
+        // Each sample makes two admin requests, and the second sample starts the measured interval.
+        if (++adminRequests === 4) workload.runAfterCalls(100, () => interruption.abort());
+        return Promise.reject(new ConcordError('UNREACHABLE'));
+      },
+    };
+    const options = { depth: 4, seconds: 3600 };
+    const { latencies, interrupted } = await measureWorkload(
+      { ...FAKE_TARGET, cluster },
+      workload,
+      options,
+      interruption.signal,
+    );
+    expect(latencies.count).to.be.greaterThan(0);
+    expect(interrupted).to.equal(true);
+  });
+
+  it('fails with CANCELLED if interrupted before the measured interval starts', async () => {
+    const interruption = new AbortController();
+    interruption.abort();
+    const error = await measureWorkload(FAKE_TARGET, new FakeWorkload(), MEASURE_OPTIONS, interruption.signal).catch(
+      (caught) => caught,
+    );
+    expect(error).to.have.property('code', 'CANCELLED');
+  });
+
+  it('aborts a workload in which every call fails, and reports the error codes', async () => {
+    const workload = new FakeWorkload();
+    workload.shouldFail = true;
+    const { latencies, failures } = await measureWorkload(
+      FAKE_TARGET,
+      workload,
+      { depth: 64, seconds: 3600 },
+      NEVER_ABORTED,
+    );
+    expect(latencies.count).to.equal(0);
+    expect(failures.get('TIMEOUT')).to.equal(workload.callCount);
+    expect(workload.failures).to.equal(workload.callCount);
+  });
+});

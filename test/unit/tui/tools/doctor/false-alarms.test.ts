@@ -1,0 +1,165 @@
+/** Tests that `health` reports only lasting problems, and that `doctor` gives no harmful advice. */
+import { expect } from 'chai';
+import { ConcordError } from '../../../../../protocol/errors.js';
+import type { GroupState, LinkFailure, NodeState } from '../../../../../protocol/schema/node-state.js';
+import { readOwnNode } from '../../../../../tui/config/own-node.js';
+import type { ClusterStatus } from '../../../../../tui/health/cluster-status.js';
+import { diagnoseCluster } from '../../../../../tui/tools/doctor/findings.js';
+import { unreachableFinding, withOwnProcess } from '../../../../../tui/tools/doctor/own-process.js';
+import {
+  createContext,
+  FakeCluster,
+  groupState,
+  nodeState,
+  type RecordedRequest,
+  runForResult,
+  runLine,
+} from '../../../../support/tui/command-fakes.js';
+
+const IDS = ['n1', 'n2', 'n3'];
+const HEALTHY = { healthy: true, problems: [] };
+
+/** `stateOf` gets the zero-based number of the status request to that node, and returns null for no response. */
+function contextWith(stateOf: (id: string, round: number) => Partial<NodeState> | null) {
+  const rounds = new Map<string, number>();
+  const status = ({ options }: RecordedRequest) => {
+    const id = options?.node ?? '';
+    const round = rounds.get(id) ?? 0;
+    rounds.set(id, round + 1);
+    const state = stateOf(id, round);
+    return state === null ? new ConcordError('UNREACHABLE') : nodeState(id, state);
+  };
+  return createContext(new FakeCluster({ status }));
+}
+
+const steadyGroup = (id: string, overrides: Partial<GroupState> = {}) =>
+  groupState({ role: id === 'n1' ? 'leader' : 'follower', ...overrides });
+/** The state just after a leadership transfer: the other voters do not know the new leader yet. */
+const transferringGroup = (id: string) => steadyGroup(id, { leader: id === 'n1' ? 'n1' : '', since_ms: 2 });
+
+describe('health command', () => {
+  it('ignores leadership transfers, even if every status poll catches one', async () => {
+    const context = contextWith((id, round) => ({
+      groups: {
+        c: (round % 2 ? steadyGroup : transferringGroup)(id),
+        s0: (round % 2 ? transferringGroup : steadyGroup)(id),
+      },
+    }));
+    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY);
+  });
+
+  it('waits for a restarted node to connect', async () => {
+    const members = IDS.map((id) => ({ id, address: '', connected: id === 'n3', leaving: false }));
+    const context = contextWith((id, round) => (id === 'n3' && round === 0 ? { members, started_ms: 50 } : {}));
+    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY);
+  });
+
+  it('ignores a new replica that has no leader yet and installs a snapshot', async () => {
+    const voters = ['n1', 'n2'];
+    const added = groupState({ role: 'learner', leader: '', installing: true });
+    const context = contextWith((id) => ({
+      groups: { c: steadyGroup(id), s0: id === 'n3' ? added : steadyGroup(id, { voters }) },
+    }));
+    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY);
+  });
+
+  for (const [role, unresponsive] of [
+    ['follower', 'n3'],
+    ['leader', 'n1'],
+  ])
+    it(`counts a ${role} as up if only the client cannot reach it`, async () => {
+      const context = contextWith((id) =>
+        id === unresponsive ? null : { responsive: id === 'n1' ? ['n2', 'n3'] : [] },
+      );
+      const { result: health, notes } = await runLine(context, 'health');
+      expect(health).to.deep.equal(HEALTHY);
+      expect(notes?.[0]).to.contain(`${unresponsive} is up, but this client cannot reach it`);
+    });
+
+  it('reports a node that hung just before the status poll, although its connections are open', async () => {
+    const context = contextWith((id, round) => (id === 'n3' ? null : { responsive: round === 0 ? IDS : ['n2'] }));
+    expect(await runForResult(context, 'health')).to.have.nested.property('problems[0]', 'n3 is down');
+  });
+
+  it('reports a lost quorum after a single status poll', async () => {
+    const context = contextWith((id, round) => {
+      expect(round).to.equal(0);
+      return id === 'n2' ? { groups: { c: transferringGroup(id), s0: transferringGroup(id) } } : null;
+    });
+    expect(JSON.stringify(await runForResult(context, 'health'))).to.contain('no majority');
+  });
+});
+
+describe('advice from `concord doctor`', () => {
+  function clusterStatusWithout(unresponsive: readonly string[], cause: LinkFailure['cause']): ClusterStatus {
+    const unreachable = { cause, address: 'host:1', message: 'details' };
+    const members = IDS.map((id) => ({
+      ...{ id, address: '', leaving: false, connected: !unresponsive.includes(id) },
+      ...(unresponsive.includes(id) && { unreachable }),
+    }));
+    return {
+      cluster: 'test',
+      groups: ['c'],
+      members: IDS.map((id) => {
+        const state = unresponsive.includes(id) ? null : nodeState(id, { members });
+        return { id, address: '', condition: state === null ? 'down' : 'up', reason: '', state };
+      }),
+    };
+  }
+  const findingsText = (clusterStatus: ClusterStatus) => JSON.stringify(diagnoseCluster(clusterStatus, new Map()));
+  const node = readOwnNode('', { CONCORD_NODE_ID: 'n3', CONCORD_NODE_LISTEN: '127.0.0.1:1' });
+
+  for (const cause of ['dns', 'timeout', 'certificate', 'network'] as const)
+    it(`shows the connection failure cause "${cause}", and advises neither starting nor removing the peer`, () => {
+      for (const unresponsive of [['n3'], ['n2', 'n3']]) {
+        const text = findingsText(clusterStatusWithout(unresponsive, cause));
+        expect(text.toLowerCase()).to.contain(`cannot connect to host:1 (${cause}: details)`);
+        expect(text).not.to.match(/\bstart\b|remove/i);
+      }
+    });
+
+  it('mentions removal only for a stopped node, and only while there is a quorum', () => {
+    expect(findingsText(clusterStatusWithout(['n3'], 'refused'))).to.contain('remove n3 --force');
+    expect(findingsText(clusterStatusWithout(['n2', 'n3'], 'refused')))
+      .to.contain('concord-node recover')
+      .and.not.contain('remove');
+  });
+
+  it('reports unknown availability, and advises no removal, if a Raft group could not be checked', () => {
+    const clusterStatus = clusterStatusWithout(['n3'], 'refused');
+    const members = clusterStatus.members.map((member) =>
+      member.id === 'n2' ? { ...member, state: null, condition: 'unreachable', isUpViaPeers: true as const } : member,
+    );
+    expect(findingsText({ ...clusterStatus, groups: ['c', 's9'], members }))
+      .to.contain('s9: availability is unknown')
+      .and.not.contain('--force');
+  });
+
+  it('names a missing data directory if no node responds', () => {
+    const own = { node: { ...node, data: '/srv/n3' }, isRunning: false, lacksData: true };
+    expect(unreachableFinding('no answer', own).mend).to.contain('/srv/n3');
+  });
+
+  it('mentions systemd commands only on a machine with systemd', () => {
+    const own = { node, isRunning: false, lacksData: false };
+    expect(unreachableFinding('no answer', own).mend).not.to.match(/systemctl|journalctl/);
+    expect(unreachableFinding('no answer', { ...own, hasSystemd: true }).mend).to.contain('systemctl');
+  });
+
+  it('does not mention recovery if certificates are the cause', () => {
+    expect(findingsText(clusterStatusWithout(['n2', 'n3'], 'certificate'))).not.to.contain('recover');
+  });
+
+  it('advises starting the local node only if it has data and is not running', () => {
+    const adviceIf = (isRunning: boolean, lacksData: boolean) =>
+      findingsText(withOwnProcess(clusterStatusWithout(['n3'], 'refused'), { node, isRunning, lacksData }));
+    expect(adviceIf(false, false)).to.contain('then start the node');
+    expect(adviceIf(true, false)).not.to.match(/\bstart\b|remove/i);
+    expect(adviceIf(false, true))
+      .to.contain('does not have its data')
+      .and.not.match(/\bstart\b/i);
+    expect(unreachableFinding('no answer', { node, isRunning: true, lacksData: false }).mend).not.to.match(
+      /\bstart\b/i,
+    );
+  });
+});
