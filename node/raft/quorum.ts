@@ -12,8 +12,8 @@ export function tallyVotes(configuration: Configuration, voteOf: (id: NodeId) =>
 }
 
 /** Returns the highest value that a quorum of voters has reached, such as a log index or a heartbeat round. */
-export function quorumValue(configuration: Configuration, valueOf: (id: NodeId) => number): number {
-  return Math.min(majorityValue(configuration.voters, valueOf), majorityValue(configuration.outgoing, valueOf));
+export function quorumValue(configuration: Configuration, getValue: (id: NodeId) => number): number {
+  return Math.min(majorityValue(configuration.voters, getValue), majorityValue(configuration.outgoing, getValue));
 }
 
 export function isQuorum(configuration: Configuration, has: (id: NodeId) => boolean): boolean {
@@ -44,12 +44,12 @@ function tallyVoterSet(voters: readonly NodeId[], voteOf: (id: NodeId) => boolea
   return refused > voters.length - majority ? 'lost' : 'open';
 }
 
-function majorityValue(voters: readonly NodeId[], valueOf: (id: NodeId) => number): number {
+function majorityValue(voters: readonly NodeId[], getValue: (id: NodeId) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
   // Insertion sort, descending. This runs for every acknowledgement, and `sort` is slower for so few values.
   const values: number[] = [];
   for (const id of voters) {
-    const value = valueOf(id);
+    const value = getValue(id);
     let position = values.length;
     for (; position > 0 && (values[position - 1] as number) < value; position--)
       values[position] = values[position - 1] as number;

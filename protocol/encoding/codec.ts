@@ -19,7 +19,7 @@ interface LibraryEncoder {
   buffers: Buffer[] | undefined;
   start: number;
   offset: number;
-  libraryEncode(value: unknown): void;
+  write(value: unknown): void;
   read(): Buffer;
 }
 interface Codec extends TypedCodec {
@@ -65,7 +65,7 @@ function encodeWithLibrary(value: unknown): Buffer {
   encoder.start = 0;
   encoder.offset = 0;
   try {
-    encoder.libraryEncode(value);
+    encoder.write(value);
     return encoder.read();
   } catch (error) {
     // Discard the partial output, which would otherwise precede the next encoded value.

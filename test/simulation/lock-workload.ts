@@ -71,7 +71,11 @@ export class LockWorkload implements ClientWorkload {
   }
 
   async runWithLongTimeout(client: Cluster): Promise<void> {
-    await this.#useSingleLock(client, { timeout_ms: LONG_TIMEOUT_MS, wait_ms: LONG_TIMEOUT_MS, mustSucceed: true });
+    await this.#exerciseSingleLock(client, {
+      timeout_ms: LONG_TIMEOUT_MS,
+      wait_ms: LONG_TIMEOUT_MS,
+      mustSucceed: true,
+    });
   }
 
   onClientActivity(client: Cluster): void {
@@ -107,9 +111,9 @@ export class LockWorkload implements ClientWorkload {
   /** Acquires, uses and releases locks or permits, or revokes a lock. */
   #runLockAction(client: Cluster): Promise<void> {
     const roll = this.#dice.fraction();
-    if (roll < 0.5) return this.#useSingleLock(client, this.#drawSettings());
-    if (roll < 0.75) return this.#useLockContext(client);
-    if (roll < 0.95 || !this.#config.locks.hasRevocations) return this.#usePermits(client);
+    if (roll < 0.5) return this.#exerciseSingleLock(client, this.#drawSettings());
+    if (roll < 0.75) return this.#exerciseLockContext(client);
+    if (roll < 0.95 || !this.#config.locks.hasRevocations) return this.#exercisePermits(client);
     return this.#revoke(client);
   }
 
@@ -121,7 +125,7 @@ export class LockWorkload implements ClientWorkload {
   }
 
   /** Acquires one lock, uses it, possibly converts it, and releases it. */
-  async #useSingleLock(client: Cluster, settings: LockRequestSettings): Promise<void> {
+  async #exerciseSingleLock(client: Cluster, settings: LockRequestSettings): Promise<void> {
     const dice = this.#dice;
     const owner = this.#locks.createOwner(client, null);
     const { name, kind } = this.#pickLock();
@@ -131,13 +135,13 @@ export class LockWorkload implements ClientWorkload {
       code = await this.#locks.acquire(owner, [[name, mode]], settings);
     const [hold] = owner.holds;
     if (hold === undefined) return;
-    await this.#useHold(owner, hold);
+    await this.#exerciseHold(owner, hold);
     if (kind === 'mixed' && dice.happens(0.4)) await this.#convert(owner, hold);
     await this.#locks.releaseAll(owner, () => 0);
   }
 
   /** Acquires several locks for one owner, singly and together. After a deadlock, releases them all and retries. */
-  async #useLockContext(client: Cluster): Promise<void> {
+  async #exerciseLockContext(client: Cluster): Promise<void> {
     const dice = this.#dice;
     const context = client.lockContext();
     for (let attempt = 0; attempt < DEADLOCK_ATTEMPTS_MAX; attempt++) {
@@ -156,7 +160,7 @@ export class LockWorkload implements ClientWorkload {
     const roll = dice.fraction();
     const [hold] = owner.holds;
     if (hold !== undefined && roll < 0.25) {
-      await this.#useHold(owner, hold);
+      await this.#exerciseHold(owner, hold);
       return 'ok';
     }
     const mixed = owner.holds.find(({ handle }) => this.#kindOf(handle.name) === 'mixed');
@@ -188,7 +192,7 @@ export class LockWorkload implements ClientWorkload {
     return code;
   }
 
-  async #usePermits(client: Cluster): Promise<void> {
+  async #exercisePermits(client: Cluster): Promise<void> {
     const dice = this.#dice;
     if (!this.#hasSemaphore) {
       const timeout_ms = TIMEOUT_MS_MAX;
@@ -255,7 +259,7 @@ export class LockWorkload implements ClientWorkload {
   }
 
   /** Does the work that the lock protects: updates a fenced resource, or just holds the lock for a while. */
-  async #useHold(owner: LockOwner, hold: ClientHold): Promise<void> {
+  async #exerciseHold(owner: LockOwner, hold: ClientHold): Promise<void> {
     const dice = this.#dice;
     const { client } = owner;
     const { handle } = hold;

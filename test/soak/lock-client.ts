@@ -53,7 +53,7 @@ export class SoakLockClient {
     while (!this.#isStopped) {
       const id = `${cluster.clientId}.${++this.#ownerCount}`;
       const owner: SoakLockOwner = { id, context: cluster.lockContext(), held: [] };
-      if (await this.#acquireRandomLocks(owner)) await this.#useLocks(owner);
+      if (await this.#acquireRandomLocks(owner)) await this.#exerciseLocks(owner);
       await this.#releaseAll(owner);
       await sleep(random.percentChance(3) ? random.between(100, 500) : random.below(15));
     }
@@ -97,7 +97,7 @@ export class SoakLockClient {
     });
   }
 
-  async #useLocks(owner: SoakLockOwner): Promise<void> {
+  async #exerciseLocks(owner: SoakLockOwner): Promise<void> {
     const { random } = this.#config;
     if (!this.#observeLocks(owner)) return;
     const lock = random.pick(owner.held);
