@@ -5,13 +5,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { compile } from '../dist/node/runtime/code-cache.js';
 import { connect } from '../dist/protocol/client/index.js';
-import { freeAddresses } from '../dist/tui/supervisor/ports.js';
+import { findFreeAddresses } from '../dist/tui/supervisor/ports.js';
 
 const TIMEOUT_MS = 10_000;
 
 const [, , path] = process.argv;
 const directory = mkdtempSync(join(tmpdir(), 'concord-build-'));
-const [address] = await freeAddresses(1);
+const [address] = await findFreeAddresses(1);
 process.argv = [
   process.execPath,
   path,

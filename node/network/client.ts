@@ -78,7 +78,7 @@ export function observeResponse(client: Client, observe: (response: Message) => 
   };
   return new Proxy(client, {
     get(target, name) {
-      const member: unknown = name === 'answer' ? respond : Reflect.get(target, name);
+      const member: unknown = name === ('respond' satisfies keyof Client) ? respond : Reflect.get(target, name);
       // Bind methods to the connection, because its private fields are not accessible through the proxy.
       return typeof member === 'function' ? member.bind(target) : member;
     },

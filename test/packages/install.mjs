@@ -1,4 +1,4 @@
-// Runs the operators' install commands of node/operating.md on the last commit, with each supported major version of
+// Runs the install commands of node/docs/deployment.md on the last commit, with each supported major version of
 // npm, and starts a node from each result. It needs the npm registry and builds four times, so it is not in `npm test`.
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { freeAddresses } from '../../dist/tui/supervisor/ports.js';
+import { findFreeAddresses } from '../../dist/tui/supervisor/ports.js';
 
 const NPM_VERSIONS = ['10', '11'];
 const TIMEOUT_MS = 900_000;
@@ -33,7 +33,7 @@ const WAYS = {
 };
 
 async function exerciseNode(directory, env) {
-  const [address] = await freeAddresses(1);
+  const [address] = await findFreeAddresses(1);
   const [nodeProgram, concord] = ['concord-node', 'concord'].map((name) => join(env.npm_config_prefix, 'bin', name));
   const words = ['--id', 'n1', '--listen', address, '--peers', `n1=${address}`, '--data', 'data'];
   const node = spawn(nodeProgram, words, { cwd: directory, env, stdio: ['ignore', 'ignore', 'inherit'] });

@@ -16,7 +16,7 @@ const TOOLS = [
 const PACKAGES = ['concord', 'concord-client'];
 const TIMEOUT_MS = 180_000;
 
-/** Runs a job, a lock, a key and a file, and fails unless each result is right. It is valid JavaScript and TypeScript. */
+/** Exercises a job, a lock, a key and a file, and checks each result. It is valid JavaScript and TypeScript. */
 const USE = `
 async function use() {
   const nodes = await startTestCluster({ nodes: 1 });

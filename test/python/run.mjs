@@ -1,6 +1,6 @@
 /**
- * Runs client.py, the client that was written from the protocol guide and reference alone, against three real nodes. `npm run test:python`; not part
- * of `npm test`, which needs nothing but Node. The first argument names the folder of the compiled project, default dist.
+ * `npm run test:python`: runs client.py, which was written from the protocol specification alone, against three real
+ * nodes. It is not part of `npm test`, which needs only Node.js. The argument is the build directory (default: dist).
  */
 import { spawnSync } from 'node:child_process';
 import { resolve } from 'node:path';
@@ -21,14 +21,14 @@ let failed = true;
 try {
   await cluster.start();
   const leader = await cluster.leader('s0');
-  const led = cluster.node(leader).plan.listen;
-  const others = cluster.addresses.filter((address) => address !== led);
-  // First as it comes, then past nodes that do not lead and one that is down, with a new leader.
+  const leaderAddress = cluster.node(leader).plan.listen;
+  const others = cluster.addresses.filter((address) => address !== leaderAddress);
+  // The client must follow redirects from followers, and skip a node that is down.
   check('all nodes', run(...cluster.addresses), () => true);
-  check('a node that does not lead', run(...others), ({ redirects }) => redirects > 0);
+  check('only followers', run(...others), ({ redirects }) => redirects > 0);
   await cluster.kill(leader);
-  check('a node that is down', run(led, ...others), () => true);
-  check('a secret', await loggedIn(), () => true);
+  check('a node that is down', run(leaderAddress, ...others), () => true);
+  check('a secret', await runAuthenticated(), () => true);
   failed = false;
 } catch (error) {
   process.stderr.write(`${error.message}\n${cluster.tail()}\n`);
@@ -50,8 +50,8 @@ function runWith(env, addresses) {
   return { status, stdout, stderr };
 }
 
-/** Against nodes with a certificate, as a user who may use queues. */
-async function loggedIn() {
+/** Runs the client against a TLS cluster, as a user with write permission. */
+async function runAuthenticated() {
   const { CertifiedCluster } = await import(
     pathToFileURL(resolve(build, 'test/support/processes/certified-cluster.js')).href
   );
@@ -64,9 +64,9 @@ async function loggedIn() {
   }
 }
 
-function check(what, { status, stdout, stderr }, holds) {
-  if (status !== 0) throw new Error(`client.py with ${what} ended with ${status}: ${stdout}${stderr}`);
+function check(what, { status, stdout, stderr }, isExpected) {
+  if (status !== 0) throw new Error(`client.py with ${what} exited with ${status}: ${stdout}${stderr}`);
   const result = JSON.parse(stdout);
-  if (result.ok !== true || !holds(result)) throw new Error(`client.py with ${what} said ${stdout}`);
+  if (result.ok !== true || !isExpected(result)) throw new Error(`client.py with ${what} printed ${stdout}`);
   process.stdout.write(`client.py with ${what}: ${stdout}`);
 }

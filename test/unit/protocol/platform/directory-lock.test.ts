@@ -15,8 +15,8 @@ const LOCK_MODULE_URL = new URL('../../../../protocol/platform/directory-lock.js
  */
 const LOCKER_SCRIPT = `
   Object.defineProperty(process, 'platform', { value: process.argv[2] });
-  const { lockFolder } = await import('${LOCK_MODULE_URL}');
-  console.log(await lockFolder(process.argv[1], 'node').catch((error) => error.message));
+  const { lockDirectory } = await import('${LOCK_MODULE_URL}');
+  console.log(await lockDirectory(process.argv[1], 'node').catch((error) => error.message));
   setInterval(() => {}, 1000);
 `;
 
@@ -100,8 +100,8 @@ describe('directory lock', () => {
   });
 
   it('leaves a regular file instead of a socket on a normal exit, so that the directory can be copied', async () => {
-    const program = `const { lockFolder } = await import('${LOCK_MODULE_URL}');
-      console.log(await lockFolder(process.argv[1], 'node'));
+    const program = `const { lockDirectory } = await import('${LOCK_MODULE_URL}');
+      console.log(await lockDirectory(process.argv[1], 'node'));
       process.exit(0);`;
     const tryLock = (path: string) =>
       String(execFileSync(process.execPath, ['--input-type=module', '-e', program, path]));

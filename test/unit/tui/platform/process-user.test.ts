@@ -18,8 +18,8 @@ describe('user of the current process', () => {
       import.meta.resolve('../../../../tui/supervisor/socket-path.js'),
       import.meta.resolve('../../../../tui/supervisor/locate.js'),
     ];
-    const program = `const [{ socketPath }, { configFile, dataFolder }] = await Promise.all(${JSON.stringify(modules)}.map((url) => import(url)));
-      console.log(socketPath('/${'x'.repeat(100)}'), await dataFolder(configFile(null), null));`;
+    const program = `const [{ chooseSocketPath }, { resolveConfigFile, resolveDataDirectory }] = await Promise.all(${JSON.stringify(modules)}.map((url) => import(url)));
+      console.log(chooseSocketPath('/${'x'.repeat(100)}'), await resolveDataDirectory(resolveConfigFile(null), null));`;
     const { HOME: _, ...env } = process.env;
     const options = { uid, gid: uid, env: { ...env, TMPDIR: tmpdir() }, cwd: '/', encoding: 'utf8' } as const;
     const { stdout, stderr, error } = spawnSync(process.execPath, ['--input-type=module', '-e', program], options);

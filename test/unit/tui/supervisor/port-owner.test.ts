@@ -14,9 +14,9 @@ const MODULE_URL = new URL('../../../../tui/supervisor/port-owner.js', import.me
  */
 const LISTENER_SCRIPT = `
   Object.defineProperty(process, 'platform', { value: process.argv[1] });
-  const { portOwner } = await import('${MODULE_URL}');
+  const { findPortOwner } = await import('${MODULE_URL}');
   const server = require('node:net').createServer((socket) => socket.destroy()).listen(0, '127.0.0.1', async () => {
-    console.log(process.pid === (await portOwner('127.0.0.1:' + server.address().port)).pid);
+    console.log(process.pid === (await findPortOwner('127.0.0.1:' + server.address().port)).pid);
     process.exit();
   });`;
 

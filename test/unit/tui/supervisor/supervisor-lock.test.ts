@@ -17,8 +17,8 @@ const LOCK_MODULE_URL = new URL('../../../../tui/supervisor/supervisor-lock.js',
 
 /** Script of a stub supervisor that only locks the directory in its last argument. */
 const SUPERVISOR_SCRIPT = `
-  const { takeLock } = await import('${LOCK_MODULE_URL}');
-  console.log(await takeLock(process.argv.at(-1), '/socket'));
+  const { acquireSupervisorLock } = await import('${LOCK_MODULE_URL}');
+  console.log(await acquireSupervisorLock(process.argv.at(-1), '/socket'));
   setInterval(() => {}, 1000);
 `;
 
