@@ -85,7 +85,7 @@ async function receiveFiles(socket: Socket, directory: string, ports: readonly n
 
 /** Runs one of the three replicas. Gets its directory and downstream ports over IPC, and replies with its own port. */
 async function serve(): Promise<void> {
-  const [{ folder: directory, ports }] = (await once(process, 'message')) as [{ folder: string; ports: number[] }];
+  const [{ directory, ports }] = (await once(process, 'message')) as [{ directory: string; ports: number[] }];
   const server = createServer({ noDelay: true }, (socket) => {
     receiveFiles(socket, directory, ports).catch((error: unknown) => {
       process.stderr.write(`${error}\n`);

@@ -253,7 +253,7 @@ describe('a member whose missing log entries were compacted', () => {
         .log()
         .find(({ msg, group }) => msg === 'snapshot sent' && group === 's0');
     await until('the leader has logged the snapshot', () => sent() !== undefined);
-    expect(sent()).to.include({ target: laggingNode, bytes: installed?.bytes, index: installed?.index });
+    expect(sent()).to.include({ to: laggingNode, bytes: installed?.bytes, index: installed?.index });
   });
 });
 

@@ -89,7 +89,7 @@ describe('repair of a node with a corrupt disk', () => {
       startWithRestarts();
       await cluster.until(() => repairingGroups().length === 2, STEP_TIMEOUT_MS);
       const { value } = await cluster.result(client.admin('status', {}, { node: 'n3' }));
-      expect((value as { groups: Record<string, object> }).groups['s0']).to.include({ repairingGroups: true });
+      expect((value as { groups: Record<string, object> }).groups['s0']).to.include({ repairing: true });
       await load.waitForAcks(20);
       await cluster.until(() => faultCount('repaired') === 1 && repairingGroups().length === 0, STEP_TIMEOUT_MS);
       expect(load.failures).to.deep.equal([]);

@@ -55,7 +55,11 @@ export class CacheLineModel {
    * TTL.
    */
   beginEntry(index: number, time: number, moved = 0): void {
-    Object.assign(this, { index, time, moved, settled: [], notifications: [] });
+    this.#index = index;
+    this.#time = time;
+    this.#moved = moved;
+    this.settled = [];
+    this.notifications = [];
     this.#expire();
     this.#retireIfUnused();
   }

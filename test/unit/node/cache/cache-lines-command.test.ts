@@ -21,8 +21,7 @@ describe('the `lines` command with truncated responses', () => {
       n2: createLinesHandler(keys.toReversed()),
       n3: createLinesHandler(['a', 'z']),
     };
-    const lines = (request: { options: { createLinesHandler: string }; argument: never }) =>
-      nodes[request.options.createLinesHandler]?.(request);
+    const lines = (request: { options: { node: string }; argument: never }) => nodes[request.options.node]?.(request);
     const rows = (await runForResult(createContext(new FakeCluster({ lines })), 'lines')) as {
       key: string;
       states: object;

@@ -366,13 +366,13 @@ describe('simulated disk', () => {
     const data = Buffer.from('mine');
     open('/a').write(0, data, () => {});
     data[0] = 0;
-    expect(() => time.settle()).to.throw(/buffer of a write to \/a was changed/);
+    expect(() => time.settle()).to.throw(/buffer of a write to \/a was modified/);
   });
 
   it('throws if a file is closed while another call on it is in progress', () => {
     const file = open('/a');
     file.read(0, 1, () => {});
-    expect(() => file.close(() => {})).to.throw(/\/a was closed during another call/);
+    expect(() => file.close(() => {})).to.throw(/\/a was closed while another call/);
   });
 
   it('counts the open files', () => {

@@ -18,7 +18,7 @@ describe('chunk garbage collection', () => {
       remove: (chunk: string) => chunks.delete(chunk),
       compact() {},
     };
-    const names = { chunks: 0, behind: () => [] };
+    const names = { totalChunks: 0, versionsAfter: () => [] };
     const tasks: (() => void)[] = [];
     const results: (number | null)[] = [];
     let time = KEEP_MS;

@@ -15,7 +15,12 @@ describe('file version reports of a node', () => {
     const timers = new TimerHeap(time);
     const last = 3 * MISSING_MAX;
     const version = (number: number) => ({ number, size: 1, root: `${number}`, nodes: 'n1 n2' });
-    const names = { last, version, behind: () => [], holder: () => ({ upTo: last, missing: new Set() }) };
+    const names = {
+      lastChange: last,
+      findVersion: version,
+      versionsAfter: () => [],
+      reportOf: () => ({ upTo: last, missing: new Set() }),
+    };
     const reports: [number, readonly number[]][] = [];
     const host = {
       self: 'n1',

@@ -42,7 +42,7 @@ describe('log replay after a restart', () => {
     now = 1000;
     isSlow = false;
     reads = [];
-    const found = runs.map(({ place, run }) => ({ ...run, place }));
+    const found = runs.map(({ place, run }) => ({ ...run, location: place }));
     groups = new Groups(
       {
         self: 'n1',

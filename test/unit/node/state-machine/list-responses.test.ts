@@ -4,6 +4,7 @@
 import { expect } from 'chai';
 import { encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
 import { PAGE_BYTES_MAX, PAGE_ITEMS_MAX } from '../../../../node/engine/paging.js';
+import { MemberTable } from '../../../../node/services/cluster/members.js';
 import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { listMembers, listUsers } from '../../../../protocol/client/admin/listings.js';
 import { fetchStacks } from '../../../../protocol/client/queues/queue-admin.js';
@@ -122,14 +123,19 @@ describe('size of list responses', () => {
     });
 
   it('lists all members even if they exceed one response', async () => {
-    const { machine, cluster } = createCoordinationMachine();
+    const { machine } = createCoordinationMachine();
     const members = Array.from({ length: 5000 }, (_, i) => {
       return { id: `n${1000 + i}`, address: 'a'.repeat(255), incarnation: 'i', state: 'removed', since: 1 };
     });
-    Object.assign(cluster, { membership: { all: () => members } });
-    const group = new SingleSessionGroup(machine);
-    expect(group.query('member.list', [])).to.equal('TOO_BIG');
-    expect((await listMembers(group.asCluster())).rows).to.have.length(5000);
+    const { all } = MemberTable.prototype;
+    Object.assign(MemberTable.prototype, { all: () => members });
+    try {
+      const group = new SingleSessionGroup(machine);
+      expect(group.query('member.list', [])).to.equal('TOO_BIG');
+      expect((await listMembers(group.asCluster())).rows).to.have.length(5000);
+    } finally {
+      MemberTable.prototype.all = all;
+    }
   });
 
   it('pages dead letters with long reasons, and rejects a request for too many stack traces', async () => {

@@ -192,9 +192,7 @@ describe('node identity file', () => {
         time.settle();
         files = disk.mount();
         const found = read();
-        expect(found)
-          .to.be.oneOf([found])
-          .and.to.deep.equal((found as Identity).bootstrapped ? second : first);
+        expect(found).to.deep.equal((found as Identity).bootstrapped ? second : first);
         seen.add((found as Identity).bootstrapped);
       }
     expect([...seen].sort()).to.deep.equal([false, true]);

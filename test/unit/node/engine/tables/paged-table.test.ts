@@ -71,7 +71,7 @@ class TableFixture {
 
   /** Makes the table store its row count, as a large table does. */
   countRows(): void {
-    (this.table as unknown as { countRows(): void }).countRows();
+    (this.table as unknown as { enableRowCounts(): void }).enableRowCounts();
   }
 
   /** Simulates a restart: feeds stored rows to a new table until it needs no more. Returns the number of rows fed. */

@@ -37,7 +37,7 @@ describe('queue scheduling', () => {
     const connection = {
       runAt: async (_: object, name: OperationName, argument: never, __: object, take: (receipt: object) => unknown) =>
         take({ value: jobs.ask(PRODUCER, name, argument) }),
-      askAt: async (_: object, name: OperationName, argument: never, __: object, take: (receipt: object) => unknown) =>
+      readAt: async (_: object, name: OperationName, argument: never, __: object, take: (receipt: object) => unknown) =>
         take({ value: jobs.replica.query(name, argument, 'jobs') }),
     } as never;
     const plan = () => {

@@ -176,7 +176,7 @@ describe('the JSON report of a batch run', () => {
       clients: 1,
       steps: 1,
       held: 1,
-      failedStep: 0,
+      missed: 0,
       stopped: 0,
       skipped: 0,
       runs: 1,
