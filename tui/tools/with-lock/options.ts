@@ -48,9 +48,13 @@ export function createWithLockCommand(): Command {
     .option(
       '--hold <time>',
       'maximum time to hold the lock, even if the program is still running (default: no limit)',
-      duration,
+      parseDurationOption,
     )
-    .option('--delay <time>', 'how long the lock stays unavailable to others if with-lock dies (default: 0)', duration)
+    .option(
+      '--delay <time>',
+      'how long the lock stays unavailable to others if with-lock dies (default: 0)',
+      parseDurationOption,
+    )
     .option('--note <text>', 'text to show with the holder in `concord lock`', parseNote)
     .option('--kill-after <time>', 'time between SIGTERM and SIGKILL if the lock is lost (default: 10s)', parseWait)
     .addHelpText('after', `\n${HELP}`);
@@ -73,9 +77,11 @@ const HELP = [
   '3 cluster unreachable, 130 interrupted.',
 ].join('\n');
 
-const parseWait = (text: string) => duration(text, parseWaitTime(text));
+// Commander passes an option's previous value as a second argument, which these parsers must ignore.
+const parseWait = (text: string) => checkDuration(parseWaitTime(text));
+const parseDurationOption = (text: string) => checkDuration(parseDuration(text));
 
-function duration(text: string, ms = parseDuration(text)): number {
+function checkDuration(ms: number | undefined): number {
   if (ms === undefined || ms > DURATION_MS_MAX)
     throw new InvalidArgumentError('Expected a duration such as 200ms, 5s or 2m.');
   return ms;

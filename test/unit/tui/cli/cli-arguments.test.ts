@@ -220,6 +220,12 @@ describe('concord command line', () => {
     });
   });
 
+  it('uses the last value if a duration option of `with-lock` is repeated', async () => {
+    const flags = ['--wait', '--hold', '--delay', '--kill-after'].flatMap((flag) => [flag, '1s', flag, '2s']);
+    const { options } = await concord('with-lock', 'build', ...flags, '--', 'make');
+    expect(options).to.include({ wait: 2000, hold: 2000, delay: 2000, killAfter: 2000 });
+  });
+
   it('fails with exit code 1 and an error message for invalid options or arguments', async () => {
     for (const args of [
       ['--nonsense'],
