@@ -104,6 +104,11 @@ describe('concord bench', function () {
     expect(readdirSync(home)).to.deep.equal([]);
   });
 
+  it('runs the file benchmark with a size that ends in a piece of one byte', async () => {
+    const { code, err } = await runBench(['file', '--size', '65537', '--files', '1', '--json']);
+    expect(code, err).to.equal(0);
+  });
+
   it('kills and pauses leaders in the failover benchmark and leaves no files @long', async () => {
     const { code, out } = await runBench(['failover', '--trials', '1', '--json']);
     expect(code).to.equal(0);
@@ -171,7 +176,7 @@ describe('concord bench', function () {
       const [measurements, ...more] = parseResults(out);
       expect(more).to.deep.equal([]);
       expect(measurements).to.deep.include({
-        runBench: 'read',
+        bench: 'read',
         in_flight: 16,
         clients: 8,
         errors: 0,

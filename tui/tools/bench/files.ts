@@ -86,9 +86,9 @@ function toMeasurement(
 async function* generateUniqueBytes(size: number): AsyncGenerator<Buffer> {
   const random = randomBytes(PIECE_BYTES);
   for (let offset = 0; offset < size; offset += PIECE_BYTES) {
-    const piece = Buffer.from(random.subarray(0, size - offset));
+    const piece = Buffer.from(random);
     piece.writeUInt32BE(offset / PIECE_BYTES, 0);
-    yield piece;
+    yield piece.subarray(0, size - offset);
   }
 }
 
