@@ -31,7 +31,7 @@ describe('node addresses @long', () => {
     return node;
   }
 
-  it('reconnects a cluster that grew by joining after all addresses have changed, and updates the map', async () => {
+  it('reconnects the nodes of a cluster that grew by joining after all their addresses change, and updates the cluster map', async () => {
     const addresses = await findFreeAddresses(6);
     const startAll = async ([first = '', second = '', third = '']: string[]) => {
       await start('n1', first, `n1=${first}`);

@@ -94,7 +94,7 @@ describe('a backup through a pipe @long', function () {
     await writing;
   });
 
-  it('discards an interrupted restore', async () => {
+  it('discards the partial data of an interrupted restore, so that the restore can be repeated', async () => {
     await run('concord CONNECT backup whole');
     mkdirSync(path('interrupted'));
     const options = {
@@ -137,7 +137,7 @@ describe('a backup through a pipe @long', function () {
     expect(readdirSync(path('')).filter((name) => name.startsWith('concord-verify'))).to.deep.equal([]);
   });
 
-  it('rejects a request for a part that is out of sequence', async () => {
+  it('rejects a request for a part of the backup that is out of sequence', async () => {
     const { cluster, client } = shared();
     const node = await cluster.leader('s0');
     const { reading } = (await client.admin('backup', { group: 's0' }, { node })).value as { reading: number };

@@ -152,7 +152,7 @@ describe('concord bench', function () {
 
     after(() => existing?.close());
 
-    it('leaves the queue empty, and refuses to run on a queue that has messages', async () => {
+    it('leaves the queue empty after the queue benchmark, and refuses to run on a queue that has messages', async () => {
       const { code, out } = await runBench(withConnect('queue', '--seconds', '0.2', '--json'));
       expect(code).to.equal(0);
       const [measurements] = parseResults(out);

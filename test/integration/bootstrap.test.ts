@@ -207,7 +207,7 @@ describe('cluster bootstrap and membership', () => {
 });
 
 /** These tests share one running cluster, and none of them harms it permanently. */
-describe('startup checks of a node in a three-node cluster', () => {
+describe('startup of a node in a three-node cluster', () => {
   const shared = useSharedCluster();
 
   it('rejects a known member with an empty data directory, and accepts it again with its data', async () => {
@@ -297,7 +297,7 @@ describe('startup checks of a node in a three-node cluster', () => {
     expect(cluster.node('n1').pid).to.equal(pid);
   });
 
-  it('reports that its port is in use', async () => {
+  it('fails to start if its port is in use, and reports the address', async () => {
     const { cluster, client } = shared();
     const node = cluster.node('n1');
     await node.kill();

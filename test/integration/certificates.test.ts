@@ -11,7 +11,7 @@ import { TestCluster } from '../support/processes/cluster.js';
 import { expectRejection } from '../support/processes/local-cluster.js';
 import { until } from '../support/until.js';
 
-describe('nodes with certificates', () => {
+describe('a cluster whose nodes have TLS certificates', () => {
   // The CA that signs the certificates of the nodes and clients.
 
   let authority: TestCertificateAuthority;
@@ -38,7 +38,7 @@ describe('nodes with certificates', () => {
     rmSync(directory, { recursive: true });
   });
 
-  it('forms a cluster and serves a client that presents a node certificate', async () => {
+  it('bootstraps, and serves a client that presents a node certificate', async () => {
     const client = await cluster.client({ env: envWith(authority.issueNodeCertificate('concord.example')) });
     await client.queue().produce('encrypted');
     expect(await client.queue().dequeue()).to.have.property('body', 'encrypted');

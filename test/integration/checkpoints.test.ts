@@ -9,7 +9,7 @@ import { POWER_FAILURE_DEFAULTS, runPowerFailures } from '../soak/power-failures
 
 const NO_OUTPUT = () => {};
 
-describe('state that outgrows the log', function () {
+describe('a cluster whose state is larger than its log budget', function () {
   this.timeout(120_000);
 
   it('catches up a lagging follower with a snapshot while clients keep working @long', async () => {

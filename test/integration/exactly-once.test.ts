@@ -25,7 +25,7 @@ describe('exactly-once enqueues', function () {
     expect(count).to.be.at.least(traffic.acknowledged.size);
   }
 
-  it('holds while the leader is killed ten times with SIGKILL @long', async () => {
+  it('stores each message exactly once while the leader is killed ten times with SIGKILL @long', async () => {
     const cluster = await startCluster();
     const traffic = new EnqueueTraffic(await cluster.client());
     for (let kills = 0; kills < 10; kills++) {
@@ -39,7 +39,7 @@ describe('exactly-once enqueues', function () {
     expect([...traffic.failed.values()]).to.deep.equal([]);
   });
 
-  it('holds while the leader is paused for 3 s, with default timeouts @long', async () => {
+  it('stores each message exactly once while the leader is paused for 3 s, with default timeouts @long', async () => {
     const cluster = await startCluster({ election_ms: null });
     const traffic = new EnqueueTraffic(await cluster.client());
     for (let pauses = 0; pauses < 2; pauses++) {
@@ -55,7 +55,7 @@ describe('exactly-once enqueues', function () {
     expect([...traffic.failed.values()]).to.deep.equal([]);
   });
 
-  it('holds when all nodes are killed simultaneously with SIGKILL @long', async () => {
+  it('stores each message exactly once when all nodes are killed simultaneously with SIGKILL @long', async () => {
     const cluster = await startCluster();
     const traffic = new EnqueueTraffic(await cluster.client());
     for (let kills = 0; kills < 3; kills++) {
@@ -69,7 +69,7 @@ describe('exactly-once enqueues', function () {
   });
 
   for (const mode of ['silent', 'closed'] as const)
-    it(`holds while the leader is partitioned (${mode} links) @long`, async () => {
+    it(`stores each message exactly once while the leader is partitioned (${mode} links) @long`, async () => {
       const cluster = await startCluster({ proxies: true });
       const traffic = new EnqueueTraffic(await cluster.client());
       for (let partitions = 0; partitions < 3; partitions++) {

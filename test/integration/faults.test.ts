@@ -91,7 +91,7 @@ describe('fault injection', function () {
   });
 
   for (const way of ['out', 'in'] as const)
-    it(`replaces the leader without loss if it is partitioned in one direction (${way}) @long`, async () => {
+    it(`makes the cluster replace a leader that is partitioned in one direction (${way}), without losing a message @long`, async () => {
       await startCluster();
       const traffic = new EnqueueTraffic(await cluster.client());
       await traffic.waitForAcks(ACKS_PER_FAULT);
@@ -127,7 +127,7 @@ describe('fault injection', function () {
     expect(await client.queue().size({ node: 'n1' })).to.equal(0);
   });
 
-  it('keeps committing with 30 % message loss @long', async () => {
+  it('does not stop commits if 30 % of peer messages are lost @long', async () => {
     await startCluster();
     const traffic = new EnqueueTraffic(await cluster.client());
     await sendFaultToAll('lose', { percent: 30, peers: null });
@@ -136,7 +136,7 @@ describe('fault injection', function () {
     await stopAndVerify(traffic);
   });
 
-  it('keeps committing without an election if every link has a 200 ms delay @long', async () => {
+  it('causes no election and does not stop commits if every link has a 200 ms delay @long', async () => {
     await startCluster({ election_ms: null });
     const before = await cluster.replica('s0', 'n1');
     const traffic = new EnqueueTraffic(await cluster.client());
@@ -198,7 +198,7 @@ describe('fault injection', function () {
       expect(await sendFault('n2', 'faults')).to.deep.equal([]);
     });
 
-    it('replaces a partitioned leader, which steps down and catches up after healing', async () => {
+    it('makes the cluster replace a partitioned leader, which steps down and catches up after healing', async () => {
       const traffic = new EnqueueTraffic(await cluster.client());
       await traffic.waitForAcks(ACKS_PER_FAULT);
       const oldLeader = await cluster.leader('s0');

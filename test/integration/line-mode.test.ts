@@ -100,7 +100,7 @@ describe('line mode without a cluster', () => {
     expect(await ended).to.include({ code: 0, err: '' });
   });
 
-  it('fails and prints the reply to stderr if stdout cannot take all of it', async () => {
+  it('fails and prints the reply to stderr if writing the reply to stdout fails partway', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'output-test-'));
     try {
       const file = join(directory, 'out');

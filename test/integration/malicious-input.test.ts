@@ -29,7 +29,7 @@ const PHASE_MS = 1000;
 /** Maximum memory that the flood may cost a node, in bytes. 64 connections with one frame each take at most 64 MiB. */
 const MEMORY_BYTES_MAX = 200e6;
 
-describe('malicious input', () => {
+describe('a node that receives malicious input', () => {
   const createCluster = useClusters();
 
   async function startCluster(
@@ -50,7 +50,7 @@ describe('malicious input', () => {
     expect(id).to.be.above(1);
   }
 
-  it('rejects a 256 KiB decode bomb at every level of a request', async () => {
+  it('rejects a 256 KiB decode bomb (a payload that is very expensive to decode) at every level of a request', async () => {
     const { cluster, client, address } = await startCluster();
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
     for (const kind of BOMB_KINDS) {

@@ -33,7 +33,7 @@ async function fillQueue(client: Cluster, queue: string): Promise<void> {
 describe('memory_budget', function () {
   this.timeout(240_000);
 
-  it('bounds results, message groups and schedules of 32 shards, while writing and after a restart @long', async () => {
+  it('limits the memory for job results, message groups and schedules of 32 shards, while writing and after a restart @long', async () => {
     const flags = ['--memory-budget', `${BUDGET_BYTES}`, '--segment-bytes', `${16 * MIB}`];
     await using cluster = await TestCluster.make({ nodes: 1, shards: 32, election_ms: null, flags });
     using memory = PeakUsage.ofMemory(cluster);

@@ -37,7 +37,7 @@ describe('documentation links in installed packages', () => {
   });
   afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-  it('has no dead links in the concord package', () => {
+  it('all resolve in the concord package', () => {
     // Pack a copy with only the pages and their link targets, because `npm pack` in the repository would rebuild dist/.
     const { scripts: _, ...manifest } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
     const pages = DIRECTORIES.filter((name) => existsSync(join(ROOT, name)))
@@ -57,7 +57,7 @@ describe('documentation links in installed packages', () => {
     expect(findDeadLinks(directory, files)).to.deep.equal([]);
   });
 
-  it('has no dead links in concord-client, and names the pages that only the concord package contains', () => {
+  it('all resolve in concord-client, which names the pages that only the concord package contains', () => {
     execFileSync(process.execPath, ['.ci/packages.mjs', directory], { cwd: ROOT });
     expect(findLinkTargets(directory, 'README.md')).to.include.members(['docs/queues.md', 'example.mjs']);
     expect(findDeadLinks(directory, listFiles(directory))).to.deep.equal([]);

@@ -50,7 +50,7 @@ describe('recovery from a lost majority @long', function () {
   this.timeout(120_000);
   const createCluster = useClusters();
 
-  it('restores the data of one surviving node, leaves its directory unchanged, and rejects tokens issued later', async () => {
+  it('restores the data of one surviving node, leaves its directory unchanged, and rejects fencing tokens issued after that node died', async () => {
     const cluster = await createCluster({ shards: 2 });
     const { directory } = cluster;
     await cluster.start();
@@ -152,7 +152,7 @@ describe('recovery from a lost majority @long', function () {
     expect(withoutLog.err).to.include('no directory has an intact replica of Raft group c');
   });
 
-  it('requires a flag if shards have moved away from the surviving node, and restores them empty', async () => {
+  it('requires --allow-missing-shards if shards have moved away from the surviving node, and restores those shards empty', async () => {
     const cluster = await createCluster({ shards: 6 });
     const { directory } = cluster;
     await cluster.start();
@@ -198,7 +198,7 @@ describe('recovery from a lost majority @long', function () {
     expect(all.out, all.err).to.match(/messages 6 .*missing_shards -/);
   });
 
-  it('omits an entry that an operator has skipped', async () => {
+  it('omits a log entry that an operator has skipped', async () => {
     const cluster = await createCluster({ flags: ['--faults'] });
     await cluster.start();
     const client = await cluster.client();

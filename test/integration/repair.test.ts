@@ -224,7 +224,7 @@ function modifyByte(path: string, offset: number, transform: (byte: number) => n
 describe('a member whose missing log entries were compacted', () => {
   const createCluster = useClusters();
 
-  it('receives a snapshot, which both it and the leader report', async () => {
+  it('receives a snapshot, and both the member and the leader report the transfer', async () => {
     // Use a long election timeout, because a leader that is replaced on a busy machine would not report the snapshot.
     const cluster = await createCluster({ flags: SMALL_BUDGET_FLAGS, election_ms: 60_000 });
     await cluster.start();
@@ -268,7 +268,7 @@ describe('a member whose data directory was copied while it ran', () => {
     node.resume();
   }
 
-  it('resyncs after the copy is restored, because the leader knows what it had acknowledged since', async () => {
+  it('resyncs if its data directory is rolled back to the copy, because the leader knows what the member has acknowledged since', async () => {
     // Use a long election timeout, because a new leader would not know what the node had acknowledged.
     const cluster = await createCluster({ election_ms: 60_000 });
     await cluster.start();

@@ -79,7 +79,7 @@ describe('a cluster with restricted users @long', () => {
     expect(JSON.stringify(replies)).not.to.include('foreign');
   });
 
-  it('reports status as forbidden instead of unreachable', async () => {
+  it('fails the status command with FORBIDDEN, not UNREACHABLE, if the user lacks the permission', async () => {
     expect((await run(teamSecret, 'status'))[0]?.error?.code).to.equal('FORBIDDEN');
   });
 

@@ -104,7 +104,7 @@ describe('secrets with a real node @long', () => {
   });
 
   for (const signal of ['SIGKILL', 'SIGSTOP'] as const)
-    it(`kills a program that ignores SIGTERM before the lock is granted again, if with-lock gets ${signal}`, async () => {
+    it(`kills a program that ignores SIGTERM before its lock is granted to another client, if with-lock gets ${signal}`, async () => {
       const script = 'trap "" TERM; echo $$; exec sleep 50';
       const holder = start(['with-lock', signal, '--kill-after', '1m', '--', 'sh', '-c', script]);
       await until('the program runs', () => holder.out.endsWith('\n'));

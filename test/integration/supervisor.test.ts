@@ -39,7 +39,7 @@ describe('local cluster supervisor', () => {
     cluster = created;
   });
 
-  describe('attached CLI clients', () => {
+  describe('with attached CLI clients', () => {
     it('lists all nodes and addresses immediately, then reports when each node is running', async () => {
       const supervisor = await cluster.attach();
       expect(supervisor.cluster).to.equal('test');
@@ -134,7 +134,7 @@ describe('local cluster supervisor', () => {
       expect(await restart).to.be.oneOf(['STOPPING', 'START_FAILED']);
     });
 
-    it('starts a new supervisor for a client that attaches while the old one is stopping', async () => {
+    it('starts a new supervisor for a client that attaches while the old supervisor is stopping', async () => {
       cluster.configure(['n1', 'n2', 'n3'], 300);
       cluster.setStubBehaviour('n1', 'stubborn');
       const first = await cluster.up();
@@ -232,7 +232,7 @@ describe('local cluster supervisor', () => {
       await waitForStates(supervisor, { n1: 'stopped', n2: 'stopped', n3: 'stopped' });
     });
 
-    it('has the next supervisor kill a leftover paused node before it starts its own', async () => {
+    it('is replaced by a supervisor that kills a leftover paused node before it starts its own nodes', async () => {
       const supervisor = await cluster.up();
       const { pid: paused } = await supervisor.control('pause', 'n2');
       const [supervisorProcess] = cluster.supervisors;
@@ -245,7 +245,7 @@ describe('local cluster supervisor', () => {
       expect(nodeOf(next, 'n2').pid).to.not.equal(paused);
     });
 
-    it('has `down` kill a leftover paused node', async () => {
+    it('has its leftover paused node killed by `concord down`', async () => {
       const supervisor = await cluster.up();
       await supervisor.control('pause', 'n2');
       process.kill(cluster.supervisors[0]?.pid ?? 0, 'SIGKILL');

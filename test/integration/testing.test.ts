@@ -47,7 +47,7 @@ describe('startTestCluster', function () {
     expect(await jobs.size()).to.equal(3);
   });
 
-  it('returns only node status keys that the protocol documentation lists', async () => {
+  it('starts nodes whose status has only keys that the protocol documentation lists', async () => {
     const client = await cluster.connect();
     const page = readFileSync(join(projectRoot(), 'protocol/README.md'), 'utf8');
     const { value } = await client.admin('status', {});

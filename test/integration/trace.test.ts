@@ -89,7 +89,7 @@ describe('request traces on real nodes', function () {
     expect(await runTraced(timedOutAcquire)).to.match(/for ada$/);
   });
 
-  it("adds up to the measured latency for a client's first request under load", async () => {
+  it("has spans that add up to the measured latency of a client's first request under load", async () => {
     const { cluster, client } = shared();
     let isDone = false;
     const load = Promise.all(

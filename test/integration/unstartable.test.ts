@@ -161,7 +161,7 @@ describe('data on which release 0.2.0 could not start', () => {
     await expectUnreadableRows(cluster);
   });
 
-  describe('reinstating a quarantined node', () => {
+  describe("undoing the quarantine of a node's log and state store", () => {
     const path = (name: string) => join(directory, 'n1', name);
     const listStorageDirectories = () => readdirSync(path('')).filter((name) => /^(base|log)/.test(name));
 

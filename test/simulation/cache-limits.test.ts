@@ -35,7 +35,7 @@ describe('cache limits', () => {
   });
 
   for (const cacheKind of ['near cache', 'node cache'])
-    it(`serves more concurrent reads of one shard than a session can have pending, in a ${cacheKind} @long`, async () => {
+    it(`serves more concurrent reads of one shard than a session's limit of pending commands, in a ${cacheKind} @long`, async () => {
       const keys = Array.from({ length: 2 * LIMITS.window_max }, (_, i) => `k${i}`);
       await cluster.result(
         client.cache().setMany(
@@ -53,7 +53,7 @@ describe('cache limits', () => {
       expect([...new Set(await cluster.result(values))]).to.deep.equal([1]);
     });
 
-  it('retries quorum updates of more keys than a session can have pending @long', async () => {
+  it("retries quorum updates of more keys than a session's limit of pending commands @long", async () => {
     const keys = Array.from({ length: LIMITS.window_max + 200 }, (_, i) => `k${i}`);
     cluster.network.drawDelay = () => 10;
     const updates = keys.map((key) => client.cache().update(key, () => 1, { durability: 'quorum' }));

@@ -60,7 +60,7 @@ describe('a full copy-on-write disk', () => {
       expect(load.failures).to.deep.equal([]);
     });
 
-  it('acknowledges nothing while all disks are full, and loses nothing in a power cut during that time', async () => {
+  it('acknowledges no enqueue while all disks are full, and loses no acknowledged message in a power cut during that time', async () => {
     for (let seed = 1; seed <= 4; seed++) {
       await setUp(seed);
       const load = new EnqueueLoad(cluster, client, { pause_ms: 50 });

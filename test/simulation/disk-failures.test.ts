@@ -113,7 +113,7 @@ describe('disk faults', () => {
     });
   });
 
-  describe('2 s syncs on all nodes', () => {
+  describe('disk syncs that take 2 s on all nodes', () => {
     const SYNC_MS = 2000;
     const slowAllDisks = (ms: number) => {
       for (const id of cluster.ids) diskFaults(id).slow({ operation: 'sync', ms });
@@ -135,7 +135,7 @@ describe('disk faults', () => {
       await expectNothingLost();
     });
 
-    it('elects a new leader within six syncs after the leader is killed', async () => {
+    it('elects a new leader within the duration of six syncs after the leader is killed', async () => {
       slowAllDisks(SYNC_MS);
       await cluster.advance(10_000);
       cluster.kill('n1');

@@ -32,7 +32,7 @@ describe('synchronously issued calls to a nearly full queue', () => {
     expect(ids).to.deep.equal(Array.from({ length: 1200 }, (_, n) => (n < 500 ? 601 + n : 'QUEUE_FULL')));
   });
 
-  it('runs a batch of enqueues before a later produce and a later purge', async () => {
+  it('executes batched `enqueue` calls before a `produce` and a `purge` that were called after them', async () => {
     await fillQueue(2);
     const queue = client.queue();
     const calls = [queue.enqueue(1), queue.enqueue(2), queue.enqueue(3), queue.produce(4), queue.purge()];

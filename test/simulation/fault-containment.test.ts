@@ -18,7 +18,7 @@ import { SoftwareFaults } from './software-faults.js';
 
 const ALL_NODES = ['n1', 'n2', 'n3'];
 
-describe('an exception during apply', () => {
+describe('an exception while a log entry is applied', () => {
   let faults: SoftwareFaults;
   const queue = (group = 's0') => faults.client.queue(faults.queueIn(group));
   const run = <T>(call: Promise<T>) => faults.cluster.result(call);
@@ -47,7 +47,7 @@ describe('an exception during apply', () => {
       await faults.waitUntilStopped('s0', ...ALL_NODES);
     });
 
-    it('stops that Raft group and reports the entry, while the other groups keep serving', async () => {
+    it("stops the entry's Raft group and reports the entry, while the other Raft groups keep serving", async () => {
       const { stopped, commit } = faults.status('n2', 's0') ?? {};
       expect(stopped).to.include({ cause: 'entry', index: commit, operation: 'queue.produce', error: 'a bug' });
       await run(queue('s1').enqueue('elsewhere'));
@@ -56,7 +56,7 @@ describe('an exception during apply', () => {
       expect(error.message).to.contain(`s0 is stopped at entry ${commit} (queue.produce)`);
     });
 
-    it('recovers when the entry is skipped: the command has no effect and later commands of its session run', async () => {
+    it('recovers when an operator skips the entry: the command has no effect and later commands of its session run', async () => {
       const later = queue().enqueue('later', { timeout_ms: 60_000 });
       await faults.skip('s0', 'n2');
       expect(await run(outcome)).to.equal('INTERNAL');
@@ -91,7 +91,7 @@ describe('an exception during apply', () => {
       expect(await faults.compare('s0')).to.deep.include({ nodes: [], compared: ALL_NODES });
     });
 
-    it('rejects a skip without a majority, even with force', async () => {
+    it('rejects a request to skip the entry if a majority of replicas is down, even with force', async () => {
       faults.cluster.kill('n2');
       faults.cluster.kill('n3');
       expect((await expectFailure(faults.cluster, faults.skip('s0', 'n1', true))).message).to.contain('a majority');
@@ -119,7 +119,7 @@ describe('an exception during apply', () => {
       expect(await drainQueue(cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log', 'poison']);
     });
 
-  it('rejects a skip if any replica has applied the entry', async () => {
+  it('rejects a request to skip the entry if any replica has applied it', async () => {
     faults.throwIn('queue.produce', 'n2');
     // The rebuild cannot save its copy of the old state, so the replica stays stopped.
     faults.cluster.disk('n2').faults.setFreeSpace(0);
@@ -167,7 +167,7 @@ describe('repeated exceptions on one node under load', () => {
 });
 
 describe('an exception while a checkpoint is encoded', () => {
-  it('stops only that replica, which is then rebuilt', async () => {
+  it('stops only the replica that threw, which is then rebuilt', async () => {
     const faults = await SoftwareFaults.start();
     const { cluster, client } = faults;
     const queue = client.queue(faults.queueIn('s0'));
@@ -218,7 +218,7 @@ describe('a row with a valid checksum that does not decode', () => {
     await faults.compare('s0');
   });
 
-  it("stops only the row's Raft group and discards no data if every replica has the row", async () => {
+  it("stops only the row's Raft group and discards no data if every replica has the undecodable row", async () => {
     await makeUnreadable(ALL_NODES);
     for (const id of ALL_NODES) {
       expect(faults.status(id, 's0')?.stopped).to.include({ cause: 'rows' });
@@ -228,7 +228,7 @@ describe('a row with a valid checksum that does not decode', () => {
     expect(await drainQueue(faults.cluster, faults.client.queue(faults.queueIn('s1')))).to.deep.equal(['s1']);
   });
 
-  it('rebuilds from the one intact replica if a majority has the row', async () => {
+  it('rebuilds the affected replicas from the one intact replica if two of three have the undecodable row', async () => {
     await makeUnreadable(['n1', 'n2']);
     await faults.waitUntilStopped('s0');
     expect(await waitForConvergence(faults.cluster)).to.equal(true);

@@ -120,7 +120,7 @@ describe('file storage', () => {
     expect((await client.find('39', 'n1'))?.version).to.equal(40);
   });
 
-  it('rejects a commit with RESTAGE if no node has the chunks, whichever nodes the client names', async () => {
+  it('rejects a file commit with RESTAGE if no node has the chunks, even if the client claims that nodes do', async () => {
     const at = cluster.node('n1').groups.coordination.machine.time;
     for (const data of [pseudoRandomBytes(100), pseudoRandomBytes(MULTI_CHUNK_BYTES)])
       expect(await client.commit('x', data, [['n1', 'n2', 'n3'], at]).catch(({ code }) => code)).to.equal('RESTAGE');
@@ -150,7 +150,7 @@ describe('file storage', () => {
       for (const chunk of splitIntoChunks(data).chunks) await client.readChunk(sha256(chunk), id, false);
   });
 
-  it('serves correct data despite corrupt chunks, which verify reports and a read or repair fixes', async () => {
+  it('serves correct data despite corrupt chunks, reports them in `verify`, and fixes them on a read or `repair`', async () => {
     const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
     await client.put('x', data, 'n1', 'all');
     // Give n2 time to confirm that it has all chunks.
@@ -240,7 +240,7 @@ describe('file storage', () => {
     }
   });
 
-  describe('garbage collection with a 3 s grace period', () => {
+  describe('garbage collection of chunks with a 3 s grace period', () => {
     const GRACE_PERIOD_MS = 3000;
     /** Maximum time until an unreferenced chunk is deleted. */
     const COLLECTED_MS = 2 * GRACE_PERIOD_MS;
@@ -270,7 +270,7 @@ describe('file storage', () => {
       expect((await client.get('x', 'n2'))?.equals(data)).to.equal(true);
     });
 
-    it('carries the grace period across graceful restarts, but restarts it after a crash', async () => {
+    it('counts time before a graceful node restart towards the grace period, but starts the period again after a crash', async () => {
       const restart = async (shutDown: (id: string) => void) => {
         for (const id of cluster.ids) shutDown(id);
         await cluster.until(() => cluster.ids.every((id) => !cluster.isUp(id)), STEP_TIMEOUT_MS);

@@ -143,7 +143,7 @@ describe('a full disk', () => {
     expect(leaderOf(cluster), 'leadership does not return to the full node').to.equal(leader);
   });
 
-  it('lets a full follower catch up once there is free space', async () => {
+  it('lets a follower with a full disk catch up once there is free space', async () => {
     fillDisks('n1');
     await exhaustSpace();
     await waitForLeader(cluster, 's0', 'n1');
@@ -161,7 +161,7 @@ describe('a full disk', () => {
     expect(String((await cluster.result(client.queue().dequeue()))?.body)).to.match(/^0 /);
   });
 
-  it('holds no elections while two of three nodes are full, and resumes once there is free space', async () => {
+  it('holds no elections while two of three nodes have full disks, and resumes once there is free space', async () => {
     fillDisks('n1', 'n2');
     await enqueueUntilRejected();
     // Dequeue until there is no space even for dequeue commands.
@@ -186,7 +186,7 @@ describe('a full disk', () => {
     await cluster.result(client.queue().enqueue('room', { timeout_ms: 20_000 }));
   });
 
-  it('lets a full node restart without disrupting the leader, and catch up once there is free space', async () => {
+  it('lets a node with a full disk restart without disrupting the leader, and catch up once there is free space', async () => {
     fillDisks('n1');
     await exhaustSpace();
     await waitForLeader(cluster, 's0', 'n1');
@@ -205,7 +205,7 @@ describe('a full disk', () => {
     for (const group of ['c', 's0']) expect(await waitForConvergence(cluster, group), group).to.equal(true);
   });
 
-  it('keeps running if it cannot persist a new member, and persists the member once there is free space', async () => {
+  it('keeps a node running if it cannot write a new member to its identity file, and writes it once there is free space', async () => {
     fillDisks('n1');
     cluster.join('n4');
     await cluster.until(() => cluster.trace.some((line) => line.includes('n4 has joined')), STEP_TIMEOUT_MS);

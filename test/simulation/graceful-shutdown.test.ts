@@ -156,7 +156,7 @@ describe('graceful shutdown of a node', () => {
     expect([hasLed, leaderOf(cluster, s1)]).to.deep.equal([false, 'n2']);
   });
 
-  it('exits if it is the only member', async () => {
+  it("completes if the node is the cluster's only member", async () => {
     await setUp();
     const singleNode = await startCluster({ ids: ['n1'] });
     singleNode.stop('n1');

@@ -112,7 +112,7 @@ describe('job results and events', () => {
     expect(eventSummaries()).to.deep.equal([10, 'failed']);
   });
 
-  it('coalesces a flood of progress during a failover, and delivers the latest value', async () => {
+  it('coalesces thousands of progress updates during a failover, and delivers the latest value', async () => {
     const promises = new Set<unknown>();
     await runOneJob(async (_, task) => {
       cluster.kill(leaderOf(cluster));

@@ -173,7 +173,7 @@ describe('address changes', () => {
     expect(value).to.include({ node: 'n3', address: '127.0.0.1:7203' });
   });
 
-  it('reconnects two later-joined members that change address together, even without a quorum @long', async () => {
+  it('reconnects two non-initial members that change their addresses at the same time, even without a quorum @long', async () => {
     const cluster = await startFiveNodeCluster();
     for (const id of ['n2', 'n3']) cluster.kill(id);
     restartAt(cluster, { n4: '127.0.0.1:7204', n5: '127.0.0.1:7205' });

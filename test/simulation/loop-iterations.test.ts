@@ -8,7 +8,7 @@ import { startCluster } from './scenario-helpers.js';
 const COMMAND_COUNT = 50;
 
 describe("a node's main loop", () => {
-  it('runs one iteration for each input that has an effect, and no others', async () => {
+  it('runs two iterations per command on the leader and on one follower, and one on the follower whose replication is deferred', async () => {
     const cluster = await startCluster();
     const client = await cluster.result(cluster.client('client'));
     const iterationCounts = () =>

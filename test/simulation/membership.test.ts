@@ -109,7 +109,7 @@ describe('membership changes', () => {
     );
   });
 
-  it("accepts new operations under a leader that learned a down member's supported version from other nodes", async () => {
+  it("accepts operations of a newer release under a leader that learned a down member's supported version from other nodes", async () => {
     const { cluster, client, load } = await startUnderLoad({ shards: 1, copies: 5 });
     cluster.kill('n3');
     cluster.join('n4');
@@ -120,7 +120,7 @@ describe('membership changes', () => {
     await load.stop();
   });
 
-  it('accepts new operations while the leader has not yet connected to a member that is being added', async () => {
+  it('accepts operations of a newer release while the leader has not yet connected to a member that is being added', async () => {
     const { cluster, client, load } = await startUnderLoad({ shards: 1, copies: 5 });
     await makeLeader(cluster, 'n1', 's0');
     cluster.network.block('n1', 'n4');
@@ -132,7 +132,7 @@ describe('membership changes', () => {
     await load.stop();
   });
 
-  it('repairs a member without shard replicas while a lost member waits to be replaced by it', async () => {
+  it('repairs a corrupt member that has no shard replica, while it is needed to replace a lost member', async () => {
     const { cluster, client, load } = await startUnderLoad({ shards: 1 });
     cluster.join('n4');
     await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4');
@@ -158,7 +158,7 @@ describe('membership changes', () => {
     await cluster.until(() => shards().length === 0, MOVE_TIMEOUT_MS);
   });
 
-  it('considers a removal unsafe if lost and corruptible nodes would then be a majority', async () => {
+  it('makes hasQuorumAfterLeave return false if lost and corruptible nodes would be a majority after the removal', async () => {
     const { cluster, load } = await startUnderLoad({ ids: ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'] });
     await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4', 'n5', 'n6');
     const isHealthy = (id: string) => id !== 'n5' && !cluster.isRetired(id);

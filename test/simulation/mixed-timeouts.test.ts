@@ -7,7 +7,7 @@ describe('nodes with different election timeouts', () => {
     ['longer', 10_000],
     ['shorter', 100],
   ] as const)
-    it(`keeps idle leaders if one node's election timeout is ${title} than the others'`, async () => {
+    it(`holds no election in an idle cluster if one node's election timeout is ${title} than the others'`, async () => {
       // The node caches make their leader send occasional heartbeats, but too rarely for these timeouts.
       const cluster = await startCluster({
         raft: { election_ms: 300, heartbeat_ms: 30 },

@@ -35,11 +35,11 @@ async function measureSyncsPerCommand(thinkTime: (fraction: number) => number): 
 }
 
 describe('proposal batching on slow disks', () => {
-  it('costs about one sync per command if each client sends its next command immediately', async () => {
+  it("completes a command in about one sync's duration if each client sends its next command immediately", async () => {
     expect(await measureSyncsPerCommand(() => 0)).to.be.below(1.4);
   });
 
-  it("costs only the sync in progress and the command's own sync if commands arrive at random times", async () => {
+  it('makes a command wait only for the sync in progress and its own sync if commands arrive at random times', async () => {
     expect(await measureSyncsPerCommand((fraction) => fraction * 60)).to.be.below(1.75);
   });
 });

@@ -101,7 +101,7 @@ describe('linearizable reads', () => {
     expect(readers.responseCount).to.be.above(20);
   });
 
-  it('gets no response from a partitioned leader that has been replaced', async () => {
+  it('blocks a read at a partitioned leader that has been replaced, until the partition heals', async () => {
     const load = new EnqueueLoad(cluster, writer);
     await load.waitForAcks(20);
     cluster.isolate('n1');
@@ -122,7 +122,7 @@ describe('linearizable reads', () => {
     await load.stop();
   });
 
-  it('gets no response from a new leader until it has committed an entry of its own term', async () => {
+  it('blocks a read at a new leader until that leader has committed an entry of its own term', async () => {
     await makeLeader(cluster, 'n2', 'c');
     // Enqueue until the leader has acknowledged an entry that neither follower knows to be committed.
     const hasUncommittedEntries = (id: string) => {

@@ -89,7 +89,7 @@ describe('cache line recall timeout', () => {
     expect(await write(2)).to.be.below(RECALL_LIMIT_MS);
   });
 
-  it('is not restarted if the holder downgrades the cache line or takes it again', async () => {
+  it('does not restart the timeout if the holder downgrades the cache line or takes it again', async () => {
     const holder = await login('write key=conf:*');
     const grant = await takeLine(holder, TAKE_MODE.X);
     const startedAt = cluster.time.now();
@@ -119,7 +119,7 @@ describe('cache line recall timeout', () => {
     expect(await write(2)).to.be.below(RECALL_LIMIT_MS);
   });
 
-  it('still applies after the leader of the shard has failed', async () => {
+  it("revokes an unresponsive holder's cache line even if the shard's leader fails during the recall", async () => {
     await takeLine(await login('read key=conf:*'), TAKE_MODE.S);
     const written = operator.cache().set(KEY, 2, { durability: 'quorum', timeout_ms: 8000 });
     await cluster.advance(1000);
@@ -190,7 +190,7 @@ describe('a client whose permission was revoked', () => {
     await cluster.result(client.queue('own').enqueue(1));
   });
 
-  it('consumes the sequence number of a forbidden acknowledgement, which a 0.2.0 client would retry', async () => {
+  it('has its forbidden ack recorded as VOID under its sequence number, because a 0.2.0 client would retry the ack', async () => {
     const client = await login('write queue=own');
     await cluster.result(client.queue('own').enqueue(1));
     const forbidden = client.command('queue.ack', [[[1, 1]], []], { queue: 'jobs' });
@@ -221,8 +221,8 @@ describe('a client whose permission was revoked', () => {
   });
 });
 
-describe('a command without permission', () => {
-  it('counts as a release only if it releases what its own session holds', async () => {
+describe('isReleasingOwnHold for a command without permission', () => {
+  it('returns true only if the command just releases what its own session holds', async () => {
     await start();
     await cluster.result(operator.command('sem.set', ['pool', 1]));
     await cluster.result(operator.command('sem.acquire', [7, 'pool', 1, 0]));

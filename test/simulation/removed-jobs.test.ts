@@ -55,7 +55,7 @@ describe('job removal', () => {
     await cluster.until(() => tasks.length === 2, 1000);
   });
 
-  it('frees the worker at limit_ms if the handler ignores the signal', async () => {
+  it('frees the worker at limit_ms if the handler of a removed job ignores the abort signal', async () => {
     const { tasks, first } = await startWorker({ concurrency: 1, limit_ms: 3000 });
     await cluster.result(jobs.remove(first.id));
     await cluster.until(() => tasks.length === 2, 3500);

@@ -55,7 +55,7 @@ describe('replica comparison', () => {
     expect(await faults.compare('s0')).to.deep.include({ nodes: [], compared: ['n1', 'n2'], absent: ['n3'] });
   });
 
-  it('keeps its interval while a member is connected but sends no digest', async () => {
+  it('keeps comparing at the configured interval while a member is connected but sends no digest', async () => {
     faults = await SoftwareFaults.start({ compare_ms: 2000 });
     const { cluster } = faults;
     const completed = () => cluster.node('n1').integrity.comparer.completedCount;
@@ -115,7 +115,7 @@ describe('replica comparison', () => {
     expect(await waitForConvergence(faults.cluster)).to.equal(true);
   });
 
-  it('is rejected while a member runs release 0.2.0', async () => {
+  it('rejects a compare request while a member runs release 0.2.0', async () => {
     const cluster = new SimulatedCluster(1);
     cluster.machine('n3').entriesVersion = 3;
     cluster.start(...ALL_NODES);

@@ -69,7 +69,7 @@ describe('a cluster with one member on the first release', () => {
   });
 });
 
-describe('a cluster with a member that supports entries up to version 2', () => {
+describe('a cluster with one member on an older release that supports log entry format 2 at most', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
 
@@ -136,7 +136,7 @@ describe('a cluster with a member that supports entries up to version 2', () => 
     expect(jobs(leader)?.readyCount).to.equal(0);
   });
 
-  it('keeps a cache write if its owner dies, and stops gracefully within 500 ms', async () => {
+  it('keeps a cache write if the node that owns the key dies, and shuts all nodes down gracefully within 500 ms', async () => {
     await makeLeader(cluster, 'n2', 'c', 's0');
     await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), STEP_TIMEOUT_MS);
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);

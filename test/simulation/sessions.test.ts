@@ -58,7 +58,7 @@ describe('client sessions', () => {
     return response.kind;
   }
 
-  it('expires a session that is idle for its TTL, and removes its lanes from the shards', async () => {
+  it('expires a session that is idle for its TTL, and removes its state from the shards', async () => {
     const session = await expireSession();
     for (const id of cluster.ids) {
       expect(cluster.node(id).groups.sessions.isOpen(session), id).to.equal(false);
@@ -75,7 +75,7 @@ describe('client sessions', () => {
     expect(await cluster.result(other.queue().size()), 'nothing ran again').to.equal(1);
   });
 
-  it('rejects an expired session at later leaders, which know only the session horizon', async () => {
+  it('still rejects an expired session after a change of shard leader and a restart', async () => {
     const session = await expireSession();
     await makeLeader(cluster, 'n2', 's0');
     expect(await retry(session, 1)).to.equal('SESSION_EXPIRED');
@@ -85,7 +85,7 @@ describe('client sessions', () => {
     expect(await retry(session, 2)).to.equal('SESSION_EXPIRED');
   });
 
-  it('sweeps a session that expired while the shard had no leader, once a new leader has replayed its log', async () => {
+  it('removes the shard state of a session that expired while the shard had no leader, once a new leader has replayed its log', async () => {
     const { id } = client.session;
     cluster.processOf('a').pause();
     // Disable s0 so that the session expires only in `c`. The shard can sweep it only after all nodes restart.
@@ -99,7 +99,7 @@ describe('client sessions', () => {
     expect(sessionsInShard('n1')).to.deep.equal([]);
   });
 
-  it('moves a shard off a leader that is cut off from the coordination leader, so that closed sessions are swept', async () => {
+  it('transfers shard leadership away from a node that cannot reach the coordination leader, so that closed sessions are cleaned up', async () => {
     const { id } = client.session;
     await makeLeader(cluster, 'n3', 's0');
     for (const [from, to] of [

@@ -9,7 +9,7 @@ import { drainQueue, expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } 
 
 const TTL_MS = 2000;
 
-describe('unconfirmed deliveries', () => {
+describe('message delivery before the client confirms receipt', () => {
   let cluster: SimulatedCluster;
   let worker: Cluster;
   let other: Cluster;
@@ -112,7 +112,7 @@ describe('unconfirmed deliveries', () => {
     expect(await cluster.result(message?.ack() ?? Promise.reject())).to.deep.equal({ late: false });
   });
 
-  it('completes the same dequeue after a leader change and a restart of all nodes', async () => {
+  it('completes a pending dequeue with its original message after a leader change and a restart of all nodes', async () => {
     await cluster.result(other.queue('jobs').enqueue('job'));
     for (const id of ['n1', 'n2', 'n3']) cluster.network.block(id, 'worker');
     const call = worker.queue('jobs').dequeue({ timeout_ms: 30_000 });

@@ -131,8 +131,8 @@ const operationsDeclaring = (kind: LastingEffect) =>
     .filter(([, { lasting }]) => lasting?.includes(kind))
     .map(([name]) => name);
 
-describe('operations that wait or hold', () => {
-  it('has a test case for every operation that is declared to wait or hold', () => {
+describe('blocking operations and operations that hold a resource', () => {
+  it('has a test case for every operation whose schema declares that it blocks or holds a resource', () => {
     expect(Object.keys(WAIT_CASES)).to.have.members(operationsDeclaring('wait'));
     expect(Object.keys(HOLD_CASES)).to.have.members(operationsDeclaring('hold'));
   });
@@ -146,7 +146,7 @@ describe('operations that wait or hold', () => {
 
     for (const [title, { isAlwaysPermitted }] of Object.entries({ ...WAIT_CASES, ...OTHER_WAIT_CASES }))
       if (isAlwaysPermitted)
-        it(`keeps ${title} waiting, because it needs no permission`, () => {
+        it(`keeps a blocked ${title} call waiting, because it needs no permission`, () => {
           expect(observed.get(`lost wait ${title}`)).to.deep.equal(undisturbed);
         });
       else
@@ -156,7 +156,7 @@ describe('operations that wait or hold', () => {
         });
 
     for (const title of Object.keys(HOLD_CASES))
-      it(`releases the hold of ${title}, but only on the forbidden resource`, () => {
+      it(`releases the resource that ${title} holds, but only if that resource is now forbidden`, () => {
         expect([observed.get(`lost hold ${title}`), observed.get(`kept hold ${title}`)]).to.deep.equal([true, false]);
       });
   });
@@ -189,13 +189,13 @@ describe('operations that wait or hold', () => {
         });
 
     for (const title of Object.keys(HOLD_CASES))
-      it(`releases the hold of ${title}`, () => {
+      it(`releases the resource that ${title} holds`, () => {
         expect(observed.get(`lost hold ${title}`)).to.equal(true);
       });
   });
 });
 
-describe('revocation', () => {
+describe('revocation of a user, permission or secret', () => {
   let fixture: RevocationFixture;
   let cluster: SimulatedCluster;
   let ann: Cluster;
@@ -278,7 +278,7 @@ describe('revocation', () => {
     ['permission', () => fixture.grant('ann', REDUCED_RIGHTS)],
     ['user', () => fixture.remove('ann')],
   ] as const)
-    it(`is applied first by a shard's new leader if the previous leader missed that the ${kind} was revoked`, async () => {
+    it(`makes a shard's new leader apply the revocation of a ${kind} before delivering messages, if the previous leader missed it`, async () => {
       const group = ann.groupOf('jobs');
       await makeLeader(cluster, 'n3', group);
       await cluster.result(fixture.other.queue('jobs').size());

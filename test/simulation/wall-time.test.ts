@@ -39,7 +39,7 @@ describe('replicated wall-clock time', () => {
     expect((await appendAndGetWallTime()) - before).to.be.closeTo(cluster.wallTime - startWallTime, 200);
   });
 
-  it('releases delayed jobs that became due during downtime without a client request, and logs nothing until one is due', async () => {
+  it('releases delayed jobs that became due during downtime without a client request, and appends no log entry until a job is due', async () => {
     await setUp();
     const jobs = (id: string) => cluster.machine(id).node?.groups.messageStoresOf('s0')[0]?.find('jobs');
     await cluster.result(client.queue('jobs').produce('soon', { delay_ms: HOUR_MS }));

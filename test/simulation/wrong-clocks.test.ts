@@ -87,7 +87,7 @@ describe('a cluster with one wrong wall clock', () => {
     expect(await observe()).to.deep.equal([1, 1, undefined]);
   });
 
-  it('plans a cron schedule by the slower of two clocks', async () => {
+  it('computes the next cron run from the slower clock of a two-node cluster', async () => {
     await setUp(2, 3000);
     const queue = client.queue('cron');
     await cluster.result(queue.schedule('s', 'x', { cron: '0 * * * *', timezone: 'UTC' }));
@@ -96,14 +96,14 @@ describe('a cluster with one wrong wall clock', () => {
     expect(schedule?.next_ms).to.be.closeTo(HOUR_MS - (cluster.wallTime % HOUR_MS), 200);
   });
 
-  it('counts the downtime of a two-node cluster, minus the difference between its clocks', async () => {
+  it('advances wall-clock time by the downtime of a two-node cluster, minus the difference between its clocks', async () => {
     await setUp(2, -3000);
     restart(cluster.ids, 8 * HOUR_MS);
     await probe();
     expect(lagGrowth()).to.be.closeTo(3000, 200);
   });
 
-  it('counts the full downtime if the third node starts a second after the others', async () => {
+  it('advances wall-clock time by the full downtime if the third node starts a second after the others', async () => {
     await setUp(3, -50_000);
     restart(majority(), 8 * HOUR_MS);
     const probed = client.queue().enqueue('x');

@@ -59,7 +59,7 @@ describe('replication factor', () => {
     expect(await drainQueue(cluster, client.queue())).to.have.members(load.acknowledged);
   });
 
-  it('is reached as nodes join a single node @long', async () => {
+  it('grows each shard to the configured five replicas as nodes join a one-node cluster @long', async () => {
     const { cluster } = await startPlacedCluster({ ids: ['n1'], copies: 5 });
     for (const id of FIVE_NODES.slice(1)) cluster.join(id);
     await cluster.until(() => cluster.groupMembers('s1').length === 5, MOVE_TIMEOUT_MS);

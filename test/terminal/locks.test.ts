@@ -29,7 +29,7 @@ describe('a lock shared between the TUI and a line-mode terminal', function () {
     return opened;
   }
 
-  it('is visible in both, and its holder is notified immediately of a revocation', async () => {
+  it('is visible in both terminals, and its holder is notified immediately of a revocation', async () => {
     const first = openTerminal(['--temp']);
     await first.waitForText('any one node can fail');
     first.sendKeys('acquire build --note nightly\r');

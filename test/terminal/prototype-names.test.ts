@@ -52,7 +52,7 @@ describe('resources named like Object.prototype members', () => {
     recording = await recordCluster();
   });
 
-  it('keeps their queue samples and events in a saved and reloaded recording', () => {
+  it('keeps the samples and events of such queues when a recording is saved and reloaded', () => {
     const state = recording.stateAt(recording.endTime);
     expect(Object.keys(state.queues)).to.have.members(NAMES);
     expect(selectQueues(state).map(({ name, ready, dead }) => [name, ready, dead])).to.have.deep.members(
@@ -62,7 +62,7 @@ describe('resources named like Object.prototype members', () => {
     for (const name of NAMES) expect(feed).to.include(`dead ${name}`);
   });
 
-  it('shows them in the TUI', async () => {
+  it('shows such queues, locks and lock holders in the TUI', async () => {
     const screen = new RenderedScreen({ columns: 200, rows: 60 });
     try {
       for (const { action } of recording.actions()) if (action.kind !== 'message') screen.store.dispatch(action);
@@ -89,7 +89,7 @@ describe('resources named like Object.prototype members', () => {
     expect(rows[2]?.map(({ text }) => text.trim())).to.deep.equal(['2', '-']);
   });
 
-  it('finds a row by a batch file field path if another row has a toString key', () => {
+  it("resolves a batch file's field path to the right row if another row has a key named toString", () => {
     const result = [{ body: { toString: 1 } }, { body: 'b', id: 2 }];
     expect(getReplyField(okReply('peek', result), 'result.b.id')).to.equal(2);
   });

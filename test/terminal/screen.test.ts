@@ -70,7 +70,7 @@ describe('TUI rendering', () => {
       if (size.columns === 120) expect(text).to.contain('queue mail has 2 new dead letters. To inspect: dead mail');
     });
 
-    it(`shows the Raft panel with explanations, and each other panel full-screen, at ${name}`, async () => {
+    it(`shows the Raft panel with explanations, and can open every other panel full-screen, at ${name}`, async () => {
       const screen = lockScene(queueScene(cacheScene(render(size))));
       const open = (panel: PanelName) => screen.store.dispatch({ kind: 'open', panel });
       open('raft');
@@ -88,7 +88,7 @@ describe('TUI rendering', () => {
 
   for (const size of SCREEN_SIZES.slice(1, 3)) {
     const name = `${size.columns}x${size.rows}`;
-    it(`freezes the rewound view while only the current health keeps updating, at ${name}`, async () => {
+    it(`freezes the screen during a rewind, except for the live cluster health in the header, at ${name}`, async () => {
       const screen = lockScene(queueScene(cacheScene(render(size))));
       screen.store.dispatch({ kind: 'stand', at: screen.clock.now() - 1200 });
       const rewound = await screen.text();
@@ -180,7 +180,7 @@ describe('TUI rendering', () => {
     );
   });
 
-  it('shows a lost quorum, the affected nodes and the command that restores it', async () => {
+  it('shows a lost quorum, the affected nodes and the command that restores the quorum', async () => {
     const screen = sessionScene(render({ columns: 80, rows: 24 }));
     screen.setProcesses(localNode('n1'), localNode('n2', 'paused'), localNode('n3', 'killed')).advance(3000);
     const text = await screen.text();

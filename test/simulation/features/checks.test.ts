@@ -30,7 +30,7 @@ const finish = (ms: number, id: number, ackStatus: number = ACK_STATUS.done) =>
 describe('rate limit checker', () => {
   const limit = command(1, 'queue.rate', [10], 10);
 
-  it('accepts a burst of 100 ms worth of deliveries plus one, followed by an even pace', () => {
+  it('accepts an initial burst of a tenth of the per-second rate plus one delivery, followed by evenly spaced deliveries', () => {
     expect(checkRateLimit([limit, deliver(1000, 1, 2), deliver(1100, 3), deliver(1200, 4)])).to.equal(3);
   });
 
@@ -54,7 +54,7 @@ describe('message group checker', () => {
     expect(checkMessageGroups([...produced, deliver(3, 1), deliver(4, 1), finish(5, 1), deliver(6, 2)])).to.equal(2);
   });
 
-  it('rejects two jobs of a group in flight, out-of-order delivery, and advancing after a stale ack', () => {
+  it('rejects two in-flight jobs of one message group, out-of-order delivery, and delivery of the next job after a stale ack', () => {
     for (const rest of [
       [deliver(3, 1, 2)],
       [deliver(3, 2)],
@@ -78,7 +78,7 @@ describe('job event and result checker', () => {
     expect(receive(0, completed(1), { kind: 'missed', count: 1 }, completed(3))).not.to.throw();
   });
 
-  it('rejects a duplicate event, an event that is not in the log, and an underreported gap', () => {
+  it('rejects a duplicate event, an event that is not in the log, and a missed-event count that is too low', () => {
     expect(receive(0, completed(1), completed(1))).to.throw('twice or out of order');
     expect(receive(0, completed(1, 'other'))).to.throw('not in the log');
     expect(receive(0, completed(1), completed(3))).to.throw('skipped 1 events');

@@ -309,7 +309,7 @@ export function describeEnvCompliance(name: string, make: () => EnvUnderTest): v
       });
     });
 
-    describe('random', () => {
+    describe('random number generator', () => {
       it('returns varied 32-bit unsigned integers from the whole range', () => {
         const values = Array.from({ length: 2000 }, () => env.random.uint32());
         for (const value of values) expect(value).to.equal(value >>> 0);

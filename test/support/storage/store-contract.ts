@@ -232,14 +232,14 @@ export function describeStoreContract(name: string, make: () => StoreFixture): v
       expect(store.bytes()).to.equal(bytes);
     });
 
-    it('discards an abandoned transaction', async () => {
+    it('discards an aborted transaction', async () => {
       const write = beginWrite(1, [['a', '1']]);
       write.abort();
       await put(1, ['b', '1']);
       expect(allRows(1)).to.deep.equal(['b=1']);
     });
 
-    it('ignores an attempt to abandon a transaction that is already committing', async () => {
+    it('ignores an abort of a transaction that is already committing', async () => {
       const write = beginWrite(1, [['a', '1']]);
       await fixture.call<void>((done) => {
         write.commit({ group: 'g', bytes: Buffer.from('head') }, done);
@@ -322,7 +322,7 @@ export function describeStoreContract(name: string, make: () => StoreFixture): v
       expect(get(1, 'rotten')).to.equal('written again');
     });
 
-    it('detects a corrupt row when it is inspected while closed', async () => {
+    it('detects a corrupt row when the closed store is verified', async () => {
       const inspect = () => fixture.call<boolean>((done) => fixture.stores.verify(fixture.directory, done));
       await put(1, ['sound', 'value']);
       await close();

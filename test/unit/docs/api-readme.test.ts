@@ -63,7 +63,7 @@ describe('the API reference page', () => {
     expect(withoutDefault.map(({ path }) => path)).to.deep.equal([]);
   });
 
-  it('states the defaults that the shared constants define', () => {
+  it('documents default values that equal the constants in the code', () => {
     const defaults = {
       'AcquireOptions.wait_ms': library.WAIT_MS,
       'Lock.convert.wait_ms': library.WAIT_MS,

@@ -69,7 +69,7 @@ describe('manual', () => {
     for (const version of versions) expect(read('README.md')).to.include(version);
   });
 
-  it('names the scripts that verify the guarantees', () => {
+  it('mentions the npm scripts for simulation, mutation tests, golden files, the Python client and the hash ring', () => {
     const all = PAGES.map(read).join();
     for (const script of ['simulate', 'mutations', 'golden', 'test:python', 'ring'])
       expect(all).to.include(`npm run ${script}`);

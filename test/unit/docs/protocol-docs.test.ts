@@ -84,7 +84,7 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
       expect(messageToArray(message)).to.deep.equal(array);
     });
 
-  it('has a valid envelope example, which the command example contains', () => {
+  it('has a valid envelope example, whose bytes also appear in the example of the command message', () => {
     const example = extractExample(generatedSection(reference, 'envelope'));
     const bytes = Buffer.from(example.hex, 'hex');
     expect(decode(bytes)).to.deep.equal(parseNotation(example.array));

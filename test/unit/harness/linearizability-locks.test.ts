@@ -144,7 +144,7 @@ describe('linearizability model of a reentrant fenced mutex', () => {
     fails('a [acquire a = 3] [acquire a = 3] [release a = true] [acquire b = 4]');
   });
 
-  it('learns the token of an acquire with an unknown outcome from a reentrant acquire', () => {
+  it('infers the token of an acquire with an unknown outcome from a later reentrant acquire by the same owner', () => {
     passes('a [acquire a ?] [acquire a = 3] [release a = true] [release a = true]');
     fails('a [acquire a = 4] [release a = true] [acquire a ?] [acquire a = 4] [release a = true] [release a = true]');
   });
@@ -156,7 +156,7 @@ describe('linearizability model of a lock with modes', () => {
       a  [acquire a ${firstMode} = 1]                              [release a = true]
       b                         [acquire b ${secondMode} = ${token}]`;
 
-  it('allows mode s together with s or u, and no other combination', () => {
+  it('allows a shared holder together with a shared or update holder, and no other pair of modes', () => {
     for (const [firstMode, secondMode] of ['ss', 'su', 'us'] as const)
       passes(overlappingHolds(firstMode ?? '', secondMode ?? '', 1));
     for (const [firstMode, secondMode] of ['uu', 'sx', 'ux', 'xs', 'xu', 'xx'] as const)
@@ -168,7 +168,7 @@ describe('linearizability model of a lock with modes', () => {
     fails(overlappingHolds('s', 'u', 2));
   });
 
-  it('requires a higher token when the lock enters or leaves mode x', () => {
+  it('requires a higher fencing token when the lock enters or leaves exclusive mode', () => {
     passes(
       'a [acquire a x = 1] [release a = true] [acquire b s = 2] [convert b x = 3] [convert b s = 4] [convert b u = 4]',
     );

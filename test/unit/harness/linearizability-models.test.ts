@@ -138,7 +138,7 @@ describe('linearizability model of a lock', () => {
       b                                   [acquire = held]`);
   });
 
-  it('requires a lower token to be fenced off exactly after a higher token was seen', () => {
+  it('requires a fencing token check to fail if, and only if, a higher token was checked before', () => {
     passes(
       `
       a  [acquire = 1]               [check 1 = true]                  [check 1 = false]

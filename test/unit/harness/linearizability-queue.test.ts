@@ -145,7 +145,7 @@ describe('linearizability model of a queue', () => {
       r1                                      [dequeue = 1 a]        [dequeue = 2 b]`);
   });
 
-  it('requires a size to match the queue at some instant of the call', () => {
+  it('requires a reported size to match the queue at some instant of the size call', () => {
     passes(`
       w   [enqueue a = 1] [enqueue b = 2]
       r                       [size = 1] [size = 2]`);

@@ -135,7 +135,7 @@ describe('work queue checker of the simulator', () => {
     });
   });
 
-  it("accepts a failure count for a worker's death only if the worker had no other message in flight", () => {
+  it("allows a worker's death to count as a message's failure only if the worker had no other message in flight", () => {
     const hasEnded = (session: number) => session === 11;
     const afterSessionEnd = (failures: number, deliveries: DeliveryRecord[], overrides: Partial<JobHistory> = {}) => {
       const redelivery = { ...secondDelivery(500), failures };
@@ -180,7 +180,7 @@ describe('work queue checker of the simulator', () => {
     ).to.contain('both times');
   });
 
-  it('reports a stale receipt error for a message that the worker still had', () => {
+  it('reports a violation if a worker gets a stale receipt error for a message that it still holds', () => {
     const stale = workerRequest('ack', firstDelivery, 20, { ending: 'refused', code: 'STALE_RECEIPT' });
     expect(violations({ actions: [stale] })).to.contain('Ann could not ack jobs 1, which it had');
   });

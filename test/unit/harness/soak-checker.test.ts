@@ -38,7 +38,7 @@ describe('lock checker of the soak test', () => {
     expect(violations(...FIRST_HOLD, ...handover, observation(14, 'b'), observation(20, 'b'))).to.deep.equal([]);
   });
 
-  it('treats an observed hold as covering exactly the interval since the previous observation', () => {
+  it("reports a mutual exclusion violation only if the intervals between two holders' observations of the lock overlap", () => {
     const next = [request(2, 4, 'b', 'acquire'), response(2, 9, [7])];
     expect(violations(...FIRST_HOLD, ...next, observation(10.5, 'b'), observation(20, 'b'))).to.deep.equal([
       'linearizability',
@@ -49,7 +49,7 @@ describe('lock checker of the soak test', () => {
     ]);
   });
 
-  it('accepts concurrent shared holders with at most one in mode u', () => {
+  it('accepts concurrent shared holders if at most one is in update mode', () => {
     const sharer = (op: number, owner: string, mode: ObservationRecord['mode']) => [
       request(op, op, owner, 'acquire', mode),
       response(op, op + 10, [5]),
@@ -84,7 +84,7 @@ describe('lock checker of the soak test', () => {
     expect(violations(...FIRST_HOLD, ...released, ...next(5))).to.include('fencing');
   });
 
-  it("assumes that a killed client's hold or a cancelled request ends at some point", () => {
+  it('accepts a new holder after the previous holder was killed or its acquire was cancelled', () => {
     const next = [
       request(3, 20, 'b', 'acquire'),
       response(3, 5000, [9]),

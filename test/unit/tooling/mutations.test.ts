@@ -14,7 +14,7 @@ describe('list of mutations (injected bugs)', () => {
     for (const name of names) expect(name).to.match(/^[a-z]+(-[a-z]+)*$/);
   });
 
-  it('describes the bug and names its source for each mutation', () => {
+  it('gives each mutation a one-sentence description and a non-empty `source` field', () => {
     for (const { name, description, source } of MUTATIONS) {
       expect(description, name).to.match(/^\p{Lu}.*\.$/u);
       expect(source, name).to.not.equal('');
@@ -74,7 +74,7 @@ describe('checkMutations', () => {
     expect(path).to.match(/^no-file: does not apply: .*removed\.ts/);
   });
 
-  it('reports a mutation whose directed test does not exist', () => {
+  it('reports a mutation that names a test which does not exist', () => {
     const problems = checkMutations(root, [
       mutation('no-title', { test: { file, title: 'removed' } }),
       mutation('no-file', { test: { file: 'removed.test.ts', title: 'removed' } }),

@@ -64,7 +64,7 @@ describe('backup replication of cache writes', () => {
     replication.receive('n1', { kind: 'record', owner: 1, backup: OWN_SESSION, flushed, key: 'k', record });
   };
 
-  it('flushes the records of a disconnected owner once per disconnect, without retrying a rejected flush', () => {
+  it('flushes the backed-up writes of a disconnected cache once per disconnect, and does not retry a rejected flush', () => {
     receiveRecord(0, 1);
     replication.onPeersChanged();
     expect(savedOwners).to.deep.equal([]);
@@ -80,7 +80,7 @@ describe('backup replication of cache writes', () => {
     expect(savedOwners, 'the owner reconnected and disconnected again').to.deep.equal([1, 1]);
   });
 
-  it('allows shutdown only after its flush has finished and no member needs the node', () => {
+  it('lets a node shut down only after it has flushed the writes that it backs up and no member needs it as a backup replica', () => {
     receiveRecord(0, 1);
     connectedNodes = ['n3'];
     replication.onPeersChanged();
@@ -97,7 +97,7 @@ describe('backup replication of cache writes', () => {
     expect([replication.canStop(), sentKinds]).to.deep.equal([true, []]);
   });
 
-  it('discards a record once it is in the Raft log, even while the session lease of the backup replica is uncertain', () => {
+  it("discards a backed-up write once it is in the Raft log, even while the backup replica's session lease is uncertain", () => {
     receiveRecord(0, 1);
     expect(replication.records.bytes).to.be.above(100);
     hasLease = false;
@@ -105,7 +105,7 @@ describe('backup replication of cache writes', () => {
     expect([replication.records.bytes, sentKinds]).to.deep.equal([0, ['kept']]);
   });
 
-  it('sends one recovery per shard and lost owner, even if the shard reports the cache lines in several messages', () => {
+  it("sends one recovery request per shard and lost cache, even if the shard reports that cache's lines in several messages", () => {
     for (const key of ['a', 'b', 'c']) replication.recoverOrphans('s0', [[1, key]]);
     replication.recoverOrphans('s1', [[1, 'd']]);
     const firstRecoveries = [
@@ -118,7 +118,7 @@ describe('backup replication of cache writes', () => {
     expect(recoveries, 'the shard repeats its request').to.deep.equal([...firstRecoveries, ['s1', 1]]);
   });
 
-  it('keeps a backup replica whose cache has two sessions when either session ends', () => {
+  it('keeps the same backup replica if that node has two cache sessions and one of them ends', () => {
     openSessions.push({ id: 3, node: 'n1' }, { id: 4, node: 'n1' });
     replication.checkSessions();
     expect(replication.backupNode).to.equal('n1');

@@ -49,7 +49,7 @@ describe('node configuration', () => {
     return 'no error';
   }
 
-  it('accepts --from only for a single-node cluster, and does not require peers with it', () => {
+  it('accepts a restore with --from only for a single-node cluster, and then does not require peers', () => {
     const from = '/tmp/all.backup';
     expect(readFromFlags({ ...FLAGS, peers: undefined, from })).to.include({ from });
     expect(readFromFlags({ ...FLAGS, peers: 'n1=127.0.0.1:7101', from })).to.include({ from });
@@ -163,7 +163,7 @@ describe('node configuration', () => {
     expect(members).to.deep.equal(['127.0.0.1:7102', '127.0.0.1:7103']);
   });
 
-  it('enables fault injection only by flag or file, and faults_hold_writes implies faults', () => {
+  it('disables fault injection unless a flag or the file enables it, and enables it with faults_hold_writes', () => {
     const faults = (args: string[], file: string) => {
       writeFileSync(path, file);
       const { faults, faults_hold_writes } = readConfig([...args, '--config', path], '1.2.3');

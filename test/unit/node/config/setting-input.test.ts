@@ -95,18 +95,18 @@ describe('settings input', () => {
       ['$HOME/n1', 'not expanded'],
       ['/srv/n1 # the SSD', 'comment'],
     ] as const)
-      it(`is rejected with the variable's name in the path ${JSON.stringify(value)}`, () => {
+      it(`is rejected with an error that names the environment variable, for the path ${JSON.stringify(value)}`, () => {
         for (const variable of ['CONCORD_NODE_DATA', 'CONCORD_NODE_LOG_FILE'])
           expect(() => readSettings({}, { [variable]: value })).to.throw(new RegExp(`${variable}: .*${cause}`));
       });
 
-    it("is rejected with the variable's name in the settings file path and in the cluster name", () => {
+    it('is rejected in the settings file path and the cluster name, with an error that names the environment variable', () => {
       const processInfo = { variables: { CONCORD_NODE_CONFIG: 'node.yaml\r' }, addresses: [] };
       expect(() => resolveConfig([], '1', processInfo)).to.throw(/CONCORD_NODE_CONFIG: .*carriage return/);
       expect(() => readSettings({}, { CONCORD_NODE_CLUSTER: '"prod"' })).to.throw(/CONCORD_NODE_CLUSTER: .*quotes/);
     });
 
-    it('is removed from numbers, booleans and addresses', () => {
+    it('is stripped from numbers, booleans and addresses if it is only quotes or a carriage return', () => {
       const { config } = readSettings(
         {},
         {

@@ -125,7 +125,7 @@ describe('declared argument bounds', () => {
     for (const [name, argument] of accepted) expect(validate(name, argument), name).to.equal(undefined);
   });
 
-  it('accepts the flush of the largest write that a cache can acknowledge', () => {
+  it('accepts the commands that flush the largest write that a cache can acknowledge', () => {
     const [key, value] = ['€'.repeat(255), Buffer.alloc(900_000, 0xc1)];
     const record = [value, 2 ** 52 + 1, U53_MAX, []];
     expect(validate('line.write', [value, U53_MAX, null])).to.equal(undefined);
@@ -151,7 +151,7 @@ describe('a committed user.set with a TTL beyond its bound', () => {
   });
 });
 
-describe("the validator's fast path", () => {
+describe("the argument validator's fast path", () => {
   it('accepts the commands of producers and workers', () => {
     const messages = new Array(1000).fill([Buffer.alloc(300), 2 ** 33, 4, 'order-1', 0]);
     for (const [name, argument] of [

@@ -114,7 +114,7 @@ function hasNoLostUpdate({ values }: RunResult): boolean {
 }
 
 describe('successive lock holders that use fencing tokens', () => {
-  it('loses no update, even if commands arrive late, repeatedly or after the lock was lost', () => {
+  it('lose no update, even if commands arrive late, repeatedly or after the lock was lost', () => {
     let updates = 0;
     fc.assert(
       fc.property(holderActions, (list) => {
@@ -132,7 +132,7 @@ describe('successive lock holders that use fencing tokens', () => {
     ['no command is fenced', { reads: false, writes: false }],
     ['reads are not fenced', { reads: false, writes: true }],
   ] as const)
-    it(`detects lost updates if ${name}, which validates the property test`, () => {
+    it(`can lose updates if ${name}, which shows that the property test detects lost updates`, () => {
       const found = fc.check(
         fc.property(holderActions, (list) => hasNoLostUpdate(runSteps(list, fenced))),
         { numRuns: 1000 },
@@ -140,7 +140,7 @@ describe('successive lock holders that use fencing tokens', () => {
       expect(found.failed).to.equal(true);
     });
 
-  it('delivers no value to a former holder that is still blocked in a dequeue', () => {
+  it('receive no value from a blocked dequeue once they have lost the lock', () => {
     let writeCount = 0;
     fc.assert(
       fc.property(holderActions, (list) => {

@@ -232,7 +232,7 @@ describe('fenced commands in a Raft group', () => {
       expect(responseOf(outcome)).to.equal('PENDING');
     });
 
-    it('does not affect commands that have already completed, timed out or been cancelled', () => {
+    it('does not let a newer token reject commands that have already completed, timed out or been cancelled', () => {
       dequeue('deploy:5', 10);
       expect(outcomesOf(s0.advance(10).settled)).to.deep.equal([[A, 1, null]]);
       dequeue('deploy:5', 1000);
@@ -265,7 +265,7 @@ describe('fenced commands in a Raft group', () => {
     });
   });
 
-  describe('token low-water mark', () => {
+  describe('low-water mark (the lowest fencing token that can still be held)', () => {
     it('rejects every token below the mark, and accepts tokens at or above it', () => {
       enqueue('deploy:5');
       s0.apply(encodeFencesEntry(8));
@@ -328,7 +328,7 @@ describe('fenced commands in a Raft group', () => {
     });
   });
 
-  describe('limit on tracked locks', () => {
+  describe('limit on the number of locks whose tokens are tracked', () => {
     beforeEach(() => {
       s0 = new TestReplica(createShardMachine('s0', new Tables(), { fence_marks_max: 3 }));
       for (const fence of ['a:5', 'b:6', 'c:7']) enqueue(fence);

@@ -93,7 +93,7 @@ describe('lanes (command sequencing and deduplication)', () => {
     expect(CODES.LANE_FORGOTTEN.definite).to.equal(false);
   });
 
-  it('caps the confirmation watermark at the last sequence number that has run', () => {
+  it("treats a client's confirmation of future sequence numbers as confirming only the commands that have run", () => {
     const { send } = setUpLanes();
     send(1, resultOf('first'));
     expect(send(2, resultOf('second'), { confirmed: 1_000_000 })).to.equal('second');
@@ -101,7 +101,7 @@ describe('lanes (command sequencing and deduplication)', () => {
     expect(send(2, resultOf('again'))).to.equal('second');
   });
 
-  it('rejects with WINDOW_FULL if a session confirms nothing, and resumes when the watermark advances', () => {
+  it('rejects with WINDOW_FULL if a session confirms no responses, and resumes once it confirms some', () => {
     const { send, tables } = setUpLanes();
     for (let n = 1; n <= LIMITS.window_max; n++) expect(send(n, resultOf(n))).to.equal(n);
     const before = tables.fingerprint();
@@ -147,7 +147,7 @@ describe('lanes (command sequencing and deduplication)', () => {
     expect(send(1, resultOf('mine'), { session: 2 })).to.equal('mine');
   });
 
-  it('returns PENDING and later the outcome for a duplicate of a waiting command, regardless of the watermark', () => {
+  it('returns PENDING and later the outcome for a duplicate of a waiting command, even after a cumulative confirmation', () => {
     const { send, lanes, confirm } = setUpLanes();
     expect(send(1, PENDING)).to.equal('PENDING');
     expect(send(1, PENDING)).to.equal('PENDING');
@@ -160,7 +160,7 @@ describe('lanes (command sequencing and deduplication)', () => {
     expect(send(1, PENDING)).to.equal('LANE_FORGOTTEN');
   });
 
-  it('drops an outcome that is confirmed explicitly before the watermark reaches its command', () => {
+  it('drops the outcome of a waiting command that is confirmed individually, ahead of the cumulative confirmation', () => {
     const { send, lanes, confirm } = setUpLanes();
     send(1, PENDING);
     lanes.settle(SESSION, 1, resultOf('at last'));
@@ -287,7 +287,7 @@ describe('accounted size of cached errors', () => {
     }
   });
 
-  it('matches release 0.2.0 for the VOIDED record that every delivery leaves', () => {
+  it('keeps the VOIDED response message at the same byte length as in release 0.2.0', () => {
     expect(Buffer.byteLength(VOIDED.message)).to.equal(37);
   });
 });
@@ -354,7 +354,7 @@ describe('ring buffer of cached responses', () => {
       expect(() => ResponseCache.unpack(malformed)).to.throw(FieldError);
   });
 
-  it('clamps `forget` to the range of stored records', () => {
+  it('clamps `dropUpTo` to the range of stored records', () => {
     const replies = new ResponseCache();
     replies.append(1, Buffer.from('one'));
     replies.append(1, Buffer.from('two'));

@@ -51,7 +51,7 @@ describe('wall-clock timeline of a Raft group', () => {
     expect(timeline.clusterTimeOf(timeline.dateAt(1100) + 50)).to.equal(1150);
   });
 
-  it('follows the wall clocks if cluster time ran too fast and no entry has used the later time', () => {
+  it("falls back to the nodes' wall clocks if cluster time ran too fast and no log entry has used the later time", () => {
     applyTimestamp(0, EPOCH);
     applyTimestamp(21_000, EPOCH + 20_000);
     expect(timeline.dateAt(21_000)).to.equal(20_000);
@@ -66,7 +66,7 @@ describe('wall-clock timeline of a Raft group', () => {
     expect([13_200, 15_000].map((date) => timeline.clusterTimeOf(date))).to.deep.equal([14_000, 16_000]);
   });
 
-  it('ignores a forward clock step that is flagged as one, and any backward step of more than an hour', () => {
+  it('ignores a forward jump that is flagged as a clock correction, and any backward jump of more than an hour', () => {
     applyTimestamp(0, EPOCH);
     applyTimestamp(1000, EPOCH + 24 * HOUR, true);
     expect(timeline.dateAt(1000)).to.equal(1000);
@@ -159,7 +159,7 @@ describe('wall-clock timeline of a Raft group', () => {
     );
   });
 
-  it('follows the slower clock if a faster clock drives cluster time', () => {
+  it('follows the slowest wall clock if cluster time is driven by a faster clock', () => {
     timeline.applyTimestamp(EPOCH, false, 0, { index: 1, term: 1, time: 0 }, 2000);
     timeline.applyTimestamp(EPOCH + HOUR, false, 0, { index: 2, term: 1, time: HOUR + 3000 }, 5000);
     expect(timeline.dateAt(HOUR + 3000)).to.equal(HOUR);

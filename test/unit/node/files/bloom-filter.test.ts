@@ -24,7 +24,7 @@ describe('Bloom filters of chunk hashes', () => {
     expect(first.filter((chunk) => second.includes(chunk)).length).to.be.below(50);
   });
 
-  it('retains each chunk for the grace period after its last use', () => {
+  it('keeps a chunk protected from garbage collection for the grace period after its last use', () => {
     const gracePeriods = new GracePeriods(3000);
     const [a = '', b = ''] = chunkHashes(0, 2);
     for (let time = 500; time < 20_000; time += 100) {

@@ -88,7 +88,7 @@ describe('server-side file append', () => {
     );
   });
 
-  it("reads only the file's index, and writes only the appended bytes and one hash", () => {
+  it("reads only the file's list of chunk hashes, and writes only the appended bytes and one hash", () => {
     const chunks = new FakeChunkStore();
     const appender = createAppender(chunks);
     let data = pseudoRandomBytes(3 * CHUNK_BYTES + 200_000);

@@ -20,7 +20,7 @@ describe('chunk replication', () => {
     expect(errorCodes).to.deep.equal(['TOO_FEW_COPIES']);
   });
 
-  it("trusts a peer's report of a chunk for only a fraction of the grace period, even if that period is short", () => {
+  it("trusts a peer's report that it has a chunk for only a fraction of the garbage collection grace period", () => {
     const keep_ms = 3000;
     const holders = new ChunkHolders(keep_ms);
     holders.add('a', 'n1', 0);

@@ -29,7 +29,7 @@ describe('replica comparison result', () => {
     expect(compare('aab')).to.deep.include({ nodes: ['n3'], majority: ['n1', 'n2'], tables: ['table'] });
   });
 
-  it('finds no majority if two replicas differ, and does not count learners', () => {
+  it('finds no majority if the only two voters that respond differ, and does not count learners', () => {
     expect(compare('ab-')).to.deep.include({ nodes: ['n1', 'n2'], majority: [], absent: ['n3'] });
     expect(compare('abcaa', ['n4', 'n5']).majority).to.deep.equal([]);
   });
@@ -71,7 +71,7 @@ describe('list of skipped log entries', () => {
     expect(skipped.isDurable(['s0', 5, 2])).to.equal(true);
   });
 
-  it('evicts the oldest entry of the Raft group with the most entries at the limit, and does not re-add it from a peer', () => {
+  it('evicts the oldest entry of the Raft group with the most entries when full, and does not add that entry back', () => {
     const fullList = Array.from({ length: SKIPPED_ENTRIES_MAX }, (_, i): SkippedEntry => ['s0', i + 1, 1]);
     const skipped = new SkippedEntries(fullList, (_, done) => done());
     expect(skipped.add([['s1', 1, 1]], () => {})).to.have.length(1);
@@ -81,7 +81,7 @@ describe('list of skipped log entries', () => {
 });
 
 describe('exception containment', () => {
-  it('contains an exception unless it comes from the disk or from a Raft invariant', () => {
+  it('treats an exception as limited to one replica, unless it comes from the disk or from a Raft invariant', () => {
     const diskError = Object.assign(new Error('read failed'), { code: 'EIO' });
     const runtimeError = Object.assign(new RangeError('offset'), { code: 'ERR_OUT_OF_RANGE' });
     expect([new TypeError(), new BadRow('a row'), runtimeError, undefined].every(isContainable)).to.equal(true);

@@ -90,7 +90,7 @@ describe('low-water mark of fencing tokens', () => {
     expect(floor()).to.equal(0);
   });
 
-  it("follows the shard leader's own replica of `c`, even if that replica lags, and never falls", () => {
+  it("follows the shard leader's own replica of the coordination group, even if that replica lags, and never falls", () => {
     useTokens(FENCE_PRUNE_THRESHOLD + 1);
     lowest = { n1: FIRST_TOKEN + 10, n2: FIRST_TOKEN + 900, n3: FIRST_TOKEN + 5 };
     env.advance(1000);

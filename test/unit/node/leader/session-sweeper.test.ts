@@ -40,7 +40,7 @@ describe('sweep of ended sessions from a shard', () => {
     for (const id of ['n1', 'n2', 'n3']) expect(lanes(id), id).to.deep.equal([long]);
   });
 
-  it("raises the shard's horizon to the coordination log index at which it saw the session end", () => {
+  it("records the coordination log index at which the session was seen to have ended as the shard's swept index", () => {
     const session = fixture.openSession('n2', TTL_MS);
     createLanes([session]);
     for (let i = 0; i < 10; i++) fixture.openSession('n2', LONG_TTL_MS);
@@ -61,7 +61,7 @@ describe('sweep of ended sessions from a shard', () => {
     expect(shard().sweptIndex).to.equal(0);
   });
 
-  it("waits until its own replica of the coordination group has applied the session's end", () => {
+  it("waits until the shard leader's replica of the coordination group has applied the session's end", () => {
     const session = fixture.openSession('n2', TTL_MS);
     fixture.advance(100);
     createLanes([session]);
@@ -73,7 +73,7 @@ describe('sweep of ended sessions from a shard', () => {
     fixture.runUntil(() => lanes().length === 0);
   });
 
-  it("does not treat a session as ended if it has not yet applied the session's opening", () => {
+  it("does not treat a session as ended if the shard's leader has not yet applied the session's opening", () => {
     fixture.unreachable.add('n3/c');
     const session = fixture.openSession('n2', LONG_TTL_MS);
     fixture.advance(100);
@@ -99,7 +99,7 @@ describe('sweep of ended sessions from a shard', () => {
     expect(lanes('n3')).to.deep.equal([]);
   });
 
-  it('applies the entries that earlier leaders committed before it checks the lanes', () => {
+  it('applies the entries that earlier leaders committed before a new leader looks for lanes of ended sessions', () => {
     const session = fixture.openSession('n2', TTL_MS);
     fixture.advance(TTL_MS + 1100);
     // The previous leader accepts a late command. n3 has it in its log, but does not yet know that it is committed.

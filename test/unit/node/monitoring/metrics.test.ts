@@ -77,7 +77,7 @@ describe('metrics registry', () => {
     ]);
   });
 
-  it("reports a tally's counts by operation and outcome", () => {
+  it('reports request counts by operation and outcome', () => {
     const tally = new RequestCounts();
     metrics.addTally('commands_total', tally);
     expect(formattedRows()).to.deep.equal([]);
@@ -103,7 +103,7 @@ describe('metrics registry', () => {
     expect(formattedRows()).to.have.length(32);
   });
 
-  it('reports series for the current members, including members that joined later', () => {
+  it('reports per-member series for the current cluster members, including those that joined later', () => {
     const peers = ['n2', 'n3'];
     const members = metrics.perLabel('peer', () => peers);
     members.add('member_up', (peer) => Number(peer !== 'n3'));
@@ -174,7 +174,7 @@ describe('metric name pattern', () => {
     expect(matches('*', '')).to.equal(true);
   });
 
-  it('matches the same names as the equivalent regular expression', () => {
+  it('matches wildcards like the equivalent regular expression, for random patterns and names', () => {
     const nameStrings = fc.string({ unit: fc.constantFrom('a', 'b', '_'), maxLength: 12 });
     const patterns = fc.string({ unit: fc.constantFrom('a', 'b', '*', '?'), maxLength: 8 });
     fc.assert(

@@ -67,7 +67,7 @@ describe('node log output', () => {
     expect(events('node.log.1')).to.deep.equal(['before']);
   });
 
-  it('replaces the .old file when the file reaches its maximum size', async () => {
+  it('rotates node.log to node.log.old at the maximum size, replacing the previous node.log.old', async () => {
     fs.writeFileSync(join(directory, 'node.log.old'), 'oldest\n');
     fs.writeFileSync(join(directory, 'node.log'), 'older\n'.repeat(30));
     openNodeLog(directory, 'n1', { log_file_bytes: 200 }).event('new', {});
@@ -95,7 +95,7 @@ describe('node log output', () => {
       expect(fs.readdirSync(directory)).to.deep.equal([]);
     });
 
-    it('writes to node.log if the systemd variables are only inherited', async () => {
+    it('writes to node.log, not to the journal, if the systemd environment variables were only inherited from a parent', async () => {
       const inherited = "Object.assign(process.env, { JOURNAL_STREAM: '8:1', SYSTEMD_EXEC_PID: process.ppid })";
       expect(await text(spawnWithLog(LOG_ONE_LINE, inherited).stdout)).to.equal('');
       expect(events('node.log')).to.deep.equal(['starting']);

@@ -52,7 +52,7 @@ describe('selection of queues for per-queue metrics', () => {
 });
 
 describe('per-queue metrics', () => {
-  it("reports them only on the shard's leader, even after a transfer, and hides them from /metrics by default", async () => {
+  it("are reported only by the shard's current leader, and are hidden from /metrics by default", async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c', 's0');
@@ -72,7 +72,7 @@ describe('per-queue metrics', () => {
     expect([...formatPrometheus(cluster.node('n2').metrics.series)].join('')).not.to.contain('payroll');
   });
 
-  it('exposes them only if the client port is as open as /metrics, or with --public-queue-metrics', () => {
+  it('appear on /metrics only if /metrics is no more exposed than the client port, or with --public-queue-metrics', () => {
     const isPublic = (flags: string) =>
       readConfig(`--id n1 --data /d --listen 127.0.0.1:1 --peers n1=127.0.0.1:1 ${flags}`.split(' '), '1')
         .public_queue_metrics;
@@ -81,13 +81,13 @@ describe('per-queue metrics', () => {
     expect(cases.map(isPublic)).to.deep.equal([true, false, false, true]);
   });
 
-  it('escapes the queue name for Prometheus', () => {
+  it('escape the queue name in the Prometheus format', () => {
     const metrics = new MetricsRegistry();
     metrics.addDynamic('queue_dead_letters', () => [[{ queue: 'a"} 1\n\\' }, 2]]);
     expect([...formatPrometheus(metrics.series)].join('')).to.contain('{queue="a\\"} 1\\n\\\\"} 2\n');
   });
 
-  it('fits each page into a frame with the longest queue names, and omits them from an unpaginated response', () => {
+  it('fit one frame per page with the longest queue names, and are omitted from an unpaginated response', () => {
     const metrics = new MetricsRegistry();
     metrics.add('up', {}, () => 1);
     const rows = Array.from({ length: 500 }, () => [{ queue: '€'.repeat(LIMITS.name_length_max) }, 1] as const);

@@ -185,7 +185,7 @@ describe('status feed', () => {
     expect(subscriber.last?.state).to.have.all.keys(Object.keys(INITIAL_STATE));
   });
 
-  it('reports an exception, and sends the missed changes with the next push', () => {
+  it('reports an exception thrown during a push, and sends the missed changes with the next push', () => {
     const failures: unknown[] = [];
     const bug = new Error('a bug');
     let isBroken = false;

@@ -53,7 +53,7 @@ describe('cluster bootstrap', () => {
       expect(isComplete(bootstrap.identity)).to.equal(false);
     });
 
-    it('exposes only durable state to its peers', () => {
+    it('shows its peers only the identity that it has already persisted', () => {
       const bootstrap = new Bootstrap(FRESH_IDENTITY, MEMBERS, 1);
       bootstrap.admitPeer(createPeer('n2'));
       expect(bootstrap.durableIdentity).to.deep.equal(FRESH_IDENTITY);
@@ -103,14 +103,14 @@ describe('cluster bootstrap', () => {
       expect(bootstrap.identity).to.deep.equal({ ...complete, bootstrapped: true });
     });
 
-    it('stops if a peer that knows all members has recorded another incarnation for it', () => {
+    it('stops if a peer that knows all members has recorded a different incarnation ID for this node', () => {
       const outcome = bootstrapAfterMeeting(FRESH_IDENTITY).admitPeer(createAgreeingPeer('n2', { recorded: 'lost' }));
       expect(formatOutcome(outcome)).to.match(
         /^stop UNKNOWN_MEMBER: n1 connected as incarnation a1 instead of lost: .*lost or replaced/,
       );
     });
 
-    it('drops peers from an earlier member list once it knows all initial members', () => {
+    it('forgets peers of a previously configured member list once it has met all initial members', () => {
       const before = { ...FRESH_IDENTITY, members: { n7: 'a7' } };
       const bootstrap = bootstrapAfterMeeting(before, createPeer('n2'), createPeer('n3'));
       expect(bootstrap.identity).to.deep.equal(complete);
@@ -216,7 +216,7 @@ describe('cluster bootstrap', () => {
         expect(bootstrap.identity).to.equal(identity);
       });
 
-    it('rejects a peer whose cluster was formed without it', () => {
+    it('rejects a peer whose cluster was formed without this node', () => {
       const outcome = bootstrapAfterMeeting(FRESH_IDENTITY).admitPeer(createAgreeingPeer('n2', { recorded: '' }));
       expect(formatOutcome(outcome)).to.equal(
         'refuse UNKNOWN_MEMBER: n2 belongs to a cluster that does not include n1',

@@ -146,7 +146,7 @@ describe('client connections on a node', () => {
     expect(clients.budget.used).to.equal(0);
   });
 
-  it('sends a push without counting it as a response', () => {
+  it('sends a push message without reducing the count of requests in flight', () => {
     sendRequests(3);
     client.push({ kind: 'outcome', group: 's0', session: 1, lane: 1, term: 1, index: 1, ok: true, result: encode(1) });
     env.settle();

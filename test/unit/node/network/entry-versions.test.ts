@@ -11,7 +11,7 @@ describe('detection of members that run an older release', () => {
       (id) => votes.includes(id),
     );
 
-  it('reports an outdated non-voter, because any Raft group can move to it', () => {
+  it('reports an outdated member even if it is not a voter, because any Raft group can move to that member', () => {
     expect(outdated({ n2: 2, n3: 1 }, {}, 'n2')).to.equal('n3');
     expect(outdated({ n2: 2, n3: 2 }, {}, 'n2', 'n3')).to.equal('');
   });
@@ -21,12 +21,12 @@ describe('detection of members that run an older release', () => {
     expect(outdated({ n2: 2 }, {}, 'n2')).to.equal('');
   });
 
-  it('does not report a member whose boot ID an earlier process of this node recorded', () => {
+  it('does not report a member of unknown version if its boot ID, recorded before this node restarted, proves a recent release', () => {
     expect(outdated({ n2: 2 }, { n3: '7-00cc' }, 'n2', 'n3')).to.equal('');
     expect(outdated({ n2: 2, n3: 1 }, { n3: '7-00cc' }), 'unless the member was downgraded').to.equal('n3');
   });
 
-  it('reports a member whose recorded boot ID predates the required version', () => {
+  it('reports a member whose recorded boot ID comes from a release older than the required version', () => {
     const outdated = (start: string) =>
       findOutdatedMember(['n3'], { announced: new Map(), bootIds: { n3: start }, relayed: new Map() }, 3, () => true);
     expect([outdated('7-000000cc'), outdated('8-000000cc-3')]).to.deep.equal(['n3', '']);

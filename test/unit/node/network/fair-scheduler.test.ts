@@ -112,14 +112,14 @@ describe('fair scheduling of requests among users', () => {
     }
   });
 
-  it("grants only the guaranteed rate while none of the user's requests ends", () => {
+  it("starts a user's requests at only the guaranteed minimum rate while none of them completes", () => {
     modest.tryAcquire(0);
     submit(5000);
     advance(100);
     expect(started).to.equal(11 * IN_FLIGHT_MAX);
   });
 
-  it("grants nothing extra while the user's requests end faster than the guaranteed rate", () => {
+  it("starts no requests beyond the in-flight limit while the user's requests complete faster than the guaranteed rate", () => {
     modest.tryAcquire(0);
     submit(50_000);
     for (let i = 0; i < 100; i++) {

@@ -26,7 +26,7 @@ describe('logging of peer link failures', () => {
     expect(loggedCauses([0, 'dns'], [1000, 'dns'], [60_000, 'dns'])).to.deep.equal(['dns']);
   });
 
-  it('defers logging a quickly changed cause until a later connection attempt', () => {
+  it('delays logging a new failure cause until a later attempt if the previous cause was just logged', () => {
     expect(loggedCauses([0, 'dns'], [100, 'timeout'], [200, 'refused'], [6000, 'refused'])).to.deep.equal([
       'dns',
       'refused',

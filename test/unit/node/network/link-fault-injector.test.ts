@@ -109,7 +109,7 @@ describe('link fault injection', () => {
     expect(sent).to.deep.equal([]);
   });
 
-  it('exempts an introduction from random loss, because it is sent only once', () => {
+  it('exempts the peer introduction message from random loss, because that message is sent only once', () => {
     links.set('n2', { loss_percent: 100 });
     send('introduction', 'n2', INTRODUCTION);
     expect(sent).to.deep.equal(['introduction']);

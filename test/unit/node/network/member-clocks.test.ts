@@ -40,7 +40,7 @@ describe('the wall-clock time agreed by a majority', () => {
     expect(agreedTimeOf({ n4: NOON, n5: NOON, n6: NOON }, joint)).to.equal(undefined);
   });
 
-  it('stays within the correct clocks despite a wrong minority, and is never ahead of them if some clocks are unknown', () => {
+  it('stays within the range of the correct clocks if a minority is wrong, and never exceeds it if some clocks are unknown', () => {
     const arbitraryTime = fc.oneof(
       fc.nat(2 ** 45),
       fc.integer({ min: -100_000, max: 100_000 }).map((offset) => NOON + offset),
@@ -129,7 +129,7 @@ describe('tracking of member clocks', () => {
   });
 
   for (const error_ms of [-50_000, -1000, 1000, 50_000])
-    it(`reports a spread until a third clock outvotes a clock that is wrong by ${error_ms} ms`, () => {
+    it(`reports the clock difference as uncertainty until a third clock outvotes one that is wrong by ${error_ms} ms`, () => {
       for (const id of ['n2', 'n3']) clocks.onLinkUp(id);
       clocks.onTimeResponse('n2', 1000, NOON + error_ms);
       expect(clocks.time(all), 'the third clock may still be reported').to.equal(undefined);
@@ -142,7 +142,7 @@ describe('tracking of member clocks', () => {
       expect([clocks.time(all), clocks.spread(all)]).to.deep.equal([NOON + 3000, 0]);
     });
 
-  it('reports no spread if four of five clocks are known and one is wrong', () => {
+  it('reports no uncertainty in the agreed time if four of five clocks are known and only one is wrong', () => {
     const five = configurationOf(['n1', 'n2', 'n3', 'n4', 'n5']);
     clocks.onTimeResponse('n2', 1000, NOON - 50_000);
     clocks.onTimeResponse('n3', 1000, NOON);

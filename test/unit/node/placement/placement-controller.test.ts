@@ -196,7 +196,7 @@ describe("placement controller on the coordination group's leader", () => {
     expect(fixture.up('n2').advance(2000).nodes).to.include('n2');
   });
 
-  it('removes a lost member without the vote of a repairing node that waits for it, and makes that node a voter afterwards', () => {
+  it('removes a lost member while a node under repair waits for that member, and makes the node a voter only afterwards', () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
     fixture.c.join('n4');
     fixture.notifyAndAdvance(1000).down('n3');
@@ -209,7 +209,7 @@ describe("placement controller on the coordination group's leader", () => {
     expect(fixture.replicaCounts).to.deep.equal([3]);
   });
 
-  it("waits for a leaving member's files during a brief outage, but not once the member is lost", () => {
+  it("waits for a leaving member's files to be copied during a brief outage, but not after a long outage", () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
     fixture.c.join('n4');
     fixture.notifyAndAdvance(1000).lastCopies.add('n2');
@@ -219,7 +219,7 @@ describe("placement controller on the coordination group's leader", () => {
     expect(fixture.advance(10_000).c.map.member('n2')?.state).to.equal('removed');
   });
 
-  it('keeps a leaving member that has the last copy of a file, even between its voter and learner roles', () => {
+  it('keeps a leaving member that has the last copy of a file, even while that member is neither voter nor learner', () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
     fixture.c.join('n4');
     fixture.notifyAndAdvance(1000).lastCopies.add('n2');

@@ -10,7 +10,7 @@ import { ClusterMapFixture } from '../../../support/services/cluster-map-fixture
 const configurationOf = (...voters: string[]): Configuration => ({ voters, outgoing: [], learners: [] });
 
 describe("shard move on the shard's leader", () => {
-  it('detects the committed final configuration by polling, and reports it until the cluster map records the move', () => {
+  it('polls until the new Raft configuration is committed, then reports completion until the cluster map records it', () => {
     const coordination = new ClusterMapFixture().bootstrap(1);
     coordination.join('n4');
     coordination.place(['s0', 1, ['n1', 'n2', 'n4'], '']);

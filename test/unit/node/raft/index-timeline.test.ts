@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { IndexTimeline } from '../../../../node/raft/index-timeline.js';
 
 describe('timestamps of an increasing log index', () => {
-  it('returns the time at which a value was first reached', () => {
+  it('returns the time at which the log first reached a given index', () => {
     const timestamps = new IndexTimeline();
     timestamps.record(3, 10);
     timestamps.record(3, 11);
@@ -16,7 +16,7 @@ describe('timestamps of an increasing log index', () => {
     expect(new IndexTimeline().timeOf(1)).to.equal(null);
   });
 
-  it('discards truncated values, so that they can be recorded again', () => {
+  it('discards the timestamps of truncated indexes, so that those indexes can be recorded again', () => {
     const timestamps = new IndexTimeline();
     for (const value of [1, 2, 3]) timestamps.record(value, value * 10);
     timestamps.truncate(2);
@@ -25,7 +25,7 @@ describe('timestamps of an increasing log index', () => {
     expect([timestamps.timeOf(1), timestamps.timeOf(2)]).to.deep.equal([10, 99]);
   });
 
-  it('keeps a full second of a busy log, and only the last rows of a quiet log', () => {
+  it('keeps the last second of timestamps for a busy log, and only the last few timestamps for a quiet log', () => {
     const busy = new IndexTimeline();
     const quiet = new IndexTimeline();
     for (let value = 1; value <= 1500; value++) {
@@ -37,7 +37,7 @@ describe('timestamps of an increasing log index', () => {
     expect(quiet.timeOf(1400), 'dropped long ago').to.equal(null);
   });
 
-  it('returns null if the value may have been reached in a discarded row', () => {
+  it('returns null for an index whose timestamp may have been discarded', () => {
     const timestamps = new IndexTimeline();
     for (let value = 1; value <= 33; value++) timestamps.record(value * 10, value * 2000);
     expect(timestamps.timeOf(15), 'directly after the discarded row').to.equal(null);

@@ -41,7 +41,7 @@ describe('Raft log compaction', () => {
     expect(core.raft.view().first).to.equal(1);
   });
 
-  it('rewrites the uncommitted entries in one write, so that older log data can be deleted', () => {
+  it('writes the unapplied entries to disk again in one write, so that older log segments can be deleted', () => {
     const core = settledLeader();
     core.propose('a');
     core.sync().propose('b');
@@ -57,7 +57,7 @@ describe('Raft log compaction', () => {
     expect(core.startSave().saving, 'no rewrite above the byte limit').to.have.length(0);
   });
 
-  it('keeps entries in memory until they are rewritten, even if they are committed and applied first', () => {
+  it('keeps entries in memory while they wait to be written to disk again, even if they are applied first', () => {
     const core = settledLeader({ settings: { log_cache_bytes_max: 0 } });
     core.propose('a');
     core.sync().raft.rewriteUnapplied(1000, core.now);
@@ -68,7 +68,7 @@ describe('Raft log compaction', () => {
     ]);
   });
 
-  it('loads evicted entries from disk before rewriting them', () => {
+  it('loads entries that were evicted from memory before writing them to disk again', () => {
     const core = settledLeader({ settings: { log_cache_bytes_max: 0 } });
     core.propose('a');
     core.sync().raft.evictUnapplied();

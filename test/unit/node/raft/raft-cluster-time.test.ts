@@ -69,7 +69,7 @@ describe('cluster time of a Raft group', () => {
     expect(core.time).to.equal(7000);
   });
 
-  it('continues on a new leader from the latest time sent by the leader of its last entry', () => {
+  it('resumes on a new leader from the latest time received from the leader that wrote its last log entry', () => {
     const core = follower('n2', { log: [1] });
     core.heartbeat('n2', 1, 0, 5000);
     core.unlink('n2');

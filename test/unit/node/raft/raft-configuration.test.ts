@@ -61,7 +61,7 @@ describe('joint Raft configuration', () => {
   });
 });
 
-describe('Raft learners', () => {
+describe('Raft learner', () => {
   it('receives entries but does not count towards commits or reads', () => {
     const core = newLeader({ configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4', 'n5'] } });
     core.receive('n4', ack(1, 1)).receive('n5', ack(1, 1)).read(7);
@@ -89,7 +89,7 @@ describe('configuration entry in the Raft log', () => {
     expect(core.raft.view()).to.deep.include({ configuration: next, commit: 0 });
   });
 
-  it('reports a change when the entry is appended and when it is truncated', () => {
+  it('signals a configuration change when the entry is appended and when it is truncated', () => {
     const { raft, now } = follower('n2');
     const changes = [append(1, 0, 0, [entryBatch(1, 1, ['a'])]), append(1, 1, 1, [configurationBatch(1, 2, next)])].map(
       (message) => {

@@ -122,7 +122,7 @@ describe('Raft entry batch', () => {
     fc.assert(fc.property(changed, expectDecodesOrRejects), { numRuns: 2000 });
   });
 
-  it("reuses the frame's memory only if it is large and fills the frame, and is otherwise copied", () => {
+  it("references the network frame's memory only if the batch is large and fills the frame, and is otherwise copied", () => {
     const isCopied = (payload_bytes: number, padding_bytes: number) => {
       const bytes = bytesOf(encodeEntryBatch('g', 1, 1, 0, [{ kind: 16, payload: Buffer.alloc(payload_bytes, 7) }]));
       const frame = Buffer.alloc(padding_bytes + bytes.length);

@@ -100,12 +100,12 @@ describe('Raft follower', () => {
 });
 
 describe("Raft follower whose log does not match the leader's", () => {
-  it('returns its last index as the hint if its log is too short', () => {
+  it('rejects the append with its last index as a retry hint if its log is too short', () => {
     const core = follower('n2', { log: [1, 1] });
     expect(core.receive('n2', append(1, 9, 1)).takeOne('append_reply')).to.deep.equal(reject(1, 9, 2, 1));
   });
 
-  it("returns as the hint its last entry whose term is not above the append's previous term", () => {
+  it("rejects the append with a retry hint: its last entry whose term is at most the append's previous term", () => {
     const core = follower('n2', { log: [1, 1, 4, 4, 4], hardState: { term: 4, vote: '' } });
     core.receive('n3', append(5, 5, 2)).sync();
     expect(core.takeOne('append_reply', 'n3')).to.deep.equal(reject(5, 5, 2, 1));
@@ -146,7 +146,7 @@ describe("Raft follower whose log does not match the leader's", () => {
 });
 
 describe('delayed, duplicated or reordered Raft appends', () => {
-  it('never truncates matching entries', () => {
+  it('never cause the follower to truncate matching entries', () => {
     const core = follower('n2');
     const first = append(1, 0, 0, [entryBatch(1, 1, ['a', 'b'])]);
     core
@@ -161,7 +161,7 @@ describe('delayed, duplicated or reordered Raft appends', () => {
     expect(core.startSave().saving, 'nothing is rewritten').to.deep.equal([]);
   });
 
-  it("converges on the leader's log in any order, and commits only what the leader committed", () => {
+  it("make the follower converge on the leader's log in any order, and commit only what the leader committed", () => {
     const terms = fc.array(fc.nat(1), { minLength: 1, maxLength: 8 });
     const order = fc.array(fc.tuple(fc.nat(), fc.nat(3), fc.nat()), { maxLength: 40 });
     fc.assert(

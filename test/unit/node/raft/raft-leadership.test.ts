@@ -84,7 +84,7 @@ describe('Raft leader and slow disks', () => {
     expect(core.take('timeout_now')).to.deep.equal([]);
   });
 
-  it("does not consider a member a fast transfer target if the leader's or the member's disk is slow", () => {
+  it("rules out a quick leadership transfer if the leader's or the target's disk is slow", () => {
     const core = settledLeader();
     expect(core.raft.canTransferQuickly('n2', core.now)).to.equal(true);
     core.propose('a');
@@ -97,7 +97,7 @@ describe('Raft leader and slow disks', () => {
     ]);
   });
 
-  it('considers a slow member fast again after a period without writes', () => {
+  it('allows a quick leadership transfer to a formerly slow member after a period without writes', () => {
     const core = settledLeader();
     core.propose('a');
     runHeartbeats(core.sync(), ELECTION_MS / 2, 'n2', 'n3')
@@ -108,7 +108,7 @@ describe('Raft leader and slow disks', () => {
     expect(core.raft.canTransferQuickly('n2', core.now)).to.equal(true);
   });
 
-  it('does not consider a member a fast transfer target while it lacks committed entries', () => {
+  it('rules out a quick leadership transfer to a member that lacks committed entries', () => {
     const core = settledLeader();
     core.propose('a');
     core.sync().receive('n3', ack(1, 2));

@@ -70,7 +70,7 @@ describe('RaftLog', () => {
     );
   });
 
-  it('returns an index before the start if the logs can only match in the compacted range', () => {
+  it('reports a possible match before its first index if another log can match only in the compacted range', () => {
     const log = new RaftLog(logOf([1, 1, 2, 4, 4, 6]), 0, 0);
     log.compact(3);
     expect(log.lastPossibleMatch(6, 4)).to.equal(5);

@@ -213,7 +213,7 @@ describe('reply to a shared Raft heartbeat', () => {
     ]);
   });
 
-  it('maintains leadership only in the groups that the peer follows', () => {
+  it("counts towards the leader's quorum check only in the groups in which the peer follows that leader", () => {
     const node = new LeaderNode('n2', 'n3');
     for (let i = 0; i < 20; i++) {
       for (const { to, message } of node.beat()) if (to === 'n2') node.replyToRound('n2', message.round, [['b', 0]]);
@@ -233,7 +233,7 @@ describe('reply to a shared Raft heartbeat', () => {
     }
   });
 
-  it('does not maintain leadership if it responds to an old round', () => {
+  it("does not satisfy the leader's quorum check if it is a reply to an old heartbeat round", () => {
     const node = new LeaderNode('n2', 'n3');
     for (let i = 0; i < 12; i++) {
       node.beat();

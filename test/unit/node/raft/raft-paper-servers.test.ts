@@ -194,7 +194,7 @@ describe('Raft paper figure 2, leaders', () => {
     expect(core.sync().receive('n2', ack(2, 2)).raft.isEstablishedLeader).to.equal(true);
   });
 
-  it('"repeat during idle periods to prevent election timeouts" (5.2)', () => {
+  it('"repeat during idle periods to prevent election timeouts": an idle leader keeps leading through heartbeats (5.2)', () => {
     const cluster = new RaftCluster().start();
     cluster.until(() => cluster.hasConverged());
     const { term } = cluster.group(cluster.leader());

@@ -222,7 +222,7 @@ describe('read index request forwarded by a follower', () => {
   });
 });
 
-describe('read index requests in a simulated group of three', () => {
+describe('read index request in a simulated Raft group of three', () => {
   const startCluster = () => {
     const cluster = new RaftCluster({ seed: 2 }).start();
     cluster.until(() => cluster.hasConverged());

@@ -30,7 +30,7 @@ describe('Raft group with a replica that lost data', () => {
   // After the data loss, a committed entry remains only on the leader in a group of three, and on two nodes in a group
   // of five.
   for (const size of [3, 5])
-    it(`elects no leader that lacks an entry committed with the help of that replica (${size} nodes)`, () => {
+    it(`elects no leader that lacks an entry which the replica acknowledged before the data loss (${size} nodes)`, () => {
       for (let seed = 1; seed <= 20; seed++) {
         const ids = ['n1', 'n2', 'n3', 'n4', 'n5'].slice(0, size);
         const cluster = new RaftCluster({ ids, seed }).start();

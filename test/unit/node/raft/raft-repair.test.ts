@@ -82,7 +82,7 @@ describe('Raft replica that lost data, before it learns the current term', () =>
     }
   });
 
-  it('accepts the term of its peers only once', () => {
+  it("adopts its peers' highest term only once, and ignores a second report", () => {
     const core = replicaWithDataLoss().repairTerm(5).repairTerm(9);
     expect(core.raft.term).to.equal(5);
   });
@@ -128,7 +128,7 @@ describe('Raft replica under repair', () => {
     expect(core.receive('n2', append(5, 9, 5)).takeOne('append_reply')).to.deep.equal(repairing(reject(5, 9, 2, 1)));
   });
 
-  it("commits only entries verified since the repair began, regardless of the leader's commit index", () => {
+  it("commits only entries that matched the leader's log since the repair began, whatever the leader's commit index", () => {
     const core = resyncingReplica({ log: [1, 1, 1], hardState: { term: 1, vote: '' } });
     expect(core.heartbeat('n2', 5, 9)).to.equal(null);
     expect(core.raft.commit).to.equal(0);
@@ -221,7 +221,7 @@ describe("completion of a Raft replica's repair", () => {
     expect(core.take('read_index')).to.have.length(1);
   });
 
-  it('requires the log to be verified and not only long enough, because the remaining entries may be stale', () => {
+  it("requires the log to match the leader's and not only to be long enough, because surviving entries may be stale", () => {
     const core = resyncingReplica({ log: [1, 1, 1, 2, 2], hardState: { term: 2, vote: '' } }).sync();
     core.receive('n2', append(5, 3, 1));
     expect(replyWithRepairTarget(core, 5).repaired).to.equal(0);
@@ -238,7 +238,7 @@ describe("completion of a Raft replica's repair", () => {
     expect(core.sync().repaired).to.equal(1);
   });
 
-  it("does not count a snapshot as verification, because the leader's match index may still be higher", () => {
+  it("requires an accepted append after a snapshot, because the leader's match index may still be too high", () => {
     const core = resyncingReplica().sync();
     core.install(9, 5);
     core.heartbeat('n2', 5, 9);
@@ -272,7 +272,7 @@ describe("completion of a Raft replica's repair", () => {
     expect(core.receive('n3', { ...late, term: 6, context: second?.context ?? 0 }).repaired).to.equal(1);
   });
 
-  it('requires a new verification and read index after a leader change', () => {
+  it('requires a new log match and a new read index after a leader change', () => {
     const core = resyncingReplica({ log: [1, 1], hardState: { term: 1, vote: '' } }).sync();
     core.receive('n2', append(5, 1, 1));
     expect(replyWithRepairTarget(core, 2).repaired, 'only one of two entries is verified').to.equal(0);
@@ -302,7 +302,7 @@ describe('Raft leader with a follower that lost acknowledged entries', () => {
     expect(core.raft.matchIndexes()['n2']).to.equal(5);
   });
 
-  it('treats the rejection as stale if the follower is not under repair', () => {
+  it('ignores a rejection of already acknowledged entries as stale unless the follower is under repair', () => {
     const core = leaderWithStaleMatch().receive('n2', reject(1, 5, 2, 1));
     expect(core.raft.matchIndexes()['n2']).to.equal(5);
   });

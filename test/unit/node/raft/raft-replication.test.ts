@@ -164,13 +164,13 @@ describe('Raft appends to a follower', () => {
     expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['2-5', '6-9', '10-11']);
   });
 
-  it("includes the leader's commit index", () => {
+  it("includes the leader's commit index in each append", () => {
     const core = settledLeader();
     core.propose('a');
     expect(core.take('append', 'n2')[0]?.commit).to.equal(1);
   });
 
-  it('starts in the middle of an entry batch if the follower has its first entries', () => {
+  it("starts an append in the middle of an entry batch if the follower already has the batch's first entries", () => {
     const core = newLeader({ runs: [entryBatch(1, 1, ['a', 'b', 'c'])] });
     core.receive('n2', reject(2, 3, 2, 1)).load();
     expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['3-4']);

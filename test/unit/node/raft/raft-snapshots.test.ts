@@ -161,7 +161,7 @@ describe('Raft leader whose follower needs compacted entries', () => {
     expect(core.raft.matchIndexes()['n3']).to.equal(5);
   });
 
-  it('does not choose that follower, or one under repair, as a transfer target', () => {
+  it('chooses neither that follower nor one under repair as the target of a leadership transfer', () => {
     const core = compactedLeader(4)
       .unlink('n2')
       .receive('n3', reject(2, 5, 2, 1));

@@ -65,7 +65,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
     expect([runs.length, commit]).to.deep.equal([thrift_ms - 2, core.raft.log.last]);
   });
 
-  it('falls back to the deferred follower after thrift_ms if the preferred follower hangs', () => {
+  it('sends the entry to the deferred follower after thrift_ms if the follower that got it first does not respond', () => {
     const core = busyLeader();
     const index = core.propose('x') as number;
     core.sync();
@@ -81,7 +81,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
     }
   });
 
-  it('keeps its preferred follower unless another one is much faster', () => {
+  it('keeps sending entries first to the same follower unless another follower is much faster', () => {
     const preferredFollower = (latency_ms: Record<string, number>) => {
       const core = busyLeader();
       const recipients = Array.from({ length: 100 }, () => replicateOne(core, latency_ms)).slice(50);
@@ -108,7 +108,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
     expect(replicateOne(busyLeader({}, { n2: slow, n3: slow }))).to.deep.equal(['n2', 'n3']);
   });
 
-  it('sends directly to the deferred follower once the preferred follower disconnects', () => {
+  it('sends entries immediately to the deferred follower once the other follower disconnects', () => {
     const core = busyLeader();
     replicateOne(core);
     expect(replicateOne(core.unlink('n2'))).to.deep.equal(['n3']);
@@ -178,8 +178,8 @@ describe('Raft follower that gets a pre-vote request from a node with a shorter 
   });
 });
 
-describe('pending Raft output at the end of a loop iteration', () => {
-  it('is flagged only by the disk write or acknowledgement that commits an entry', () => {
+describe('flag that a Raft group has output to send', () => {
+  it('is set only by the disk write or acknowledgement that commits an entry', () => {
     const core = settledLeader();
     const index = core.propose('x') as number;
     const { raft } = core.startSave();

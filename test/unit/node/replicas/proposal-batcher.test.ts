@@ -99,7 +99,7 @@ describe('proposal batching', () => {
       expect(waited.filter(Boolean).length).to.be.below(12);
     });
 
-    it('proposes independent commands immediately while an earlier batch is in flight', () => {
+    it('stops delaying commands from unrelated clients while an earlier batch is in flight', () => {
       completeBatch(10);
       expect([1, 64].map((commands) => isDelayed(commands, 10.5))).to.deep.equal([true, false]);
       const inFlight = { inFlight: 64, isSyncing: true };

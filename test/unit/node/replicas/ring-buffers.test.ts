@@ -5,7 +5,7 @@ import { IndexQueue } from '../../../../node/replicas/index-queue.js';
 import { RequestTable } from '../../../../protocol/client/links/request-table.js';
 
 describe('pending requests by correlation ID', () => {
-  it('returns a request only once for its assigned ID', () => {
+  it('returns a request for its correlation ID only once', () => {
     const requests = new RequestTable<string>();
     const ids = ['a', 'b', 'c'].map((request) => requests.add(request));
     expect(new Set(ids).size).to.equal(3);

@@ -43,7 +43,7 @@ describe('a waiting dequeue in an idle shard', () => {
     expect(fixture.replica('n1', 's0').raft.log.last).to.equal(last + 1);
   });
 
-  it("gives the replica a deadline for the node's timer", () => {
+  it("makes the replica report the wait's timeout as its next timer deadline", () => {
     const { replica, deadline } = {
       replica: fixture.replica('n1', 's0'),
       deadline: fixture.replica('n1', 's0').deadline(),

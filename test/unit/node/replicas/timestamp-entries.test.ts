@@ -8,7 +8,7 @@ import { commandEnvelope } from '../../../support/services/test-replica.js';
 const EPOCH = 1_700_000_000_000;
 const HOUR = 3_600_000;
 
-describe('timestamp entries proposed by a leader', () => {
+describe('a leader that proposes timestamp entries', () => {
   let env: GroupsFixture;
   /** Offset that is added to all wall clocks, in ms. */
   let clockOffset_ms: number;
@@ -35,7 +35,7 @@ describe('timestamp entries proposed by a leader', () => {
   /** The Raft group's wall-clock time as of its last applied entry. */
   const groupWallTime = (id = 'n1') => s0(id).machine.timeline.dateAt(s0(id).machine.time);
 
-  it('logs the time before the first batch, and again once the clocks are 100 ms off', () => {
+  it('logs the wall-clock time before the first batch, and again once the clocks differ from the logged time by 100 ms', () => {
     expect([propose(), propose()]).to.deep.equal([2, 1]);
     clockOffset_ms = 99;
     expect(propose()).to.equal(1);
@@ -66,7 +66,7 @@ describe('timestamp entries proposed by a leader', () => {
     expect(groupWallTime('n2') - before).to.equal(env.now - since);
   });
 
-  it('accounts for uncommitted timestamp entries, and logs a time gap once even if nothing commits', () => {
+  it('logs a gap in time only once, even while that timestamp entry is uncommitted', () => {
     propose();
     const before = groupWallTime();
     const since = env.now;

@@ -44,7 +44,7 @@ describe('timestamp proposer', () => {
     expect(observe(0)).to.deep.equal({ wall: NOON, spread: 5000, time: 0 });
   });
 
-  it('logs a time with an uncertainty as unknown until all members support entry version 4', () => {
+  it('logs an uncertain wall-clock time as unknown until all members support log entry version 4', () => {
     const reading = observe(NOON, 5000);
     expect([RULES_V3, RULES_V4].map((version) => decodeEntry(proposer.encodeEntry(reading, version)))).to.deep.equal([
       { kind: 'date', wall: 0, isClockReset: false },

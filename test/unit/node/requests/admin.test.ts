@@ -113,7 +113,7 @@ describe('admin requests', () => {
     expect(responseTo(sendRequest('sessions', null, { node: 'n2' }))).to.equal('NOT_LEADER');
   });
 
-  it('accepts a queue name for `ring`, and defaults to all members', () => {
+  it('accepts a queue name for `ring`, and reports all members if no name is given', () => {
     expect(responseTo(sendRequest('ring', { name: 'jobs' }, { node: 'n3' }))).to.deep.equal({ name: 'jobs' });
     expect(responseTo(sendRequest('ring'))).to.deep.equal({ name: '' });
     expect(errorTextOf(sendRequest('ring', { name: 5 }))).to.match(/^INVALID: ring: /);

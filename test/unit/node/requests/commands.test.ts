@@ -89,7 +89,7 @@ describe('command submission', () => {
     expect(client.failure(correlationId)?.definite, 'the error is definite').to.equal(true);
   }
 
-  it('replaces a command whose argument is out of range with lane.void, so that later commands run', () => {
+  it('rejects a command with an out-of-range argument but consumes its sequence number, so that later commands run', () => {
     const session = env.openSession('n2');
     env.advance(200);
     const schedule = (lane: number, priority: number, cron: string) =>
@@ -138,7 +138,7 @@ describe('command submission', () => {
     expect(client.failure(rejected)?.details).to.deep.equal({ leader: 'n2', address: 'n2:1' });
   });
 
-  it('proposes line.take only if the session of its backup replica is known, so that its expiry can be detected', () => {
+  it('proposes a request for a cache line only once the session of the named backup replica is known', () => {
     const [cache, backup] = [env.openSession('n2'), env.openSession('n2')];
     env.advance(200);
     const withUnknownBackup = send(cache, 1, 'line.take', [TAKE_MODE.X, 1_000_000], { name: 'city', deadline_ms: 50 });
@@ -155,8 +155,8 @@ describe('command submission', () => {
     expect(client.failure(enqueue(session, 1))).to.include({ code: 'SESSION_EXPIRED', definite: false });
   });
 
-  describe('session that the node does not know yet', () => {
-    it('parks commands until the session is known, then runs them in sequence order', () => {
+  describe('commands of a session that the node does not know yet', () => {
+    it('holds (parks) commands until the session is known, then runs them in sequence order', () => {
       const session = openUnknownSession();
       const sent = [1, 2, 3].map((lane) => enqueue(session, lane));
       expect([client.outcomes, commands.parkedCount]).to.deep.equal([{}, 3]);
@@ -270,7 +270,7 @@ describe('command submission', () => {
     expect(responseTo(enqueue(session, 4))).to.equal(2);
   });
 
-  it('announces a proposed cache command to the replica before it is applied, but not a rejected one', () => {
+  it('lets the replica recall cache lines early for a proposed cache command, but not for a rejected one', () => {
     const session = env.openSession('n2');
     env.advance(200);
     const announced: string[] = [];
@@ -302,7 +302,7 @@ describe('command submission', () => {
     ).to.equal(null);
   });
 
-  it('parks session.close for a cache session that is logged but not yet applied, then leaves that session to expire by its TTL', () => {
+  it("delays closing a cache's session until its opening entry is applied, then lets that session expire by its TTL", () => {
     startCluster(['n1']);
     const session = env.openSession('n1');
     env.stalled.add('n1/c');

@@ -36,7 +36,7 @@ class ManualEventLoop implements Scheduler {
   }
 }
 
-describe('main loop iteration', () => {
+describe('main loop', () => {
   let time: VirtualTime;
   let iteration: MainLoop;
   let events: string[];
@@ -65,14 +65,14 @@ describe('main loop iteration', () => {
     });
   });
 
-  it('ends once, asynchronously, for all input that has arrived', () => {
+  it('runs one asynchronous iteration for all input that has arrived', () => {
     for (let i = 0; i < 5; i++) iteration.wake();
     expect(events).to.deep.equal([]);
     time.settle();
     expect(events).to.deep.equal(['end 0']);
   });
 
-  it('reports whether only responses are pending', () => {
+  it('flags an iteration as responses-only if it was woken only to send responses', () => {
     iteration.wakeForResponses();
     time.settle();
     iteration.wakeForResponses();
@@ -84,7 +84,7 @@ describe('main loop iteration', () => {
     expect(events).to.deep.equal(['answers 0', 'end 0', 'answers 0']);
   });
 
-  it('runs again if it is woken while ending', () => {
+  it('runs another iteration if it is woken at the end of the current one', () => {
     onEnd = () => {
       onEnd = () => {};
       iteration.wake();

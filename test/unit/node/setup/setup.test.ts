@@ -131,7 +131,7 @@ describe('the systemd unit', () => {
     for (const character of '%$"\'\\\n') expect(() => linesOf({ writable: [`/a${character}b`] })).to.throw(/special/);
   });
 
-  it('relaxes only the restrictions that the node would violate', () => {
+  it('relaxes only those sandbox restrictions that would keep the node from running', () => {
     expect(linesOf({})).to.include.members(['ProtectHome=yes', 'PrivateTmp=yes', 'AmbientCapabilities=']);
     expect(linesOf({ program: ['/home/ann/.nvm/node', '/opt/main.js'] })).to.include('ProtectHome=read-only');
     expect(linesOf({ writable: ['/var/tmp/data'] })).to.include('PrivateTmp=no');

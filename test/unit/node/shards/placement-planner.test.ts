@@ -86,7 +86,7 @@ for (const shards of [1, 32, 64])
       });
     });
 
-    it("changes no more leaders than a joining node's share, or than a lost node had", () => {
+    it('changes only as many leaders as a joining node should get, or as a departing node had', () => {
       const names = [...NINE_NODES.slice(1), ...NINE_NODES];
       for (const { state, nodes, next, node } of membershipChanges(shards, ['n1'], names)) {
         const joins = next.length > nodes.length;
@@ -95,7 +95,7 @@ for (const shards of [1, 32, 64])
       }
     });
 
-    it('only removes replicas after bootstrap, when every initial member hosts every shard', () => {
+    it('adds no replicas when planning from the bootstrap layout, in which every member hosts every shard', () => {
       for (let count = 1; count <= NINE_NODES.length; count++) {
         const nodes = NINE_NODES.slice(0, count);
         const start = bootstrapLayout(shards, nodes);

@@ -78,7 +78,7 @@ describe('shard placement with zones', () => {
     );
   });
 
-  it('finds the cheapest of all assignments within the zone limit', () => {
+  it('finds the cheapest assignment of replicas that respects the limit of replicas per zone', () => {
     const costs = fc.array(fc.array(fc.integer({ min: -5, max: 5 }), { minLength: 6, maxLength: 6 }), {
       minLength: 1,
       maxLength: 3,
@@ -151,11 +151,11 @@ describe('shard placement with zones', () => {
   });
 });
 
-describe('coordination group voters with zones and a replication factor', () => {
+describe("choice of the coordination group's voters with zones", () => {
   const candidates = (nodes: readonly string[], down: readonly string[] = []) =>
     nodes.map((id, since) => ({ id, since, isUp: !down.includes(id), isLost: false }));
 
-  it('survive as many node and zone failures as the shards, and stay stable once chosen', () => {
+  it('tolerates as many node and zone failures as the shards do, and is stable when repeated', () => {
     fc.assert(
       fc.property(layouts(), factors, fc.subarray(NINE_NODES), (zones, replicas, currentVoters) => {
         const { nodes, zoneOf } = parseLayout(zones);
@@ -170,12 +170,12 @@ describe('coordination group voters with zones and a replication factor', () => 
     );
   });
 
-  it('are three instead of five if five would put a majority into one zone', () => {
+  it('picks three voters instead of five if five would put a majority into one zone', () => {
     const { nodes, zoneOf } = parseLayout('aaabc');
     expect(chooseVoters(candidates(nodes), nodes, 3, zoneOf)).to.deep.equal(['n1', 'n4', 'n5']);
   });
 
-  it('never shrink to a set whose majority is down, and never gain a voter that is down', () => {
+  it('never shrinks the voters to a set whose majority is down, and never adds a node that is down', () => {
     const { nodes, zoneOf } = parseLayout('aaabc');
     for (const currentVoters of [nodes, ['n1', 'n2', 'n3']])
       expect(chooseVoters(candidates(nodes, ['n4', 'n5']), currentVoters, 3, zoneOf)).to.deep.equal(['n1', 'n2', 'n3']);

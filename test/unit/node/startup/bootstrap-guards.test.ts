@@ -55,14 +55,14 @@ describe('a node with an empty data directory', () => {
     checkBootstrap({ ...resolved, config: { ...resolved.config, data: join(directory, 'other') } });
   });
 
-  it('stops if a member that joined later has recorded another incarnation for its ID', () => {
+  it("stops if a peer that joined after the bootstrap knows this node's ID with a different incarnation", () => {
     const bootstrap = new Bootstrap(newIdentity('shop', 'n1', 'new'), ['n1', 'n2', 'n3'], 1);
     const peer = { id: 'n4', cluster: 'shop#1', incarnation: 'a', bootstrapped: true, recorded: 'old' };
     expect(bootstrap.admitPeer({ ...peer, cluster: 'other#1' }).action).to.equal('refuse');
     expect(bootstrap.admitPeer(peer).action).to.equal('stop');
   });
 
-  it('attributes a peer to its former cluster only if the peer has recorded another incarnation for its ID', () => {
+  it("recognizes a peer of its former cluster only if the peer knows this node's ID with a different incarnation", () => {
     const own = { node: 'n1', incarnation: 'new', cluster: 'shop#2' };
     const hello = { role: 'peer', to: 'n1', bootstrapped: true, recorded: 'old', cluster: 'shop#1' } as const;
     expect(isFromFormerCluster(hello, own)).to.equal(true);
@@ -80,11 +80,11 @@ describe('node ID selection with `rejoin`', () => {
     expect(chooseId(nodeConfig, [row('pod-10', 'member'), row('pod-10-r2', 'member')])).to.equal('pod-1');
   });
 
-  it('uses the next generation suffix after the predecessor was removed', () => {
+  it("uses the next suffix (`-r3` after `-r2`) if the node's previous ID was removed from the cluster", () => {
     expect(chooseId(nodeConfig, [row('pod-1', 'removed'), row('pod-1-r2', 'leaving')])).to.equal('pod-1-r3');
   });
 
-  it('fails while the predecessor is still a member', () => {
+  it("fails while the node's previous ID is still a member", () => {
     const members = [row('pod-1', 'removed'), row('pod-1-r2', 'member')];
     expect(() => chooseId(nodeConfig, members, 'another')).to.throw(/concord remove pod-1-r2 /);
   });

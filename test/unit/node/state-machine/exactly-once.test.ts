@@ -139,7 +139,7 @@ const steps = fc.array(
 /** The operations that a client's sequence numbers map to, repeated cyclically. */
 const script = fc.array(fc.constantFrom('enqueue', 'dequeue', 'wait'), { minLength: 1, maxLength: 7 });
 
-describe('clients that randomly retry, reorder, cancel and confirm commands', () => {
+describe('a shard whose clients randomly retry, reorder, cancel and confirm commands', () => {
   it('runs each command at most once and in order, repeats its response, and neither loses nor duplicates a message', () => {
     fc.assert(
       fc.property(steps, script, (list, kinds) => {

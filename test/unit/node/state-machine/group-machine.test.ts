@@ -58,7 +58,7 @@ describe('Raft group state machine', () => {
     expect(s0.execute(0, 0, 'session.open', ['cli-1', 10_000])).to.equal('INVALID');
   });
 
-  it('rejects a command addressed to another Raft group without creating a lane', () => {
+  it('rejects a command addressed to another Raft group without storing state for its session', () => {
     const s0 = createShard();
     expect(s0.execute(A, 1, 'queue.enqueue', [encodedValue('x')], { group: 's1' })).to.equal('INVALID');
     expect(s0.machine.hasLane(A)).to.equal(false);
@@ -70,7 +70,7 @@ describe('Raft group state machine', () => {
     expect(s0.machine.cachedResponse(A, 0)).to.equal(undefined);
   });
 
-  it('cancels a command that has not arrived on lane.void, and returns the response of one that has run', () => {
+  it('responds to `lane.void` by cancelling a command that has not arrived, or with the response of one that has run', () => {
     const s0 = createShard();
     expect(s0.execute(A, 1, 'lane.void', [])).to.equal('VOID');
     expect(s0.execute(A, 1, 'queue.enqueue', [encodedValue('late')]), 'a late duplicate').to.equal('VOID');
@@ -184,10 +184,10 @@ describe('Raft group state machine', () => {
   });
 });
 
-describe('session lanes in a shard', () => {
+describe('per-session sequence numbers (lanes) in a shard', () => {
   const enqueue = (lane: number) => commandEnvelope('s0', A, lane, 'queue.enqueue', [encodedValue(lane)]);
 
-  it('treats a session without a lane as expired, unless the entry states that the session was alive', () => {
+  it("treats a session without a lane as expired, unless the leader marked the entry as a live session's first command", () => {
     const s0 = createShard();
     expect(responseOf(s0.apply(encodeCommandEntry(enqueue(1))).outcome)).to.equal('SESSION_EXPIRED');
     expect(responseOf(s0.apply(encodeFirstCommandEntry(20, enqueue(1))).outcome)).to.equal(1);
@@ -200,7 +200,7 @@ describe('session lanes in a shard', () => {
     expect(s0.machine.hasLane(A)).to.equal(false);
   });
 
-  it('responds with RETRY if the session was last seen alive before the latest sweep', () => {
+  it('responds with RETRY if a new session was last seen alive before the latest sweep of ended sessions', () => {
     const s0 = createShard();
     s0.apply(encodeSweepEntry(50, []));
     expect(responseOf(s0.apply(encodeFirstCommandEntry(49, enqueue(1))).outcome)).to.equal('RETRY');
@@ -208,7 +208,7 @@ describe('session lanes in a shard', () => {
     expect(responseOf(s0.apply(encodeFirstCommandEntry(50, enqueue(1))).outcome)).to.equal(1);
   });
 
-  it('skips the sweep horizon check for a session that already has a lane', () => {
+  it('accepts commands of a session that already has a lane, even if it was last seen alive before the latest sweep', () => {
     const s0 = createShard();
     s0.apply(encodeFirstCommandEntry(20, enqueue(1)));
     s0.apply(encodeSweepEntry(50, []));
@@ -216,7 +216,7 @@ describe('session lanes in a shard', () => {
     expect(responseOf(s0.apply(encodeCommandEntry(enqueue(3))).outcome)).to.equal(3);
   });
 
-  it('never recreates a swept lane from late duplicates of its commands', () => {
+  it('never recreates the lane of an ended session from late duplicates of its commands', () => {
     const s0 = createShard();
     const lateDuplicates = [1, 2, 3].flatMap((lane) => [
       encodeCommandEntry(enqueue(lane)),
@@ -231,7 +231,7 @@ describe('session lanes in a shard', () => {
     expect([...s0.machine.sessions()]).to.deep.equal([]);
   });
 
-  it('delivers no message to a session that was swept', () => {
+  it('delivers no message to a waiting dequeue whose session has ended', () => {
     const s0 = createShard();
     s0.run(A, 1, 'queue.dequeue', [1000]);
     s0.run(B, 1, 'queue.dequeue', [1000]);
@@ -241,7 +241,7 @@ describe('session lanes in a shard', () => {
     expect(s0.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
   });
 
-  it('sweeps each listed session once, and skips unknown sessions and those opened since the horizon', () => {
+  it('removes each session that a sweep entry lists once, and skips unknown sessions and sessions newer than the sweep', () => {
     const s0 = createShard();
     s0.run(A, 1, 'queue.dequeue', [0]);
     s0.run(50, 1, 'queue.dequeue', [0]);

@@ -9,7 +9,7 @@ import { commandEnvelope, encodeArgument, responseOf } from '../../../support/se
 describe('a file path that is too long', () => {
   const LONG_PATH = 'a/'.repeat(1000);
 
-  it('fails a command with BAD_PATH once all members support that, and with INVALID before', () => {
+  it('fails a command with BAD_PATH once all members are upgraded, and with INVALID until then', () => {
     const { machine } = createCoordinationMachine();
     const session = 1;
     const position = (index: number) => ({ index, term: 1, time: 0 });

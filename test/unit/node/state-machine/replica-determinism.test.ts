@@ -20,7 +20,7 @@ describe('determinism of replicas', () => {
     group === 'c' ? createCoordinationMachine(tables).machine : createShardMachine('s0', tables);
 
   for (const group of ['c', 's0'] as const) {
-    it(`reaches the same state in group ${group} from any entries, regardless of restarts and table history`, () => {
+    it(`reaches the same state in Raft group ${group} from the same entries, despite restarts or rebuilt tables`, () => {
       fc.assert(
         fc.property(
           fc.array(fc.tuple(anyEntry(group), fc.constantFrom(0, 0, 0, 3)), { maxLength: 120, size: 'max' }),

@@ -25,7 +25,7 @@ function scan(names: readonly string[], patterns: readonly string[], prefix = ''
   return { found: [...new ListingScope(patterns).rows(from, prefix, after)].map(([name]) => name), visited };
 }
 
-describe('a listing scope', () => {
+describe('a listing restricted to permitted name patterns', () => {
   it('returns each matching name once and in order, for overlapping patterns and any prefix or cursor', () => {
     const random = seededRandom(1);
     const randomBelow = (limit: number) => random.uint32() % limit;

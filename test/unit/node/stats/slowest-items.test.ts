@@ -65,7 +65,7 @@ describe('latency breakdown of a slow command', () => {
     expect(waits(500)[0], 'capped at the time that the append took').to.equal('way n1 n2 200');
   });
 
-  it("blames the leader if the entry's timings are no longer known", () => {
+  it("attributes all latency to the leader if the log entry's timings are no longer known", () => {
     const unknownTimes = { appended: null, saved: null, committed: null, members: [] };
     expect(longestWaits('n1', request, unknownTimes, () => 0)).to.deep.equal([
       { what: 'work', where: 'n1', who: '', ms: 203 },

@@ -27,7 +27,7 @@ describe('boot IDs of a node', () => {
     expect(many[0]).to.match(/^6-[0-9a-f]{8}-4$/);
   });
 
-  it('accept the newest copy of the data, however many starts a peer has missed', () => {
+  it('do not mark the newest copy of the data directory as outdated, however many starts a peer has missed', () => {
     expect(isOlderCopy(current, lastSeen)).to.equal(false);
     expect(isOlderCopy(afterStarts(1, current), lastSeen), 'started again').to.equal(false);
     expect(isOlderCopy(afterStarts(2 * BOOT_IDS_MAX, current), lastSeen), 'long forgotten').to.equal(false);
@@ -39,7 +39,7 @@ describe('boot IDs of a node', () => {
       expect(isOlderCopy(afterStarts(times, copied), lastSeen), `${times}`).to.equal(true);
   });
 
-  it('accept a copy that was rebuilt from peers, even if a peer last saw the node before the rebuild', () => {
+  it('do not mark a data directory that was rebuilt from peers as outdated, even if a peer missed the rebuild', () => {
     const rebuilt = afterStarts(1, bootIdsAfterRollback(copied, random));
     expect(isOlderCopy(rebuilt, lastSeen)).to.equal(false);
     expect(
@@ -48,11 +48,11 @@ describe('boot IDs of a node', () => {
     ).to.equal(true);
   });
 
-  it('encode the entry version that the node supports, with version 2 for older releases', () => {
+  it('encode the log entry format version that the node supports, which defaults to 2 for older releases', () => {
     expect([lastSeen, '7-12345678'].map(versionOfBootId)).to.deep.equal([4, 2]);
   });
 
-  it('accept a restarted numbering after a release without boot IDs has used the data directory', () => {
+  it('can restart from 1 without being marked as outdated, after a release without boot IDs has used the data directory', () => {
     expect(isOlderCopy(afterStarts(1), lastSeen)).to.equal(false);
   });
 

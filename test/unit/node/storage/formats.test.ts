@@ -74,7 +74,7 @@ describe('log entry format version', () => {
     expect(() => decodeEntryBatch(bytes ?? Buffer.alloc(0))).to.throw('run a newer version of Concord');
   });
 
-  it("switches a Raft group's rules permanently at the first entry of a newer version", () => {
+  it("switches a Raft group's state machine to newer rules permanently at the first entry of that version", () => {
     const machine = createShardMachine('s0');
     const rulesAfter = (version: number, index: number) => {
       machine.applyEntry(encodeTickEntry(), { index, term: 1, time: 0, version });

@@ -92,7 +92,7 @@ describe('node identity file', () => {
     expect(read()).to.equal(null);
   });
 
-  it('generates an identity for a new data directory, and persists both across a power failure', () => {
+  it('generates an identity for a new data directory, and keeps the directory and the identity after a power failure', () => {
     mount(new SimulatedDisk(time));
     const data = '/data/n2';
     const own = () =>

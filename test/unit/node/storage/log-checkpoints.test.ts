@@ -56,7 +56,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
     expect(recoverTwice()).to.equal('6-6 7-9');
   });
 
-  it('handles entries that were overwritten before the checkpoint index', () => {
+  it('recovers the right entries if entries before the checkpoint index were overwritten', () => {
     fixture.append([entryBatch('c', 1, 9, { term: 1 })]);
     fixture.append([entryBatch('c', 3, 2, { term: 2 })]);
     fixture.append([entryBatch('c', 5, 3, { term: 3 })]);
@@ -98,7 +98,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
       expect(recoverTwice()).to.equal('9-9 10-10 11-11');
     });
 
-    it('records the discard with the next append, so that an older checkpoint is detected', () => {
+    it('records the discarding of the log with the next append, so that a later rollback of the checkpoint is detected', () => {
       fixture.append([entryBatch('c', 1, 9)]);
       setCheckpoint('c', 12).crash().open();
       fixture.append([entryBatch('c', 13)]);
@@ -122,8 +122,8 @@ describe('write-ahead log recovery after a checkpoint', () => {
     });
   });
 
-  describe('with a log start record from a snapshot', () => {
-    it('keeps the entries after the start record if its entry matches the log', () => {
+  describe('with a start record (which marks where the log continues after a snapshot)', () => {
+    it("keeps the later entries if the start record's index and term match the log", () => {
       fixture.append([entryBatch('c', 1, 9)]);
       setCheckpoint('c', 5).append([], [], [{ group: 'c', index: 5, term: 1 }]);
       expect(recoverTwice()).to.equal('6-9');
@@ -131,7 +131,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
       expect(recoverTwice()).to.equal('6-9 10-10');
     });
 
-    it('keeps the later entries even if earlier entries were released', () => {
+    it('keeps the entries after the start record even if earlier entries were released for compaction', () => {
       fixture.append([entryBatch('c', 1, 9)]);
       fixture.log.release('c', 3);
       setCheckpoint('c', 5).append([], [], [{ group: 'c', index: 5, term: 1 }]);
@@ -247,7 +247,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
       expect(summarize(fixture.recovered)['idle']).to.equal('term 0 for , 3-3');
     });
 
-    it("fails to open if a busy Raft group's checkpoint does not reach the remaining entries", () => {
+    it("fails to open if there is a gap between a Raft group's checkpoint and its remaining entries", () => {
       setCheckpoint('c', 3);
       expect(fixture.crash().expectOpenError()).to.include({ code: 'ROT', path: fixture.path(4) });
       fixture.checkpoints.delete('c');

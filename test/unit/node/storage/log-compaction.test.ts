@@ -62,7 +62,7 @@ describe('write-ahead log compaction', () => {
     expect(segments()).to.deep.equal([6, 7, 8]);
   });
 
-  it('reports which Raft group pins the oldest segment, with the index and the log size', () => {
+  it('reports which Raft group prevents deletion of the oldest segment, with the entry index and the log size', () => {
     appendMany('c', 1, 2);
     appendMany('s0', 1, 3);
     appendMany('c', 3, 6);
@@ -87,7 +87,7 @@ describe('write-ahead log compaction', () => {
     expect(segments()).to.deep.equal([activeSegment(), activeSegment() + 1]);
   });
 
-  it('does not let overwritten entries pin a segment, even if their Raft group is idle', () => {
+  it('does not keep a segment for overwritten entries, even if their Raft group is idle', () => {
     appendMany('idle', 1, 6);
     fixture.append([entryBatch('idle', 3, 1, { term: 2 })]);
     appendMany('c', 1, 4);
@@ -98,7 +98,7 @@ describe('write-ahead log compaction', () => {
     expect(segments()).to.deep.equal([activeSegment(), activeSegment() + 1]);
   });
 
-  it('does not let overwritten entries after a start record pin a segment', () => {
+  it("does not keep a segment for overwritten entries that follow a snapshot's start record", () => {
     fixture.append([entryBatch('idle', 5)], [], [{ group: 'idle', index: 4, term: 1 }]);
     appendMany('c', 1, 4);
     fixture.append([entryBatch('idle', 5, 1, { term: 2 })]);
@@ -116,7 +116,7 @@ describe('write-ahead log compaction', () => {
     expect(segments()[0]).to.equal(activeSegment());
   });
 
-  it('keeps segments for entries that survive a start record, but not for discarded entries', () => {
+  it('keeps segments for entries that remain valid after a snapshot, but not for entries that the snapshot discards', () => {
     for (const [term, isKept] of [
       [1, true],
       [2, false],

@@ -60,7 +60,7 @@ describe('write-ahead log under disk faults', () => {
       expect(fixture.log.spaceStatus()).to.equal('ok');
     });
 
-    it('leaves the remaining free space unused while it waits', () => {
+    it('leaves the remaining free space unused while it waits to preallocate a segment', () => {
       fill();
       expect(fixture.fileNames()).to.deep.equal(['0000000001.log']);
       expect(fixture.disk.faults.free_bytes).to.equal(10_000 - 8192);

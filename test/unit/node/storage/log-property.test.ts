@@ -195,7 +195,7 @@ class LogTrial {
 }
 
 describe('write-ahead log under random operations', () => {
-  it('keeps every unreleased entry, continues each checkpoint, and deletes unneeded segments', () => {
+  it('keeps every entry not released for compaction, recovers from each checkpoint, and deletes unneeded segments', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 50 }), (steps) => {
         const trial = new LogTrial();

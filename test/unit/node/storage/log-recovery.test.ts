@@ -156,7 +156,7 @@ describe('write-ahead log recovery', () => {
       expect(fixture.recovered.get('c')?.batches.at(-1)).to.include({ first: next });
     });
 
-    it('discards a torn first write batch of a new segment, and rewrites the hard states there', () => {
+    it('discards a torn first write batch of a new segment, and writes the latest terms and votes to that segment again', () => {
       const { fixture, last: next } = logWithTornNewSegment();
       expect(fixture.recovered.get('c')?.batches.at(-1)).to.include({ first: next - 1 });
       expect(isZero(fixture.contents(2).subarray(SECTOR_BYTES))).to.equal(true);

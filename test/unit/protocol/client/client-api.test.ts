@@ -245,7 +245,7 @@ describe('the client API', () => {
       await env.until(() => fake.nodes.every(({ subscribers }) => subscribers.size === 0));
     });
 
-    it('reports a removed member according to the node with the newest cluster map', async () => {
+    it('reports a member as removed if the node with the newest cluster map no longer lists it', async () => {
       const client = await connectToAllNodes();
       const observations: Observation[] = [];
       client.observe((observation) => observations.push(observation));

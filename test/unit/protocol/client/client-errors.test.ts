@@ -118,7 +118,7 @@ describe('client errors', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 'ran']);
   });
 
-  it('voids the sequence number of a timed-out command, so that later commands are not blocked', async () => {
+  it('cancels the sequence number of a timed-out command, so that later commands are not blocked', async () => {
     await connectClient();
     await env.result(enqueue(0));
     // The leader drops the commands and later the connection, so nothing has run when the deadline passes.
@@ -171,7 +171,7 @@ describe('client errors', () => {
       await env.result(enqueue('next'));
     });
 
-  it('resolves the outcome of an earlier attempt before it reports the rejection of a retry', async () => {
+  it('finds out whether an earlier attempt ran before it reports that a retry was rejected', async () => {
     for (const ran of [true, false]) {
       env = new FakeEnv(11);
       fake = new FakeCluster(env);
@@ -259,7 +259,7 @@ describe('client errors', () => {
     expect(env.scheduler.now()).to.equal(start_ms);
   });
 
-  describe('with `follow: false`', () => {
+  describe('with redirects disabled (`follow: false`)', () => {
     it('returns NOT_LEADER with the address of the leader, and NO_LEADER, without retrying', async () => {
       await connectClient({ follow: false });
       await env.result(enqueue(0));

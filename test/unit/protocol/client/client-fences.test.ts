@@ -5,7 +5,7 @@ import { type Cluster, type ConcordError, connect } from '../../../../protocol/c
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 
-describe('client calls with a fence', () => {
+describe('client calls with a fencing token (`fence`)', () => {
   let env: FakeEnv;
   let fake: FakeCluster;
   let cluster: Cluster;
@@ -92,7 +92,7 @@ describe('client calls with a fence', () => {
     expect(fake.groups.s0.fences).to.deep.equal(['', 'deploy:5']);
   });
 
-  it('voids the sequence number of a timed-out call without sending its fence', async () => {
+  it('cancels the sequence number of a timed-out call without sending its fence', async () => {
     await env.result(queue().enqueue('first', { fence: 'deploy:9' }));
     fake.commitsBlocked = true;
     fake.inFlightPolicy = 'lose';

@@ -205,7 +205,7 @@ describe('unknown options in client calls', () => {
     expect(warnings).to.have.length(1);
   });
 
-  it('warns about options passed to a handle that takes none, but not about the index that Array.map passes', async () => {
+  it('warns about options passed to `cache()`, which takes none, but not about the index that Array.map passes to `queue()`', async () => {
     const untyped = cluster as unknown as Record<'queue' | 'cache', (...values: unknown[]) => unknown>;
     const warnings = await captureWarnings(() => [untyped.queue('q', 0), untyped.cache({ keyPrefix: 'p:' })]);
     expect(warnings).to.deep.equal(['cluster.cache ignores the unknown option "keyPrefix". It accepts: no options']);

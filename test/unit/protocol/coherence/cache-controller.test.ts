@@ -68,7 +68,7 @@ describe('linearizability of cached keys', () => {
 });
 
 describe('cache writes acknowledged by a backup replica', () => {
-  it('survives the loss of the owner or the backup replica, and exercises every cache line transition', () => {
+  it('survive the loss of the owner or the backup replica, in runs that cover every cache line transition', () => {
     const settings = { flush_ms: 50, lines_max: 2 };
     const seen = runAllSeeds({ caches: 3, keys: 3, failures: true, backups: true, settings });
     const expectedTransitions = STATE_CHANGES.filter(([, , cause]) => cause !== 'expire').map((change) =>
@@ -78,7 +78,7 @@ describe('cache writes acknowledged by a backup replica', () => {
     expect(missing).to.deep.equal([]);
   });
 
-  it('survives failures when many writes of one key reach the backup replica out of order', () => {
+  it('survive failures when many writes of one key reach the backup replica out of order', () => {
     runAllSeeds({ caches: 3, keys: 1, failures: true, backups: true, settings: { flush_ms: 2000 } });
   });
 });
@@ -128,7 +128,7 @@ describe('the cache controller with a single cache line', () => {
     expect(controller.tryHit('k', 1)?.safe.version).to.equal(7);
   });
 
-  it('does not serve later readers from a grant that was requested for rejected readers', () => {
+  it('does not serve a new reader from a grant that was requested for earlier, abandoned reads', () => {
     const controller = controllerInState('I');
     controller.read('k', 'early', 0);
     controller.onLeaseUncertain();
@@ -152,7 +152,7 @@ describe('the cache controller with a single cache line', () => {
     });
   });
 
-  it('relinquishes the cache line after its grant arrives, if the recall arrived first', () => {
+  it("relinquishes the cache line after the shard's grant arrives, if the shard's recall overtook the grant", () => {
     const controller = controllerInState('I');
     controller.write('k', change, 'mine', 0);
     controller.onRecall('k', 1, 'I', 0);
@@ -246,7 +246,7 @@ describe('the cache controller with a single cache line', () => {
     });
   });
 
-  it('keeps an evicted cache line in the list to relinquish until the host has sent it', () => {
+  it('keeps an evicted cache line in `pendingGives` until the request to relinquish it has been sent', () => {
     const controller = controllerInState('M');
     controller.setBackupReplica(5, 0);
     controller.onFlushed('k', 1, 7, 5, 0);

@@ -70,7 +70,7 @@ describe('MessagePack encode and decode', () => {
     fc.assert(fc.property(simpleValue, expectSameAsMsgpackLite));
   });
 
-  it('decode values as msgpack-lite does, and corrupt ones either identically or not at all', () => {
+  it('decodes values as msgpack-lite does, and either decodes corrupt input identically or rejects it', () => {
     fc.assert(
       fc.property(fc.oneof(simpleValue, arbitraryValue), fc.nat(), fc.nat(255), (value, position, byte) => {
         const bytes = msgpack.encode(value);

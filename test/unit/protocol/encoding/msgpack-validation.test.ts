@@ -30,7 +30,7 @@ function allocationBomb(length: number): Buffer {
   return input;
 }
 
-describe('the limits of decode', () => {
+describe('input validation of the MessagePack decoder', () => {
   it('rejects nested array headers that would take gigabytes to decode', () => {
     expect(validationResult(allocationBomb(256 << 10))).to.match(/nested deeper/);
     expect(() => decode(allocationBomb(256 << 10))).to.throw(ConcordError);

@@ -43,7 +43,7 @@ describe('the monotonic clock that includes machine sleep', () => {
     start = machine.now();
   });
 
-  it('includes a sleep from the first reading after it, and never overestimates it', () => {
+  it('includes the duration of a machine sleep in the first reading afterwards, and never overestimates it', () => {
     let passed = 0;
     for (const slept of [60_000, 200, 8 * 3_600_000]) {
       machine.sleep(slept);

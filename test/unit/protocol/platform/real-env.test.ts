@@ -30,7 +30,7 @@ describeEnvCompliance('simulated', () => {
 });
 
 describe('address parsing', () => {
-  it('parses and formats host names, IPv4 and IPv6 addresses', () => {
+  it('parses and formats host:port addresses with a host name, an IPv4 address or an IPv6 address', () => {
     expect(parseAddress('localhost:7101')).to.deep.equal({ host: 'localhost', port: 7101 });
     expect(parseAddress('127.0.0.1:0')).to.deep.equal({ host: '127.0.0.1', port: 0 });
     expect(parseAddress('[::1]:65535')).to.deep.equal({ host: '::1', port: 65_535 });

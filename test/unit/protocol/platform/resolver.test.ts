@@ -58,7 +58,7 @@ describe('DNS resolver', () => {
     expect(lookups.map(({ host }) => host)).to.deep.equal(['b', 'c']);
   });
 
-  it('uses the previous result while a lookup is slow, and the late result for the next attempt', () => {
+  it("returns the previously resolved addresses while a lookup is slow, and that lookup's result on the next attempt", () => {
     const { resolve, respond, fireTimers, results } = resolverWithFakeDns();
     for (const address of ['127.0.0.1', '127.0.0.2', '127.0.0.3']) {
       resolve('a');

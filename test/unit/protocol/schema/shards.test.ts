@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { hashedPart, hashName, shardGroupName, shardOf } from '../../../../protocol/schema/shards.js';
 
 describe('mapping of names to shards', () => {
-  it('uses the standard CRC-32 of the name or its hash tag', () => {
+  it('hashes a name, or only its {tag} if it has one, with the standard CRC-32', () => {
     // Expected values are Python's `zlib.crc32(hashed.encode())`, and that hash modulo 32, 64 and 7.
     const known: [name: string, hashed: string, hash: number, of32: number, of64: number, of7: number][] = [
       ['jobs', 'jobs', 0xa8936dc5, 5, 5, 3],

@@ -97,7 +97,7 @@ describe('the secret store', () => {
     expect(calls).to.equal(1);
   });
 
-  it('uses a result that arrives after its timeout, unless a newer result has arrived', async () => {
+  it('uses a secret that the source function returns after the timeout, unless a later call has already returned one', async () => {
     const resolvers: ((text: string) => void)[] = [];
     source = () => new Promise((resolve) => resolvers.push(resolve));
     await refresh();

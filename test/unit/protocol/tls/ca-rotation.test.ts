@@ -70,7 +70,7 @@ describe('the `doctor` report on certificate authorities', () => {
     ]);
   });
 
-  it('names the next step once all users are ready', () => {
+  it('suggests installing certificates from the new CA once all users have a secret for that CA', () => {
     expect(report([createNodeCertificate('n1', 'ab', 'a')], { ann: 'b?' }, 'a', 'b').join()).to.match(
       /^note: .*certificates signed by it on n1$/,
     );

@@ -127,7 +127,7 @@ describe('certificate file validation', () => {
     );
   });
 
-  it('ignores expired and short-lived copies of a CA certificate in any order, including for the expiry date', async () => {
+  it('ignores expired and short-lived copies of a CA certificate in any order, also when it computes the expiry date', async () => {
     const copies = [EXPIRED, { days: 2 }, {}].flatMap((dates) => [
       root.reissue(dates),
       issuing.reissue({ ...dates, issuer: root }),

@@ -69,7 +69,7 @@ describe('trust in certificate authorities', () => {
       ),
     );
 
-  it('accepts peers and clients if ca holds only the issuing intermediate', async () => {
+  it('accepts peers and clients if the CA file holds only the issuing intermediate certificate', async () => {
     const address = await listen(peer(issuing.issueNodeCertificate(TLS_NAME)));
     const secret = secretFor(issuing);
     expect(await handshake(peer(issuing.issueNodeCertificate(TLS_NAME)), address)).to.equal('node');
@@ -111,7 +111,7 @@ describe('trust in certificate authorities', () => {
     }
   });
 
-  it('ignores a cross-signed copy whose own root has expired', async () => {
+  it('ignores a cross-signed copy of a root certificate if the root that signed the copy has expired', async () => {
     const ca = newRoot.reissue({ issuer: root, days: 90 }) + root.reissue(EXPIRED) + newRoot.ca;
     const node = peer({ ...newRoot.issueNodeCertificate(TLS_NAME), ca });
     expect(await handshake(node, await listen(node))).to.equal('node');

@@ -30,7 +30,7 @@ describe('connection', () => {
       expect(end.received.filter((message) => message.kind === 'answer')).to.have.length(100);
     });
 
-    it('waits for flush() if the owner has a `dirty` handler, and calls that handler once per batch', () => {
+    it('buffers messages until flush() if the caller has an `onDirty` handler, and calls that handler once per batch', () => {
       let dirty = 0;
       const owner = Object.assign(new RecordingHandlers(), { onDirty: () => dirty++ });
       const connection = dial(fixture.env, ADDRESS, hello(), owner);
@@ -137,7 +137,7 @@ describe('connection', () => {
       expect(fixture.server.reason?.error?.code).to.equal('TOO_SLOW');
     });
 
-    it('disconnects with TOO_SLOW if the owner keeps sending but never flushes', () => {
+    it('disconnects with TOO_SLOW if the caller keeps sending but never flushes', () => {
       const owner = Object.assign(new RecordingHandlers(), { onDirty() {} });
       const connection = dial(fixture.env, ADDRESS, hello(), owner);
       fixture.env.settle();
@@ -149,7 +149,7 @@ describe('connection', () => {
       expect(owner.reason?.error?.code).to.equal('TOO_SLOW');
     });
 
-    it('calls `drained` once all output is written, whether or not it had to be buffered', () => {
+    it('calls `onDrain` once all output is written, whether or not it had to be buffered', () => {
       const owner = new RecordingHandlers();
       const onDrain = () => owner.events.push('drained');
       owner.connection = dial(fixture.env, ADDRESS, hello(), Object.assign(owner, { onDrain }));
@@ -167,7 +167,7 @@ describe('connection', () => {
       }
     });
 
-    it('lets the owner pause and resume reading', () => {
+    it('delivers no messages between pause() and resume()', () => {
       const end = fixture.connectRaw('client');
       fixture.server.connection?.pause();
       end.send(keepalive);

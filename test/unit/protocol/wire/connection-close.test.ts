@@ -61,7 +61,7 @@ describe('connection', () => {
       expect(fixture.server.reason?.error?.code).to.equal('STOPPING');
     });
 
-    it('detects the close even if reading is paused', () => {
+    it('detects that the other side has closed the socket, even if reading is paused', () => {
       const end = fixture.connectRaw('client');
       end.socket.pause();
       fixture.server.connection?.pause();
@@ -71,7 +71,7 @@ describe('connection', () => {
       expect(fixture.server.events).to.deep.equal(['ready', 'close']);
     });
 
-    it('emits close without ready if the hello handler destroys the connection', () => {
+    it('emits close without ready if the `authorize` callback destroys the connection', () => {
       const owner = new RecordingHandlers();
       fixture.env.network.listen(
         'strict:1',
@@ -94,7 +94,7 @@ describe('connection', () => {
       expect(owner.events).to.deep.equal(['close']);
     });
 
-    it('keeps the first close reason', () => {
+    it('reports only the first reason if the connection is closed several times', () => {
       const end = fixture.connectRaw('client');
       end.send(vote);
       fixture.env.settle();
@@ -106,7 +106,7 @@ describe('connection', () => {
       ]);
     });
 
-    it('closes once if requested before connecting, in the ready handler or in the message handler', () => {
+    it('reports one close if the caller closes before connecting, in the ready handler or in the message handler', () => {
       const early = new RecordingHandlers();
       dial(fixture.env, ADDRESS, hello(), early).end();
       fixture.env.settle();

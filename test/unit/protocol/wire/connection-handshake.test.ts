@@ -132,7 +132,7 @@ describe('connection', () => {
       expect(client.reason?.error?.code).to.equal('UNREACHABLE');
     });
 
-    it('closes with a network reason if nothing listens at the address', () => {
+    it('reports a close by the network if nothing listens at the address', () => {
       const client = new RecordingHandlers();
       dial(fixture.env, 'nobody:1', hello(), client);
       fixture.env.settle();

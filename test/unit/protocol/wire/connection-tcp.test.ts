@@ -52,7 +52,7 @@ describe('connection over real TCP', () => {
     await until(() => server.reasons.length === 1 && client.reasons.length === 1);
   });
 
-  it('delivers a rejection even if the other side keeps sending', async () => {
+  it('delivers the error response for an invalid frame even if the other side keeps sending', async () => {
     let received = Buffer.alloc(0);
     let closed = false;
     const socket = env.network.connect(address, {

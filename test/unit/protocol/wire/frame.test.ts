@@ -86,7 +86,7 @@ describe('frame decoder', () => {
     expect(decoded.map(String)).to.deep.equal(['good']);
   });
 
-  it('applies a limit that the body handler raises to the next frame of the same chunk', () => {
+  it('applies a size limit that the callback has raised to the next frame, even within the same chunk', () => {
     const decoder = new FrameDecoder(5);
     const decoded: number[] = [];
     const fault = decoder.push(Buffer.concat([frame(Buffer.alloc(5)), frame(Buffer.alloc(50))]), (body) => {
@@ -173,7 +173,7 @@ describe('frame writer', () => {
     expect([third.buffer === second.buffer, third.buffer === first.buffer]).to.deep.equal([true, false]);
   });
 
-  it('does not keep the buffer of a large flush for itself', () => {
+  it('does not reuse the buffer of a large flush for its next small flush', () => {
     const writer = new FrameWriter();
     writer.add(Buffer.alloc(10_000, 1));
     const large = writer.take();

@@ -107,7 +107,7 @@ describe('protocol message schema', () => {
   });
 });
 
-describe('clip', () => {
+describe('clipText', () => {
   it('returns an encodable string within the length limit for any input', () => {
     const units = fc.array(fc.integer({ min: 0, max: 0xffff }), { maxLength: 50 });
     fc.assert(

@@ -97,7 +97,7 @@ describe('concord command line', () => {
     expect((await concord('quit')).lines).to.deep.equal(['exit']);
   });
 
-  it('limits a command that otherwise waits indefinitely only if --timeout is given', async () => {
+  it('sets an explicit timeout for a long-running command such as `remove` only if --timeout is given', async () => {
     expect((await concord('remove', 'n4', '--timeout', '20s')).options).to.deep.include({ explicitTimeout: 20_000 });
     expect((await concord('--timeout', '20s', 'remove', 'n4')).options).to.deep.include({ explicitTimeout: 20_000 });
     expect((await concord('remove', 'n4')).options).not.to.have.property('explicitTimeout');

@@ -24,7 +24,7 @@ describe('discovery of the node on this machine', () => {
     return node && connectionForNode(node);
   }
 
-  it('finds the node through CONCORD_NODE_CONFIG, and the other members in its identity file and variables', () => {
+  it('finds the node through CONCORD_NODE_CONFIG, and the other members in its identity file and environment variables', () => {
     const file = join(directory, 'node.yaml');
     writeFileSync(file, 'listen: 0.0.0.0:7101\ndata: data\ncert: cert.pem\nkey: key.pem\n');
     writeFileSync(join(directory, 'key.pem'), '');
@@ -55,7 +55,7 @@ describe('discovery of the node on this machine', () => {
     expect(readMemberAddresses(file)).to.deep.equal(['a:1', 'b:1']);
   });
 
-  it('adds the recorded member addresses to a named cluster only if it lists one of them', () => {
+  it('adds the recorded member addresses to a named cluster only if that cluster already lists one of them', () => {
     const file = join(directory, 'members.txt');
     writeFileSync(file, 'a:1\nb:1\n');
     expect(withKnownMembers({ addresses: ['b:1'], secretFile: null }, file)).to.deep.equal(['b:1', 'a:1']);

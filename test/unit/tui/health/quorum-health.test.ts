@@ -15,7 +15,7 @@ function parseVoters(text: string): VoterStatus[] {
 }
 
 describe('quorum health of a Raft group', () => {
-  it('is `safe`, `edge` or `lost` depending on how many voters are up', () => {
+  it('is `safe` with 3 of 3 voters up, `edge` with 2, and `lost` with 1', () => {
     const none = { repairing: [], majority: 2 };
     expect(computeQuorumHealth(parseVoters('n1 n2 n3'), 'n1')).to.deep.equal({
       ...none,

@@ -65,7 +65,7 @@ describe('the zone of a member on the cluster map', () => {
     expect([c.completeRemoval('n3').map.zoneOf('n3'), set('n3', 'a')]).to.deep.equal(['', 'UNKNOWN_NODE']);
   });
 
-  it('is reported again after a delay, until the cluster map matches the setting', () => {
+  it("is resent by the node after a delay, until the cluster map matches the node's `zone` setting", () => {
     const { map } = new ClusterMapFixture().bootstrap();
     const pending: (() => void)[] = [];
     const reporter = new ZoneReporter('n1', 'a', { map: () => map, report: (done) => pending.push(done) });
@@ -146,7 +146,7 @@ describe('failure tolerance reported by `status`', () => {
     return formatToleranceLines(computeTolerance(clusterStatusOf(scenario)), nodes);
   }
 
-  it('reports one node failure for five nodes with three replicas, and the command to raise it', () => {
+  it('reports that five nodes with three replicas survive one failure, and suggests `replicas 5`', () => {
     expect(lines({ shard: 'n1 n2 n3' })).to.deep.equal([
       'survives 1 node failure (5 nodes, replication factor 3); to survive 2, run `concord replicas 5`',
       'zone failures are not covered: no node has the `zone` setting',
@@ -183,7 +183,7 @@ describe('failure tolerance reported by `status`', () => {
     expect(toleranceWith('n1 n2').node_failures).to.equal(2);
   });
 
-  it('reports the outage instead while there is no quorum', () => {
+  it('reports an outage instead of a tolerance while there is no quorum', () => {
     expect(lines({ shard: 'n1 n2 n3', down: 'n1 n2 n3' }).join())
       .to.contain('too many nodes are down')
       .and.not.contain('survive');
@@ -225,7 +225,7 @@ describe('the command `replicas`', () => {
   const context = (response: unknown) =>
     createContext(new FakeCluster({ 'shard.replicas': response, status: statusWithout() }));
 
-  it('counts as a change only if a replication factor is given', () => {
+  it('is classified as a write if a replication factor is given, and as a read otherwise', () => {
     expect([parseCommand('replicas').effect, parseCommand('replicas 5').effect]).to.deep.equal(['reads', 'changes']);
   });
 

@@ -10,7 +10,7 @@ function groupsAtRisk(critical: readonly string[], ...ids: string[]): { id: stri
 }
 
 describe('summary of the risk from one more node failure', () => {
-  it('omits node names if every remaining node is critical', () => {
+  it('omits node names if the failure of any remaining node would cause an outage', () => {
     const both = groupsAtRisk(['n1', 'n2'], 'c', 's0');
     expect(describeRisk(both, ['n1', 'n2'], 2)).to.equal('one more failure stops locks (c), queues (s0)');
     const all = groupsAtRisk(['n1', 'n2'], 'c', ...shards(...Array(32).keys()));

@@ -85,7 +85,7 @@ describe('splitting a stream into lines', () => {
     expect(await lines(split)).to.deep.equal(['é€😀', 'last']);
   });
 
-  it('truncates an overlong line but keeps it above the limit, so that it can be reported', async () => {
+  it('truncates an overlong line to slightly above the limit, so that the caller can still detect it', async () => {
     const long = 'x'.repeat(1000);
     const cut = 'x'.repeat(108);
     expect(await lines([`${long}\nb\n${long}`])).to.deep.equal([cut, 'b', cut]);
@@ -375,7 +375,7 @@ describe('line mode', () => {
     expect(await running).to.include({ code: EXIT.interrupted });
   });
 
-  it('continues after an interrupted command if interactive, and prints prompts to the notes stream', async () => {
+  it('continues after an interrupted command in interactive mode, and prints prompts to stderr', async () => {
     let interrupt = () => {};
     const cluster = new FakeCluster({
       'queue.size': 0,

@@ -169,7 +169,7 @@ describe('TUI command entry', () => {
 });
 
 describe('queued TUI commands', () => {
-  it('keeps commands in the output until they complete, even beyond the output limit', async () => {
+  it('keeps unfinished commands on the screen, even beyond the limit on output entries', async () => {
     const lines = SCREEN_LIMITS.output_entries_max + 100;
     const tui = await new TuiDriver().type(`wait 1${ENTER}wait 2${ENTER}`, `log${ENTER}`.repeat(lines));
     await tui.finishCommand();
@@ -411,13 +411,13 @@ describe('tab completion', () => {
 });
 
 describe('command history navigation', () => {
-  it('restores the draft after browsing the history', async () => {
+  it('restores the typed text after browsing the history', async () => {
     const tui = await new TuiDriver(['log 5', 'nodes']).type('lo', UP);
     expect(tui.line).to.equal('log 5');
     expect((await tui.type(DOWN)).line).to.equal('lo');
   });
 
-  it('runs the ^R search match on Enter, and restores the draft on ^C', async () => {
+  it('runs the ^R search match on Enter, and restores the typed text on ^C', async () => {
     expect((await new TuiDriver(['log 5', 'nodes']).type(CTRL_R, 'lo', ENTER)).executed).to.deep.equal(['log 5']);
     expect((await new TuiDriver(['log 5']).type('x', CTRL_R, 'lo', CTRL_C)).line).to.equal('x');
   });

@@ -49,7 +49,7 @@ describe('last CLI attached to a supervisor', () => {
     });
   }
 
-  it('tracks whether it is the last CLI as others attach and detach', async () => {
+  it('notifies a CLI whether it is the last one attached, as other CLIs attach and detach', async () => {
     const first = await attach();
     expect(first.isLastAttached).to.equal(true);
     const second = await attach();

@@ -42,7 +42,7 @@ describe('data directory of an installed Concord', () => {
     });
     afterEach(() => rmSync(home, { recursive: true }));
 
-    it('moves the data once', async () => {
+    it("moves the data to the user's data directory, and does nothing on a second call", async () => {
       await moveData(oldDirectory, directory);
       await moveData(oldDirectory, directory);
       expect(readFileSync(join(directory, 'cluster.json'), 'utf8')).to.equal('old');
@@ -50,7 +50,7 @@ describe('data directory of an installed Concord', () => {
       expect(existsSync(oldDirectory)).to.equal(false);
     });
 
-    it('fails with the old location and changes nothing if the destination already has data', async () => {
+    it('fails to move the data, and names its old directory, if the destination already has data', async () => {
       mkdirSync(directory, { recursive: true });
       writeFileSync(join(directory, 'cluster.json'), 'new');
       let rejection: ConcordError | undefined;

@@ -121,7 +121,7 @@ describe('text width in terminal cells', () => {
     expect(wrapText('one two three four', 8, 2)).to.deep.equal(['one two', 'three f…']);
   });
 
-  it('segments only the visible part of a long text', () => {
+  it('splits only the visible part of a long text into graphemes', () => {
     const look = createTheme({ ascii: false, colour: false });
     const long = '漢é'.repeat(8000);
     const { editor } = initialScreenState('demo', false, 0);

@@ -115,7 +115,7 @@ describe('checkpoint view of a table', () => {
     expect(cut()).to.deep.equal(['+1', '-2', '+3', '+4', '+5']);
   });
 
-  it('treats a row of the current view as stored if the row is deleted while the view is read', () => {
+  it('includes the deletion of a row in the next view if the row is deleted while the current view is read', () => {
     const { tables, table, readView, cut } = createBoxTable();
     table.put(1, { n: 1 });
     const openView = tables.beginCheckpoint();
@@ -195,7 +195,7 @@ describe('checkpoint view of a table', () => {
   });
 
   for (const insertCount of [0, 300])
-    it(`stays correct when blocks are split and merged, with ${insertCount} rows inserted while the view is read`, () => {
+    it(`stays correct when the table's row blocks split and merge, with ${insertCount} rows inserted while the view is read`, () => {
       const { table, tables, cut, change, readView } = createBoxTable();
       for (let key = 0; key < 1000; key++) table.put(10 * key, { n: key });
       cut();

@@ -109,7 +109,7 @@ describe('cache lines in a shard', () => {
     expect(shard.query('line.watch', [N1])).to.deep.equal([[], []]);
   });
 
-  it('ignores a `line.give` that refers to an earlier grant', () => {
+  it("ignores a cache's release (`line.give`) that refers to an earlier grant of the cache line", () => {
     take(N1, 'E');
     give(N1, 1, 'I');
     take(N1, 'E');
@@ -189,7 +189,7 @@ describe('cache lines in a shard', () => {
     expect(value()).to.equal('b');
   });
 
-  it('returns the value without a grant at the sharer limit, and rejects new keys at the key limit', () => {
+  it('returns the value uncached at the limit of sharers, and rejects new keys at the key limit', () => {
     const tightLimits = { ...CACHE_LINE_LIMITS, cache_keys_max: 2, cache_holds_max: 2, sharers_max: 1 };
     shard = new TestReplica(createShardMachine('s0', new Tables(), { lines: tightLimits }));
     write('a');
@@ -200,7 +200,7 @@ describe('cache lines in a shard', () => {
     expect(responseOf(take(N2, 'X', 0, 'third').outcome)).to.equal('KEY_LIMIT');
   });
 
-  it('lets a sharer upgrade to write access even at the limit of holds', () => {
+  it("lets a sharer upgrade to write access even at the shard's limit of cache line holders", () => {
     shard = new TestReplica(
       createShardMachine('s0', new Tables(), { lines: { ...CACHE_LINE_LIMITS, cache_holds_max: 1 } }),
     );

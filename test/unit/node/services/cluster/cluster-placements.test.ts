@@ -16,14 +16,14 @@ describe('shard placement', () => {
     for (const group of ['s0', 's3']) expect(c.describePlacement(group)).to.equal('n1 n2 n3, epoch 1, settled');
   });
 
-  it('moves a shard, and marks it as settled once its Raft configuration matches', () => {
+  it("moves a shard, and marks the move as complete (settled) once the shard's Raft configuration matches", () => {
     c.place(['s1', 1, ['n4', 'n2', 'n1'], 'n4']);
     expect(c.describePlacement('s1')).to.equal('n1 n2 n4, led by n4, epoch 2');
     expect(c.describePlacement('s0'), 'another shard').to.equal('n1 n2 n3, epoch 1, settled');
     expect(c.settle('s1', 2).describePlacement('s1')).to.equal('n1 n2 n4, led by n4, epoch 2, settled');
   });
 
-  it('keeps a shard settled if only its preferred leader changes', () => {
+  it("does not start a new move if only a shard's preferred leader changes", () => {
     expect(c.place(['s1', 1, ['n3', 'n2', 'n1'], 'n2']).describePlacement('s1')).to.equal(
       'n1 n2 n3, led by n2, epoch 2, settled',
     );
@@ -34,7 +34,7 @@ describe('shard placement', () => {
     ).to.equal('n1 n2, epoch 4');
   });
 
-  it('ignores a change that is based on another epoch', () => {
+  it('ignores a change that is based on a placement version (epoch) other than the current one', () => {
     c.place(['s1', 1, ['n1', 'n2', 'n4'], '']);
     c.place(['s1', 1, ['n1'], ''], ['s1', 3, ['n1'], ''], ['s2', 1, ['n1'], '']);
     expect(
@@ -91,7 +91,7 @@ describe('shard placement', () => {
     ]);
   });
 
-  it('marks several shards as settled in one log entry', () => {
+  it('marks the moves of several shards as complete in one log entry', () => {
     c.place(['s0', 1, ['n1'], ''], ['s1', 1, ['n1'], '']);
     c.applyEntry(
       encodeSettledEntry([

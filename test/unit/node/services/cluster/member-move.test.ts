@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { ClusterMapFixture, testMember } from '../../../../support/services/cluster-map-fixture.js';
 
-describe('member.move', () => {
+describe("change of a member's address (`member.move`)", () => {
   const move = (fixture: ClusterMapFixture, id: string, incarnation = testMember(id)[2]) =>
     fixture.group.openSession().run('member.move', [id, 'moved:1', incarnation]).status;
 

@@ -138,7 +138,7 @@ describe('file metadata', () => {
     expect(c.put('x', 'two', { ifVersion: 0 })).to.deep.equal([3]);
   });
 
-  it('rejects a put with RESTAGE unless its chunks were recently staged on a majority of nodes', () => {
+  it('rejects a put with RESTAGE unless its chunks were recently uploaded to a majority of nodes', () => {
     const c = new FileGroup();
     const staged_ms_max = FILE_SERVICE.limits.staged_ms_max.value;
     c.map.group.wait(staged_ms_max + 1);

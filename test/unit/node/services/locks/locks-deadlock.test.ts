@@ -187,7 +187,7 @@ describe('deadlock detection', () => {
       expect(group.locks.counts.deadlocks).to.equal(0);
     });
 
-    it('spares a retrying owner that passes its original `birth` to keep its age', () => {
+    it('does not fail a retrying owner that passes its original start index (`birth`) to keep its age', () => {
       a.acquire('red');
       b.acquire('blue');
       a.acquire('blue', { wait: 1000 });
@@ -248,7 +248,7 @@ describe('deadlock detection', () => {
       expect(first.status).to.deep.equal(['red', 3, group.lock('red')?.token]);
     });
 
-    it('avoids an upgrade deadlock if the future writer acquires mode u first', () => {
+    it('avoids an upgrade deadlock if the future writer first acquires the lock in update mode (u)', () => {
       a.acquire('red:s');
       b.acquire('red:u');
       expect(c.acquire('red:u').status, 'one at a time').to.equal('WOULD_BLOCK');

@@ -43,7 +43,7 @@ describe('lock queries', () => {
     expect(recent[0]).to.deep.equal({ name: 'old', ...expected, since });
   });
 
-  it('reports the remaining lock delay', () => {
+  it("reports how long a lock stays unavailable (the lock delay) after its holder's session expired", () => {
     a.acquire('k', { delay: 100 });
     group.expire(a);
     group.wait(30);

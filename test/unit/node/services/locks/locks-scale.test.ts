@@ -88,7 +88,7 @@ describe('lock service with thousands of waiters', () => {
     expect(stepCount(group) - before).to.be.at.most(20);
   });
 
-  it('searches for deadlocks from the cheaper end if the requester holds many contended locks', () => {
+  it('needs few deadlock search steps if the requester holds many contended locks, by searching from the cheaper end', () => {
     const group = new LockGroup();
     const sessionAt = openSessionPool(group, 10);
     const bigOwner = group.openSession();

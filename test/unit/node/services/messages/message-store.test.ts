@@ -252,7 +252,7 @@ describe('message store', () => {
       expect(stateStore.rows.size).to.equal(0);
     });
 
-    it('pauses when a slice is full, and resumes at the same position', () => {
+    it('pauses writing when the output slice reaches its byte limit, and resumes at the same position', () => {
       const { stateStore, store } = createMessageStore();
       fill(store, 1, 20_000, 100);
       stateStore.checkpoint(store);

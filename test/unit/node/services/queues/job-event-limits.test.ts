@@ -70,7 +70,7 @@ function restoreReplica({ tables, replica }: Shard): TestReplica {
 }
 
 describe('job event limits', () => {
-  it('returns long listen responses before the switch to v4 rules, and one page if the response is too large to encode', () => {
+  it('returns more than 1,000 events per response only before the v4 rules, and only if the response can be encoded', () => {
     const jobs = shardWithRetention();
     for (let i = 0; i < 14; i++) completeJobs(jobs, 1000);
     expect(listen(jobs, 0, 13_106)).to.deep.equal([13_106, 0, 13_106]);

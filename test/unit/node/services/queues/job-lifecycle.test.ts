@@ -74,7 +74,7 @@ describe('full job event store', () => {
     expect(['large', 'busy', 'quiet'].map((name) => page(name)[2].length)).to.deep.equal([1, 6, 3]);
   });
 
-  it('evicts from the queue with the most bytes, over several entries if one result displaces many', () => {
+  it('evicts from the queue with the most bytes, over several log entries if one large result displaces many events', () => {
     const { complete, page, replica } = setUp({ job_events_bytes_max: 1000 });
     complete('many', 200);
     complete('busy', 100, 10);
@@ -93,7 +93,7 @@ describe('full job event store', () => {
     expect(page('a')[2]).to.have.length(1);
   });
 
-  it('evicts from the queue that records the new event, before the switch to v4 rules', () => {
+  it('evicts from the queue that records the new event if the shard has not switched to the v4 rules', () => {
     const { complete, page } = setUp({ job_events_max: 5 }, false);
     complete('busy', 5);
     complete('quiet', 1);
@@ -217,7 +217,7 @@ describe('message group of a job that is removed while in flight', () => {
       expect(servedWaiters(end(jobs))).to.deep.equal([[BEN, [[2, 0, 1, 0]]]]);
     });
 
-  it('unblocks 30 s after a rejected extension, because the worker may never settle the delivery', () => {
+  it('unblocks 30 s after a rejected visibility extension, because the worker may never acknowledge the job', () => {
     const { ask, replica, idsIn } = setUpRemovedJob();
     expect(ask(ANN, 'queue.extend', [1, 1, HOUR_MS])).to.equal('NOT_FOUND');
     replica.advance(29_999);
@@ -267,7 +267,7 @@ describe('deduplication ID of a job', () => {
       expect(jobs.produce(0, { dedup: 'a' })).to.deep.equal(isFree ? [[2, false]] : [[1, true]]);
     });
 
-  it("frees only the removed job's ID, also for a recurring job", () => {
+  it('is freed only for the jobs that are removed, including a recurring job', () => {
     const { produce, ask } = setUp();
     const produceAll = () => [
       ...['a', 'b', 'c'].map((dedup) => produce(0, { dedup })),
@@ -323,11 +323,11 @@ describe('job states', () => {
     expect(ask(PRODUCER, 'queue.purge', ['delayed'])).to.deep.equal([2, 0]);
   });
 
-  it('does not make a client of release 0.2.0 purge the jobs that its own purge has unblocked', () => {
+  it('excludes newly unblocked jobs from a purge of ready jobs by a client of release 0.2.0', () => {
     expect(setUpAllStates().ask(PRODUCER, 'queue.purge', ['ready'])).to.deep.equal([1, 0]);
   });
 
-  it('excludes newly unblocked jobs from the later commands of a large purge', () => {
+  it('does not purge jobs that an earlier command of the same multi-command purge has unblocked', () => {
     const { ask, produceToGroup, idsIn } = setUp();
     produceToGroup('a', 2, 0);
     for (let i = 0; i < 10; i++) ask(PRODUCER, 'queue.batch', [new Array(1000).fill(encode(0))]);

@@ -166,7 +166,7 @@ describe('queue data in the state store', () => {
     expect(ofQueues(stored)).to.deep.equal(ofQueues([...shard.tables.rows()].map(([key]) => key)));
   });
 
-  it('marks the derived rows dirty on switching to the v4 rules, and reads few bytes at later startups', () => {
+  it('stores the index rows after switching to the v4 rules, so that later startups read few bytes', () => {
     const shard = new TestShard();
     shard.fill();
     expect(shard.restart()).to.be.above(450_000);
@@ -232,7 +232,7 @@ describe('queue data in the state store', () => {
     expect([sizeAfter(1000), sizeAfter(0)]).to.deep.equal([12, 14]);
   });
 
-  it('plans at most 16 MiB of schedule bodies per log entry under the v4 rules', () => {
+  it('sets the next due times for at most 16 MiB of cron schedule bodies per log entry under the v4 rules', () => {
     const shard = new TestShard().switchRules();
     for (let i = 0; i < 18; i++) shard.schedule(`s${i}`, 999_000, '* * * * *');
     const unplanned = () => [...shard.replica.machine.unplannedSchedules()];
@@ -246,7 +246,7 @@ describe('queue data in the state store', () => {
     expect(unplanned()).to.have.length(1);
   });
 
-  it('activates the lowest waiting ID of a message group, across checkpoints, restarts and the switch to the v4 rules', () => {
+  it('makes the lowest waiting ID of a message group deliverable next, across checkpoints, restarts and the v4 rules switch', () => {
     const kinds = ['join', 'next', 'next', 'die', 'remove', 'redrive', 'cut', 'restart', 'switch'] as const;
     const step = fc.tuple(fc.constantFrom(...kinds), fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 70 }));
     const property = fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {

@@ -29,7 +29,7 @@ describe('message redelivery', () => {
       expect(consume(BEN)).to.deep.equal([[1, 'a', 8, 0]]);
     });
 
-    it('dead-letters the message if this happens too often, because some workers confirm only after inspecting a message', () => {
+    it('dead-letters the message after many such deaths, because some workers confirm receipt only after inspecting a message', () => {
       const { replica, produce, consumeUnconfirmed, end, states } = createQueueShard();
       produce('a');
       for (let session = 100; session < 125; session++) {
@@ -75,7 +75,7 @@ describe('message redelivery', () => {
       expect([ack(ANN, 1, 1), ack(ANN, 2, 1)]).to.deep.equal([[[2, 2]], [[0, 1]]]);
     });
 
-    it('repeats to a retrying worker only the messages that no other worker has received', () => {
+    it('responds to a retried consume command with only the messages that no other worker has received since', () => {
       const { replica, produce, consume } = createQueueShard();
       for (const value of ['a', 'b']) produce(value);
       const ask = () =>

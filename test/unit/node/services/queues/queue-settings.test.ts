@@ -43,7 +43,7 @@ function queueRows(tables: Tables): string[] {
 
 const codeOf = (call: Promise<unknown>) => call.catch(({ code }) => code);
 
-describe('queue.settings() of the library', () => {
+describe('queue.settings() in the client library', () => {
   for (const version of [4, 3])
     it(`changes nothing if one value is invalid, with log entries of version ${version}`, async () => {
       const { queue } = setUp({}, version);
@@ -66,7 +66,7 @@ describe('queue.settings() of the library', () => {
     expect(accepted).to.deep.equal(['queue.keep', 'queue.rate', 'queue.set', 'queue.find']);
   });
 
-  it('accepts only the default of a setting that release 0.1.0 lacks', async () => {
+  it('rejects a non-default value for a setting that release 0.1.0 lacks, on a cluster of that release', async () => {
     const { queue } = setUp({}, 2);
     expect(await codeOf(queue.settings({ rate: 1 }))).to.equal('UNKNOWN_COMMAND');
     await queue.settings({ keep_ms: 0, rate: 0, paused: true });
@@ -122,7 +122,7 @@ describe('queue.configure', () => {
     expect(queueRows(tables)).to.deep.equal([]);
   });
 
-  it('delivers to waiting workers under all the new settings together', () => {
+  it('applies all new settings before it delivers messages to waiting workers', () => {
     const { configure, produce, run } = setUp();
     configure({ paused: true });
     produce('a');
@@ -132,7 +132,7 @@ describe('queue.configure', () => {
     expect(servedWaiters(applied)).to.deep.equal([[ANN, [[1, 'a', 1, 0]]]]);
   });
 
-  it('requires the write permission, and queue.settings the read permission', () => {
+  it('requires the write permission, whereas queue.settings requires the read permission', () => {
     const needOf = (name: OperationName) => OPERATIONS[name].needs(encode([]), 'jobs');
     expect(needOf('queue.configure')).to.deep.equal([writeAccess('queue', 'jobs')]);
     expect(needOf('queue.settings')).to.deep.equal([readAccess('queue', 'jobs')]);
@@ -140,7 +140,7 @@ describe('queue.configure', () => {
 });
 
 describe('a stored row of queue settings', () => {
-  it('keeps settings by name after the five positional ones', () => {
+  it('preserves additional named settings that follow the five positional settings', () => {
     const tables = new Tables();
     createShardMachine('s0', tables);
     const row = [3, 5, 30_000, 300_000, false, Object.entries({ a_flag: true, later_ms: 7 })];

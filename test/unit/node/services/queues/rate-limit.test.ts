@@ -104,7 +104,7 @@ describe('queue rate limit', () => {
     }
   });
 
-  it('allows 10% more after idle time under the v3 rules, as release 0.2.0 did', () => {
+  it('allows a burst of 10% above the rate after idle time under the v3 rules, as release 0.2.0 did', () => {
     expect(new LimiterFixture(100, RULES_V3).drain(1000)).to.equal(110);
   });
 });

@@ -128,7 +128,7 @@ describe('queue scheduling', () => {
     expect(bodies()).to.deep.equal([2]);
   });
 
-  it("ignores a leader's plan for an outdated, unknown or already planned schedule", async () => {
+  it('ignores next run times that the leader computed for an outdated, unknown or already planned schedule', async () => {
     const { replica, ask, all } = createScheduledQueue();
     ask(PRODUCER, 'queue.schedule', ['a', Buffer.of(1), 4, '@hourly', '', 0, false]);
     const [{ made } = { made: 0 }] = replica.machine.unplannedSchedules();

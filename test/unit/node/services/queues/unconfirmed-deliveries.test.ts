@@ -33,7 +33,7 @@ describe('unconfirmed delivery by `queue.take`', () => {
     expect(take(C, 2)).to.equal(null);
   });
 
-  it("deletes the message when a later command's watermark confirms it", () => {
+  it('deletes the message when a later command confirms all earlier responses', () => {
     take(B, 1);
     s0.execute(B, 2, 'queue.enqueue', [body('z')], { confirmed: 1 });
     expect(storedCount()).to.equal(2);
@@ -50,7 +50,7 @@ describe('unconfirmed delivery by `queue.take`', () => {
     expect(take(C, 1)).to.deep.equal(message(2, 'y'));
   });
 
-  it('requeues the message at its position on cancellation, and returns VOID for every duplicate', () => {
+  it('requeues the message at its old position if the take is cancelled, and responds to retries with VOID', () => {
     take(B, 1);
     for (let i = 0; i < 3; i++) expect(s0.execute(B, 1, 'lane.void', [])).to.equal('VOID');
     expect(take(B, 1), 'a late duplicate').to.equal('VOID');
@@ -69,7 +69,7 @@ describe('unconfirmed delivery by `queue.take`', () => {
     expect(s0.query('queue.size', [])).to.equal(1);
   });
 
-  it('requires an explicit confirmation for a delivery to a blocked request', () => {
+  it('requires `lane.confirm` for a message that was delivered to a waiting take', () => {
     take(B, 1);
     take(B, 2);
     take(C, 1, 1000);
@@ -81,7 +81,7 @@ describe('unconfirmed delivery by `queue.take`', () => {
     expect([take(C, 1), storedCount()]).to.deep.equal(['LANE_FORGOTTEN', 2]);
   });
 
-  it('redelivers to the next waiter if a delivery to a blocked request is cancelled', () => {
+  it('redelivers the message to the next waiter if the waiting take that received it is cancelled', () => {
     take(B, 1);
     take(B, 2);
     take(C, 1, 1000);

@@ -522,8 +522,8 @@ const PURGE_THEN_DELIVER: Step[] = [
   { do: 'purge', queue: 'jobs', pick: 14 },
 ];
 
-describe('work queues compared with a reference model', () => {
-  it('match the model under random operations, as does a replica restored from a checkpoint', () => {
+describe('work queue state machine', () => {
+  it('matches a reference model under random operations, also after a restore from a checkpoint', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (steps) => {
         // Run under the rules of earlier releases, under the current rules, and with a switch halfway.
@@ -540,7 +540,7 @@ describe('work queues compared with a reference model', () => {
     );
   });
 
-  it('match the model when workers die frequently and leave possible poison messages', () => {
+  it('matches a reference model when workers die frequently and leave possible poison messages', () => {
     fc.assert(
       fc.property(fc.array(workerDeathStep, { maxLength: 120, size: 'max' }), (steps) => {
         const harness = new ModelHarness();

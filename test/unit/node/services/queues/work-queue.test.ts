@@ -44,7 +44,7 @@ describe('a work queue', () => {
       expect(ack(ANN, 1, 1)).to.deep.equal([[0, 1]]);
     });
 
-    it('succeeds as late and removes the message if it was requeued but not redelivered', () => {
+    it('succeeds with the status "late" and removes a message that timed out but was not yet redelivered', () => {
       const { replica, produce, consume, ack, states } = createQueueShard();
       produce('a');
       consume(ANN);
@@ -53,7 +53,7 @@ describe('a work queue', () => {
       expect(states()).to.deep.equal([0, 0, 0, 0]);
     });
 
-    it('is stale and keeps the message if another worker has it', () => {
+    it('is rejected as stale if the message was redelivered to another worker', () => {
       const { replica, produce, consume, ack, ask, states } = createQueueShard();
       produce('a');
       consume(ANN);
@@ -65,7 +65,7 @@ describe('a work queue', () => {
       expect(ack(BEN, 1, 2)).to.deep.equal([[0, 2]]);
     });
 
-    it('succeeds as late if it is repeated', () => {
+    it('succeeds with the status "late" if the message was already acknowledged', () => {
       const { produce, consume, ack } = createQueueShard();
       produce('a');
       consume(ANN);
@@ -184,7 +184,7 @@ describe('a work queue', () => {
     expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 1]]);
   });
 
-  it('redelivers a message after the session ends, even if the worker had extended it late', () => {
+  it("redelivers a message when its worker's session ends, even if the worker extended it after its timeout", () => {
     const { replica, produce, consume, ask, end } = createQueueShard();
     produce('a');
     consume(ANN, 1, 1000);
@@ -394,7 +394,7 @@ describe('a work queue', () => {
       expect(take(), 'the emptied group accepts new messages').to.deep.equal(['a4']);
     });
 
-    it('keeps group order for consumers without acknowledgements, and serves all waiters', () => {
+    it('keeps the order of a message group for consumers that do not acknowledge, and serves all waiting consumers', () => {
       const { produce, run, ask, ack, take } = createGroupedQueue();
       produce('a1', 'a2', 'a3', 'a4');
       expect(take()).to.deep.equal(['a1']);
@@ -495,7 +495,7 @@ describe('a work queue', () => {
     expect(ask(BEN, 'queue.ack', [[[1, 1]], []])).to.deep.equal([[1, 1]]);
   });
 
-  it('rejects a late extend if the queue is at its concurrency limit', () => {
+  it('rejects extending a timed-out delivery if the queue is at its concurrency limit', () => {
     const { replica, ask, produce, consume, states } = createQueueShard();
     for (const priority of [4, 9]) produce(priority, { priority });
     consume(ANN, 2, 1000);
@@ -552,7 +552,7 @@ describe('a work queue', () => {
     expect(states()).to.deep.equal([0, 0, 0, 0]);
   });
 
-  it('counts once toward the queue limit, regardless of its messages and waiters', () => {
+  it("counts as one queue toward the shard's queue limit, even if it has both messages and waiters", () => {
     const { replica, ask, produce, consume } = createQueueShard({ queues_max: 2 });
     produce('a');
     consume(ANN);
@@ -615,7 +615,7 @@ describe('a work queue', () => {
         expect(ask(ANN, name, ['?', '?', '?'] as never), name).to.equal('INVALID');
   });
 
-  it('encodes deliveries with the same bytes as the codec', () => {
+  it('encodes deliveries on the fast path to the same bytes as the generic codec', () => {
     for (const count of [0, 1, 15, 16, 300]) {
       const list = Array.from({ length: count }, (_, i) => [i * 2 ** 25, Buffer.alloc(i), i, i % 7] as const);
       expect(writeDeliveries(list).equals(encode(list)), `${count} messages`).to.equal(true);

@@ -40,14 +40,14 @@ describe('session service', () => {
     expect(sessions.isOpen(41)).to.equal(false);
   });
 
-  it("leaves a cache's session to expire by TTL if another client closes it, because the cache may still serve hits", () => {
+  it("lets a cache's session expire by TTL if another client closes it, because the cache may still serve hits", () => {
     const { c, sessions, openSession } = createCoordinationGroup();
     const [cache, other, next] = [openSession('cache:n1'), openSession('cli-1'), openSession('cache:n1')];
     expect(c.execute(other, 1, 'session.close', [cache])).to.equal(true);
     expect([sessions.isOpen(cache), sessions.isExpiring(cache)]).to.deep.equal([true, true]);
     expect(c.execute(next, 1, 'session.close', [cache]), 'closed by the next instance of the same node').to.equal(true);
     expect([sessions.isOpen(cache), sessions.isExpiring(cache)]).to.deep.equal([false, false]);
-    expect(c.execute(next, 2, 'session.close', [next]), 'closed by itself').to.equal(true);
+    expect(c.execute(next, 2, 'session.close', [next]), 'the cache closes its own session').to.equal(true);
     expect(sessions.isOpen(next)).to.equal(false);
   });
 
@@ -168,7 +168,7 @@ describe('session service', () => {
     expect(tables.fingerprint()).to.equal(empty);
   });
 
-  it('applies sequence number checks in the coordination group, as in a shard', () => {
+  it('checks sequence numbers and cancellations in the coordination group, as a shard does', () => {
     const { c, openSession } = createCoordinationGroup();
     const [own, other] = [openSession(), openSession()];
     expect(c.machine.hasLane(own), 'before the first command').to.equal(true);
@@ -178,7 +178,7 @@ describe('session service', () => {
     expect(c.execute(own, 2, 'session.close', [other])).to.equal(true);
   });
 
-  it('accepts only `session.open` without a session, and rejects it within a session', () => {
+  it('requires a session for every command except `session.open`, which it rejects within a session', () => {
     const { c, openSession } = createCoordinationGroup();
     const id = openSession();
     expect(c.execute(id, 1, 'session.open', ['cli-2', 10_000])).to.equal('INVALID');
@@ -186,7 +186,7 @@ describe('session service', () => {
     expect(c.execute(0, 0, 'session.close', [id])).to.equal('INVALID');
   });
 
-  it('ignores a sweep entry in the coordination group', () => {
+  it('ignores a sweep entry, which removes ended sessions only from shards', () => {
     const { c, openSession, sessions } = createCoordinationGroup();
     const id = openSession();
     expect(c.apply(encodeSweepEntry(1000, [id])).ended).to.deep.equal([]);

@@ -99,7 +99,7 @@ describe('user service', () => {
     expect(users.verifySecret('join-1', third)).to.equal(false);
   });
 
-  it('records the CA of each secret, and keeps the secret for the other CA on request', () => {
+  it("records the CA of each secret, and can keep a user's secret for the old CA during a CA rotation", () => {
     const next = Buffer.alloc(16, 8);
     const listed = () => {
       const outcome = machine.read(OPERATIONS['user.authorities'].number, encode(['cat', 1]));

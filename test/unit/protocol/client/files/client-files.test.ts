@@ -151,7 +151,7 @@ describe('client file storage', () => {
     expect(await put('a', pseudoRandomBytes(20), { ifVersion: 1 })).to.include({ version: 2 });
   });
 
-  it('replicates the chunks again if their staging has expired', async () => {
+  it('replicates the chunks again if they expired before the file was committed', async () => {
     files.restagesLeft = 2;
     expect(await put('a', pseudoRandomBytes(10))).to.include({ version: 1 });
   });

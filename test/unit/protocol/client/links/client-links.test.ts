@@ -103,7 +103,7 @@ describe('client connections to nodes', () => {
     });
   });
 
-  it('restarts a slow connection attempt only once, however often its member is elected', async () => {
+  it('restarts a slow connection attempt to a node only once, however often that node is elected leader', async () => {
     env = new FakeEnv(53);
     fake = new FakeCluster(env);
     const { connect: originalConnect } = env.network;
@@ -124,7 +124,7 @@ describe('client connections to nodes', () => {
     expect(attemptsAfterElection).to.deep.equal([1, 2, 2, 2]);
   });
 
-  it('keeps an open connection and a proxied connection attempt when their member is elected', async () => {
+  it('does not restart an open connection or a proxied connection attempt when its node is elected leader', async () => {
     env = new FakeEnv(59);
     fake = new FakeCluster(env);
     cluster = await env.result(connect({ nodes: fake.addresses, env }));
@@ -145,7 +145,7 @@ describe('client connections to nodes', () => {
     expect(dialedAddresses).to.deep.equal([n3, n1]);
   });
 
-  it('learns the full name of a cluster that bootstraps after the client has connected', async () => {
+  it("learns the cluster's unique name (`name#id`) if the cluster bootstraps after the client has connected", async () => {
     env = new FakeEnv(43);
     fake = new FakeCluster(env);
     fake.name = 'fake';
@@ -165,7 +165,7 @@ describe('client connections to nodes', () => {
     expect(down.sort()).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
-  it('does not take the full name from another cluster of the same name that reuses a member address', async () => {
+  it("does not adopt the unique name of another cluster with the same name that reuses a member's address", async () => {
     env = new FakeEnv(47);
     fake = new FakeCluster(env);
     fake.name = 'fake';

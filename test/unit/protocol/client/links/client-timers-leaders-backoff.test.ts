@@ -142,7 +142,7 @@ describe('client leader tracking', () => {
     expect(leaders.leaderOf('s0')).to.equal('');
   });
 
-  it('starts a new epoch for a new leader or a new term, but not when a report confirms a redirect hint', () => {
+  it('increments its change counter (epoch) for a new leader or term, but not when a report confirms a redirect', () => {
     const leaders = new LeaderTable();
     leaders.recordLeader('s0', 5, 'n1', 'n1');
     const first = leaders.epoch('s0');

@@ -130,7 +130,7 @@ describe('client lock events', () => {
     await env.until(() => events.length === 2, 10_000);
   });
 
-  describe('a revoked hold whose owner has re-acquired the lock before the event arrives', () => {
+  describe('a revoked lock that its owner re-acquires before the revocation event arrives', () => {
     /** Acquires a lock in mode `before`, revokes it while delaying the event, and re-acquires it in mode `after`. */
     async function revokeAndReacquire(before: 's' | 'x', after: 's' | 'x') {
       const context = cluster.lockContext();
@@ -152,14 +152,14 @@ describe('client lock events', () => {
       return { first, second, deliverEvent };
     }
 
-    it('detects the loss without the event if only a loss can explain the new token', async () => {
+    it('marks the old handle as lost before the event arrives if only a loss can explain the new fencing token', async () => {
       const { first, second, deliverEvent } = await revokeAndReacquire('x', 's');
       expect([first?.state, second?.state]).to.deep.equal(['lost', 'held']);
       await deliverEvent();
       expect(second?.state).to.equal('held');
     });
 
-    it('uses the event to identify the lost hold if the new token could come from an upgrade', async () => {
+    it('marks the old handle as lost when the event arrives if the new fencing token could come from an upgrade', async () => {
       const { first, second, deliverEvent } = await revokeAndReacquire('s', 'x');
       await deliverEvent();
       expect([first?.state, second?.state]).to.deep.equal(['lost', 'held']);
@@ -167,7 +167,7 @@ describe('client lock events', () => {
     });
   });
 
-  it('sends a release after a shared hold is lost, in case its owner was granted the same token again', async () => {
+  it('sends a release after a shared lock is lost, in case its owner was granted the lock again with the same token', async () => {
     const [lock] = await env.result(cluster.lockContext().acquire('k', { mode: 's' }));
     await env.pass(100);
     service.injectEvent('held_too_long', 'k');
@@ -175,7 +175,7 @@ describe('client lock events', () => {
     await env.until(() => service.executed.at(-1)?.[0] === 'lock.release');
   });
 
-  it('fails a lock request if the event that ends the hold arrives before the grant response', async () => {
+  it("fails an acquire with LOCK_LOST if the lock's revocation event arrives before the grant response", async () => {
     const context = cluster.lockContext();
     await env.result(context.acquire('other'));
     await env.pass(100);

@@ -108,7 +108,7 @@ describe('client locks', () => {
       await env.until(() => ['a', 'b', 'c'].every((name) => service.held(name) === 0));
     });
 
-    it('keeps the earlier hold of the same owner', async () => {
+    it('does not release a lock that the same owner already held', async () => {
       const { env, fake, service, cluster, failure } = clients();
       const context = cluster.lockContext();
       const [lock] = await env.result(context.acquire('k'));

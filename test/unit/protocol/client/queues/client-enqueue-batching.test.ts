@@ -63,7 +63,7 @@ describe('client batching of enqueues in the same tick', () => {
     }
   });
 
-  it('does not retry enqueues after a later command to the queue if older nodes reject the whole batch', async () => {
+  it('fails the enqueues of a rejected batch instead of retrying them if a later command to the queue was already sent', async () => {
     fake.groups.s0.work.produceErrorCode = 'QUEUE_FULL';
     const batch = ['a', 'b'].map((value) => env.failure<ConcordError>(enqueue(value)));
     await env.result(cluster.queue().enqueue('c', {}));

@@ -122,7 +122,7 @@ describe('client job queues', () => {
       expect(messageStates()).to.deep.equal(['done', 'ready', 'taken']);
     });
 
-    it('requeues an unsettled message without counting a failure when the client closes', async () => {
+    it('requeues an unacknowledged message without counting a failure when the client closes', async () => {
       await produce('a');
       await env.result(cluster.queue('jobs').consume());
       await env.result(cluster.close());

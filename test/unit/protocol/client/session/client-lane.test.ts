@@ -113,7 +113,7 @@ describe('client command ordering and retries', () => {
     expect(fake.groups.s0.enqueued).to.deep.equal(range(51));
   });
 
-  it('leaves a paused leader as soon as another node reports a new leader', async () => {
+  it('switches away from a paused leader as soon as another node reports a new leader', async () => {
     await connectClient();
     await env.result(enqueue(0));
     fake.node('n1').stop();

@@ -29,7 +29,7 @@ describe('client commands that wait on the server', () => {
     await env.result(Promise.all([cluster.close(), other.close()]));
   });
 
-  it('resolves with the pushed outcome, and confirms it', async () => {
+  it('resolves with the outcome that the leader pushes, and confirms its receipt', async () => {
     const call = dequeue(10_000);
     await env.until(hasUnconfirmed(1));
     await env.pass(100);
@@ -114,7 +114,7 @@ describe('client commands that wait on the server', () => {
     expect(await env.result(cluster.queue().enqueue(1))).to.equal(1);
   });
 
-  it('confirms a duplicate outcome again', async () => {
+  it('confirms an outcome again if the leader pushes it a second time', async () => {
     await env.result(dequeue(100));
     await env.until(hasUnconfirmed(0));
     const { s0 } = fake.groups;

@@ -81,7 +81,7 @@ describe('critical path of a traced call', () => {
     );
   });
 
-  it("names the leader's disk if the leader's own sync completed the quorum", () => {
+  it("attributes the wait to the leader's disk if the leader's own sync completed the quorum", () => {
     const committedEntry = entryTimings({ appended: 1, saved: 9, committed: 9, members: [['n2', 1, 3]] }, { n2: 1 });
     const spans = path([createHop({ sent: 0, answered: 10, index: 5, told: serverTimings(0, 10) })], 10, {
       's0 5': committedEntry,

@@ -71,7 +71,7 @@ describe('CLI cache commands', () => {
     expect([rest.result, rest.notes]).to.deep.equal([[{ key: 'user:30' }], undefined]);
   });
 
-  it('shows the holders of a key in `line` by node name, or by near cache name for an application', async () => {
+  it("shows in the `line` command which caches hold a key, by node name or by an application's near cache name", async () => {
     const sessions = [
       { id: 3, client: 'cache:n2' },
       { id: 6, client: 'cache:n1' },

@@ -31,7 +31,7 @@ describe('CLI file integrity commands', () => {
     ]);
   });
 
-  it("reports the other nodes' results if a node disconnects, and fails if that node was the named target", async () => {
+  it("keeps the other nodes' `verify` results if a node disconnects, but fails if only that node was requested", async () => {
     const cluster = new FakeCluster({
       verify: ({ options }: { options: { node: string } }) =>
         options.node === 'n2'

@@ -116,7 +116,7 @@ describe('CLI file commands', () => {
     expect((await run('put a /b')).error?.message).to.include('begins with /');
   });
 
-  it('suggests `read` if `get` finds no file and has no destination or version', async () => {
+  it('suggests `read` if `get` finds no file and was given neither a destination nor a version', async () => {
     const { run } = createCli(() => {
       throw new ConcordError('NO_SUCH_FILE', 'no such file');
     });
@@ -152,7 +152,7 @@ describe('CLI file commands', () => {
     expect((await run('stat img/a')).result).to.deep.include({ contentType: 'image/png', metadata: { owner: 'ada' } });
   });
 
-  it('passes an empty content type and empty metadata of `put` on, which clears them', async () => {
+  it('clears the content type and metadata if `put` is given empty values for them', async () => {
     writeFileSync(localPath('a'), 'png');
     const { attributes, run } = createCli(hello);
     await run(`put ${localPath('a')} img/a --content-type "" --metadata {}`);

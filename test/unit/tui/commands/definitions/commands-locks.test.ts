@@ -27,7 +27,7 @@ import {
 const RESPONSE_METADATA = { node: 'n1', group: 'c', term: 3, index: 118, ms: 2 };
 
 describe('`acquire` command', () => {
-  it("acquires a lock for the CLI's single owner, and returns the fencing token", async () => {
+  it('acquires a lock with the given options, and returns the fencing token', async () => {
     const cluster = new FakeCluster();
     const context = createContext(cluster);
     expect(await runLine(context, 'acquire build --hold 1m --delay 2s --note night --timeout 1s')).to.deep.include({
@@ -66,7 +66,7 @@ describe('`acquire` command', () => {
     expect(waits).to.deep.equal([5000, 0, 0]);
   });
 
-  it('reports the holder and its own queue position while it waits', async () => {
+  it("shows the lock's holder and the user's position in the wait queue while it waits", async () => {
     const queue = [
       [9, 'web', 1, 3, 5000, 0, false],
       [7, 'test', 1, 3, 200, 0, false],
@@ -106,7 +106,7 @@ describe('`acquire` command', () => {
     });
   });
 
-  it('passes --fence only with the command that has the flag', async () => {
+  it('sends the --fence value only with the command that has the flag, not with later commands', async () => {
     const cluster = new FakeCluster({ 'queue.size': 0 });
     const context = createContext(cluster);
     await runForResult(context, 'size --fence build:118');
@@ -319,7 +319,7 @@ describe('`revoke` command', () => {
 });
 
 describe('`sem` command', () => {
-  it("creates, acquires, releases and inspects a semaphore as the CLI's owner", async () => {
+  it('creates, acquires, releases and inspects a semaphore', async () => {
     const cluster = new FakeCluster({
       'sem.set': [3, 3, 0],
       'sem.acquire': [3, 1, 2],

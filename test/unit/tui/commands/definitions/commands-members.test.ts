@@ -116,7 +116,7 @@ describe('`remove` command', () => {
     ]);
   });
 
-  it('includes shards that were assigned to the node just before it began to leave', async () => {
+  it('counts shards that were assigned to the node just before it began to leave in the progress message', async () => {
     let polls = 0;
     const map = () => ['s0', 's1'].map((group, i) => [group, i === 0 || polls++ > 0 ? ['n3'] : ['n1'], 'n1', 2, true]);
     expect(
@@ -124,7 +124,7 @@ describe('`remove` command', () => {
     ).to.deep.equal(['removing n3: 0 of 2 shards have moved']);
   });
 
-  it('names other nodes that are down, because they may have to take over shards', async () => {
+  it('names other nodes that are down in the progress message, because they may have to take over shards', async () => {
     const cluster = new FakeMembershipCluster();
     cluster.members[0] = { id: 'n1', address: '127.0.0.1:7101', connected: false };
     expect(await progressOf(createContext(cluster), 'remove n3 --yes')).to.deep.equal([
@@ -163,7 +163,7 @@ describe('`remove` command', () => {
     expect(cluster.requests.slice(requestCount).every(({ options }) => options?.node !== 'n3')).to.equal(true);
   });
 
-  it("returns the cluster's error, and deletes a local node that never joined", async () => {
+  it("returns the cluster's error for the last member or an unknown node, but deletes a local node that never joined", async () => {
     const supervisor = new FakeSupervisor();
     const last = new FakeMembershipCluster({ 'member.leave': new ConcordError('LAST_MEMBER') });
     expect(await runForErrorCode(createContext(last, supervisor), 'remove n1 --yes')).to.equal('LAST_MEMBER');
@@ -177,7 +177,7 @@ describe('`remove` command', () => {
 });
 
 describe('`ring` command', () => {
-  it("shows each node's share and the number of shards that it currently leads", async () => {
+  it("shows each node's share of the hash ring and the number of shards that it currently leads", async () => {
     const nodes = [{ id: 'n1', share: 0.5, replicas: 3 }];
     const cluster = new FakeCluster({ ring: { nodes } });
     cluster.groups = ['c', 's0', 's1', 's2'];

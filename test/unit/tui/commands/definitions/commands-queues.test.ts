@@ -254,7 +254,7 @@ describe('CLI queue commands', () => {
     });
   });
 
-  it('returns the next three runs of an interval from `schedule`, aligned with the stored next run', async () => {
+  it('returns the next three run times from `schedule --every`, starting at the stored next run', async () => {
     const pulse = ['pulse', encode(1), 4, '', '', 3_600_000, false, 600_000];
     const cluster = new FakeCluster({ 'queue.schedule': true, 'queue.schedules': [pulse] });
     const { next } = (await runForResult(createContext(cluster), 'schedule jobs pulse 1 --every 1h')) as {

@@ -48,7 +48,7 @@ describe('cache.keys', () => {
     expect(shards).to.have.members(['s1', 's2']);
   });
 
-  it('throws other errors despite onUnavailable', async () => {
+  it('throws an error such as FORBIDDEN even if onUnavailable is set', async () => {
     expect(await codeOf(list('FORBIDDEN', { onUnavailable() {} }))).to.equal('FORBIDDEN');
   });
 });
@@ -82,13 +82,13 @@ describe('CLI listings with unavailable shards or nodes', () => {
     expect(await runForErrorCode(contextWithoutShards('s0', 's1'), 'queues')).to.equal('NO_LEADER');
   });
 
-  it('names the nodes whose cache lines are missing', async () => {
+  it('names the unreachable nodes in the reply of `lines`, which lists cached keys', async () => {
     const lines = ({ options }: RecordedRequest) => (options?.node === 'n2' ? new ConcordError('UNREACHABLE') : []);
     const { unavailable } = await runLine(createContext(new FakeCluster({ lines })), 'lines');
     expect(unavailable).to.deep.equal({ groups: [], nodes: ['n2'] });
   });
 
-  it('compares the groups that have a reachable leader, and names the others', async () => {
+  it('runs `compare` on the Raft groups that have a reachable leader, and reports the others as unavailable', async () => {
     const compare = { index: 1, compared: ['n1', 'n2'], absent: [], nodes: [], tables: [] };
     const cluster = Object.assign(new FakeCluster({ compare }), {
       leaderOf: (group = '') => (group === 'c' ? 'n1' : ''),

@@ -107,7 +107,7 @@ describe('remove command: checks before any change', () => {
     expect(await expectRejection(cluster, 'remove n3')).to.contain('last copies of the file a.txt');
   });
 
-  it('allows removing a lost node whose removal is blocked only by another lost node', async () => {
+  it('allows removing a down node even if another down node is also a voter of its shard', async () => {
     const cluster = createCluster({
       size: 6,
       down: ['n5', 'n6'],

@@ -137,7 +137,7 @@ describe('OpenTelemetry export of a trace', () => {
   };
   const spans = document.resourceSpans.flatMap(({ scopeSpans }) => scopeSpans.flatMap((scope) => scope.spans));
 
-  it('has a service for each node', () => {
+  it('exports the client and each node as a separate OpenTelemetry service', () => {
     const names = document.resourceSpans.map(({ resource }) => resource.attributes[0]);
     expect(names.map((name) => [name?.key, name?.value.stringValue])).to.deep.equal(
       ['client', 'n1', 'n2'].map((where) => ['service.name', `concord ${where}`]),

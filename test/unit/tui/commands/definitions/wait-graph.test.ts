@@ -52,7 +52,7 @@ describe('rendering of lock wait chains', () => {
     ]);
   });
 
-  it('expands an owner that waits for several holders only once', () => {
+  it('prints the waiters below an owner only once if that owner waits for several holders', () => {
     expect(render('3/1 a(x) 1/1(s)', '3/1 a(x) 2/1(s)', '4/1 b(x) 3/1(x)')).to.deep.equal([
       '1/1 holds a (s)',
       '  3/1 waits for a (x), held by 1/1 (s)',

@@ -85,7 +85,7 @@ describe('Redis or etcdctl command typed into Concord', () => {
       }
     });
 
-  it('keeps its meaning if Concord has a command of that name', () => {
+  it('is parsed as the Concord command if Concord has a command of the same name', () => {
     const lines = ['get a', 'put a b', 'del a', 'lock a', 'keys', 'exit', 'quit'];
     expect(lines.map((line) => parseCommand(line).word)).to.deep.equal([
       'get',

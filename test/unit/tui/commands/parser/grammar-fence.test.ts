@@ -73,7 +73,7 @@ describe('--fence flag', () => {
     ]);
   });
 
-  it('makes a command that queries nodes fail before any request is sent', async () => {
+  it('is rejected by `status` before any request is sent', async () => {
     const cluster = createQueueCluster();
     const { ok, error } = await reply(cluster, 'status --fence build:118');
     expect(ok).to.equal(false);

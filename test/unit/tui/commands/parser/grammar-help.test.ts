@@ -128,7 +128,7 @@ describe('command completion', () => {
 });
 
 describe('command signatures', () => {
-  it('shows the signature of the command being typed, in the syntax being used', () => {
+  it('shows the signature of the command being typed, with parentheses if the user has typed one', () => {
     expect(usageForLine('log')).to.equal('log [n=20] [--from index] [--group group]');
     expect(usageForLine('log(5')).to.equal('log([n=20]) [--from index] [--group group]');
     expect(usageForLine('partition')).to.equal('partition n1 | n2 n3 [--one-way]');

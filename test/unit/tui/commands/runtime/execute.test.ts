@@ -352,7 +352,7 @@ describe('CLI commands for local nodes', () => {
     expect(error).to.deep.include({ code: 'UNKNOWN_NODE', details: { node: 'm1', suggestion: 'n1' } });
   });
 
-  it('works while the cluster is unreachable', async () => {
+  it('restarts a local node even if the cluster is unreachable', async () => {
     const context = createContext(new ConcordError('UNREACHABLE'), new FakeSupervisor());
     expect(await runForResult(context, 'restart n1')).to.deep.include({ node: 'n1' });
   });

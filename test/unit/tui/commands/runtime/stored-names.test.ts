@@ -39,7 +39,7 @@ describe('Unicode normalization of typed names', () => {
       }
     });
 
-  it('sends no extra query if the name has only one form', async () => {
+  it('sends no extra query if the name is the same in NFC and NFD', async () => {
     const cluster = new FakeCluster({ 'queue.size': 0 });
     await runLine(createContext(cluster), 'size jobs');
     expect(cluster.requests).to.have.lengthOf(1);

@@ -81,7 +81,7 @@ describe('line editor', () => {
     expect(renderLine(applyCommands(editorWith('|🇪'), type('🇩')))).to.equal('🇩🇪|');
   });
 
-  it('yanks killed text, and joins the text of consecutive kills', () => {
+  it('pastes (yanks) cut text, and joins the text of consecutive cuts', () => {
     expect(renderLine(applyCommands(editorWith('one two|'), 'kill.chunk-left', 'kill.chunk-left', 'yank'))).to.equal(
       'one two|',
     );
@@ -93,7 +93,7 @@ describe('line editor', () => {
     );
   });
 
-  it('keeps killed text for yanking after the line is submitted', () => {
+  it('can still paste (yank) cut text after the line is submitted', () => {
     const state = applyCommands(editorWith('value|'), 'kill.to-start', { do: 'submitted' }, 'yank');
     expect(renderLine(state)).to.equal('value|');
   });
@@ -132,7 +132,7 @@ describe('line editor', () => {
 describe('command history', () => {
   const history = ['log', 'enqueue(1)', 'nodes', 'enqueue(2)'];
 
-  it('navigates back through older lines and forward to the draft', () => {
+  it('navigates back through older lines and forward to the line being typed', () => {
     let state = emptyEditor(history);
     const seen = [];
     for (const step of ['history.back', 'history.back', 'history.forward', 'history.forward'] as const) {
@@ -142,7 +142,7 @@ describe('command history', () => {
     expect(seen).to.deep.equal(['enqueue(2)', 'nodes', 'enqueue(2)', '']);
   });
 
-  it('skips lines that do not start with the draft, and restores the draft afterwards', () => {
+  it('skips lines that do not start with the typed text, and restores that text afterwards', () => {
     const state = applyCommands(editorWith('enq|', history), 'history.back', 'history.back');
     expect(renderLine(state)).to.equal('enqueue(1)|');
     expect(renderLine(applyCommands(state, 'history.back'))).to.equal('enqueue(1)|');
@@ -190,7 +190,7 @@ describe('reverse history search', () => {
     expect(searchWith(type('l'), 'search.shorten').line.text).to.equal('draft');
   });
 
-  it('restores the draft on cancel, and keeps the matched line on accept', () => {
+  it('restores the typed text on cancel, and keeps the matched line on accept', () => {
     expect(renderLine(searchWith(type('log'), 'search.cancel'))).to.equal('draft|');
     const accepted = searchWith(type('log'), 'search.accept');
     expect([accepted.search, accepted.line.text]).to.deep.equal([null, 'log 5']);

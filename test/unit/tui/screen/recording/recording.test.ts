@@ -113,7 +113,7 @@ describe('TUI recording', () => {
     );
   });
 
-  it('does not report a new fault if the file has the fault wording of release 0.2.0', () => {
+  it('logs no duplicate fault event when it replays a file from release 0.2.0, which worded faults differently', () => {
     const faults = [{ fault: 'slow', peer: 'n1', way: null, ms: 200, percent: null }] as const;
     const screen = healthyScreen().observe({ kind: 'status', node: 'n2', whole: false, state: { faults } });
     for (let second = 0; second < 8; second++) screen.advance(1000);
@@ -182,7 +182,7 @@ describe('TUI recording', () => {
     expect(timeAfterStep(state, recording, killed, 'end', 1)).to.equal(state.now);
   });
 
-  it('shows the Raft log as the nodes had it at that moment, even if the entries are fetched later', () => {
+  it('shows the Raft log as the nodes had it at the replayed moment, even if the entries are fetched later', () => {
     const screen = healthyScreen();
     const replica = { commit: 1044, applied: 1044, last: 1044 };
     const sendStatus = (node: string, state: GroupState) =>

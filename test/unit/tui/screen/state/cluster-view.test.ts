@@ -70,7 +70,7 @@ describe('cluster state in the TUI', () => {
     expect([screen.condition('n2'), Object.keys(screen.node('n2').groups)]).to.deep.equal(['no-replica', ['c']]);
   });
 
-  it('shows a node as lagging only if it lacks entries that the others had a second ago', () => {
+  it('shows a node as lagging only if it lacks log entries that the other nodes had a second ago', () => {
     const look = createTheme({ ascii: false, colour: false });
     const screen = healthyScreen().advance(1000);
     const missing = () => describeNode(screen.state, screen.node('n3'), look).missingEntries;
@@ -125,7 +125,7 @@ describe('cluster state in the TUI', () => {
     expect([screen.condition('n3'), screen.staleFor_ms('n3')]).to.deep.equal(['paused', 1500]);
   });
 
-  it('marks a node as silent if the others advance without it, but not in an idle cluster', () => {
+  it('marks a node as unresponsive if it sends no status while the others commit entries, but not in an idle cluster', () => {
     const screen = healthyScreen().advance(UNRESPONSIVE_AFTER_MS * 5);
     expect(screen.condition('n3')).to.equal('follower');
     screen.observe(statusEvent('n1', { s0: leaderState('n1', { commit: 1100 }) })).advance(UNRESPONSIVE_AFTER_MS - 100);
@@ -134,7 +134,7 @@ describe('cluster state in the TUI', () => {
     expect([screen.condition('n3'), isLive(screen.state, screen.node('n3'))]).to.deep.equal(['silent', false]);
   });
 
-  it('does not mark a lagging node as silent while it still sends its status', () => {
+  it('does not mark a lagging node as unresponsive while it still sends its status', () => {
     const screen = healthyScreen().observe(statusEvent('n1', { s0: leaderState('n1', { commit: 9000 }) }));
     for (let commit = 1043; commit < 1053; commit++) {
       screen
@@ -164,7 +164,7 @@ describe('cluster state in the TUI', () => {
     expect(selectSafety(screen.state)).to.include({ level: 'edge', alive: 2 });
   });
 
-  it('stops counting a voter that still has no leader two seconds after another node leads', () => {
+  it('stops counting a voter as alive if it knows no leader two seconds after another node reports being leader', () => {
     const withLeaderlessVoter = (since_ms: number) =>
       healthyScreen()
         .observe(statusEvent('n1', { s0: leaderState('n1', { since_ms }) }))

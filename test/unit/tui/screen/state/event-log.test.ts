@@ -120,7 +120,7 @@ describe('TUI event log', () => {
     expect(first.eventTexts(), 'a snapshot that completed before the TUI started is not logged').to.deep.equal([]);
   });
 
-  it('logs a node that an injected partition isolates like a node that failed', () => {
+  it('logs a node that is isolated by an injected partition, and the resulting failover', () => {
     const { screen, newEvents } = later();
     const partition = (node: string, ...peers: string[]) => {
       const faults = peers.map((peer) => ({ fault: 'partition', peer, way: 'both', ms: null, percent: null }) as const);

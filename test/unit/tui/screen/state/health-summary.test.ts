@@ -14,7 +14,7 @@ function formatSummary(screen: HeadlessScreen): string {
 const localCluster = () => healthyScreen().setProcesses(['n1'], ['n2'], ['n3']);
 
 describe('cluster health summary', () => {
-  it('tracks each stage of a node failure', () => {
+  it('goes from AVAILABLE through ELECTING to UNAVAILABLE as nodes fail', () => {
     const screen = localCluster();
     expect(formatSummary(screen)).to.equal('AVAILABLE, any one node can fail');
     screen.setProcesses(['n1', 'killed'], ['n2'], ['n3']);

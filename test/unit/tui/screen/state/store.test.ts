@@ -35,7 +35,7 @@ describe('screen store', () => {
     expect(seen.length).to.be.at.most(7);
   });
 
-  it('includes pending deferred updates in an immediate notification', () => {
+  it('delivers pending coalesced updates together with the next immediate notification', () => {
     const clock = new FakeClock();
     const { store, seen } = createCounterStore(clock);
     store.dispatch(1);

@@ -64,7 +64,7 @@ describe('variable substitution in batch files', () => {
         ).to.deep.equal(x);
   });
 
-  it('inserts text inside quotes, JSON inside brackets, and plain characters inside an argument', () => {
+  it('inserts a value as escaped text inside quotes, as JSON inside brackets, and unquoted inside a longer argument', () => {
     expect(substitute(`enqueue("a \${x} b")`, { x: 'say "hi"\\' })).to.equal('enqueue("a say \\"hi\\"\\\\ b")');
     expect(substitute(`enqueue({a: \${x}, b: [\${x},\${n}]})`, { x: 'p q', n: 3 })).to.equal(
       'enqueue({a: "p q", b: ["p q",3]})',
@@ -119,7 +119,7 @@ describe('field paths into a reply', () => {
     { group: 's0', leader: 'n2' },
   ]);
 
-  it('resolves keys, indexes, the first column of a row, and `length`', () => {
+  it('resolves object keys, array indexes, `length`, and a row by the value of its first column', () => {
     expect(getReplyField(groups, 'result.s0.leader')).to.equal('n2');
     expect(getReplyField(groups, 'result.0.leader')).to.equal('n1');
     expect(getReplyField(groups, 'result.length')).to.equal(2);
@@ -246,7 +246,7 @@ describe('the diff between an expectation and a reply', () => {
     return difference === null ? [] : formatDiff(difference).map(({ mark, text }) => `${mark} ${text}`);
   };
 
-  it('shows one line for each side if the values are short', () => {
+  it('shows one line for the expected value and one for the actual value if both are short', () => {
     expect(told({ equals: 6 }, createReply(5))).to.deep.equal(['- 6', '+ 5']);
     expect(told({ equals: { a: 1, b: 'x' } }, createReply({ a: 1, b: 'y' }))).to.deep.equal([
       '- {"a": 1, "b": "x"}',

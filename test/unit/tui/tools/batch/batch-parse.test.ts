@@ -205,7 +205,7 @@ steps:
     expect(parseErrors(batchWithSteps(...capture, `- enqueue(\${x}) \${x}`))).to.have.length(1);
   });
 
-  it('makes every earlier capture available to the steps in `finally`', () => {
+  it('makes every variable that a step captures available to the steps in `finally`', () => {
     const text = `${batchWithSteps('- run: enqueue(1)', '  capture: {id: result.id}')}finally:\n  - enqueue(\${id})\n`;
     expect(parseErrors(text)).to.be.empty;
     expect(flattenSteps(parseText(text).clients[0]?.finally ?? [])).to.have.length(1);

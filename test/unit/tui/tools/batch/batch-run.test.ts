@@ -110,7 +110,7 @@ describe('step execution in batch files', () => {
     expect(onlyFailedStep(tooLarge).reason).to.contain(String(BATCH_LIMITS.captured_bytes_max));
   });
 
-  it('repeats a step with a counter and a delay, and reports it once', async () => {
+  it('repeats a step with a counter and a delay, and reports the step once', async () => {
     const cluster = createQueueCluster();
     const batchRun = await runBatchText(batchWithSteps(`- run: enqueue(job-\${i})`, '  repeat: 3', '  pace: 10ms'), {
       cluster,
@@ -281,7 +281,7 @@ describe('`finally` steps in batch files', () => {
     expect(batchRun.totals.skipped).to.equal(2);
   });
 
-  it('runs the steps after one interrupt, but stops at a second interrupt', async () => {
+  it('runs the `finally` steps after one interrupt, but stops them at a second interrupt', async () => {
     const cluster = () => createQueueCluster({ 'queue.dequeue': untilCancelled });
     const text = `${batchWithSteps('- dequeue --wait 1h', '- size')}finally:\n  - size\n  - dequeue --wait 1h\n`;
     const batchRun = await runBatchText(text, {
@@ -299,7 +299,7 @@ describe('`finally` steps in batch files', () => {
     expect(batchRun.totals).to.include({ stopped: 2, missed: 0, skipped: 1, code: EXIT.interrupted });
   });
 
-  it('skips the steps if no other step has run', async () => {
+  it('skips the `finally` steps if no other step has run', async () => {
     const batchRun = await runBatchText(`${batchWithSteps('- size')}${finallySection}`, {
       interrupts: (once) => once(),
     });

@@ -78,7 +78,7 @@ describe('benchmark measurement', () => {
     expect([workload.failures, workload.checkCount]).to.deep.equal([0, 1]);
   });
 
-  it('frees capacity and resumes until the full duration has been measured', async () => {
+  it('drains the workload at its call limit, and resumes until the full duration has been measured', async () => {
     const workload = new FakeWorkload();
     workload.calls_max = 500;
     const { latencies, usage } = await measureWorkload(FAKE_TARGET, workload, MEASURE_OPTIONS, NEVER_ABORTED);

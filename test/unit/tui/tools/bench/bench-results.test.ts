@@ -190,7 +190,7 @@ describe('the results of a load benchmark', () => {
     expect(results).to.deep.include({ client_core_share: 0.012, other_cores: 0.5, syncs_per_s: { n2: 200 } });
   });
 
-  it('includes cycles and handover latency if locks are shared', () => {
+  it('includes acquire-release cycles per second and the handover latency if clients compete for locks', () => {
     const results = summarizeLoad({ ...SETTING, bench: 'lock', names: 4 }, { ...SAMPLE, handOvers: LATENCIES });
     expect(results.hand_over_p50_ms).to.equal(results.p50_ms);
     expect(summarizeLoad(SETTING, SAMPLE).hand_over_p50_ms).to.equal(null);
@@ -257,7 +257,7 @@ describe('benchmark report tables', () => {
     expect(lines[4]).to.match(/^ +64 +2000 +5\.\d+ +9\.\d+ +10 +200 +0 +0$/);
   });
 
-  it('shows CPU time next to its budget on request', () => {
+  it('shows CPU time per command next to its budget if profiling is enabled', () => {
     const rows = formatBenchReport([summarizeLoad(SETTING, SAMPLE)], true)
       .split('\n')
       .map((line) => line.trim().split(/ {2,}/));

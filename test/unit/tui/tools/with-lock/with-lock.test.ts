@@ -46,14 +46,14 @@ describe('program run by `with-lock`', () => {
     while (!readOutput().includes(text)) await sleep(5);
   }
 
-  it('receives the fence in its environment, in addition to the existing variables', async () => {
+  it('receives the lock name and fencing token as environment variables, in addition to the existing variables', async () => {
     await run('echo "$CONCORD_FENCE $CONCORD_LOCK $CONCORD_TOKEN $HERE" > "$OUT"', {
       environment: { ...process.env, OUT: outputPath(), HERE: 'too' },
     });
     expect(readOutput()).to.equal('build:118 build 118 too\n');
   });
 
-  it('has its exit code returned, or 128 plus the signal number if it is killed', async () => {
+  it('determines the exit code of `with-lock`, which is 128 plus the signal number if the program is killed', async () => {
     expect(await run('exit 0')).to.deep.equal({ code: 0, failure: null });
     expect(await run('exit 42')).to.deep.equal({ code: 42, failure: null });
     expect(await run('kill -KILL $$')).to.deep.equal({ code: 137, failure: null });
