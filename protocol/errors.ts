@@ -11,7 +11,7 @@ interface ErrorCodeInfo {
 
 // Replicas store the `meaning` of VOID, UNKNOWN_COMMAND and NOT_FOUNDED with cached responses, where it counts towards
 // byte limits. These three texts must keep their length, so that replicas of different releases agree.
-const code = (definite: boolean, meaning: string, hint: string): ErrorCodeInfo => ({ definite, meaning, hint });
+const defineCode = (definite: boolean, meaning: string, hint: string): ErrorCodeInfo => ({ definite, meaning, hint });
 
 /**
  * All error codes, each with its description (`meaning`), the recommended next step (`hint`) and whether it is
@@ -19,377 +19,377 @@ const code = (definite: boolean, meaning: string, hint: string): ErrorCodeInfo =
  */
 export const CODES = {
   // Connection errors. The node closes the connection after each of these.
-  BAD_FRAME: code(
+  BAD_FRAME: defineCode(
     true,
     'The received bytes are not a valid Concord protocol frame.',
     'Check that the client speaks the Concord protocol and that nothing else writes to this port.',
   ),
-  FRAME_TOO_BIG: code(
+  FRAME_TOO_BIG: defineCode(
     true,
     'A protocol frame exceeds the size limit.',
     'Send less data in one request: the maximum frame size is 1 MiB.',
   ),
-  BAD_MESSAGE: code(
+  BAD_MESSAGE: defineCode(
     true,
     'A protocol message has an unknown kind, or an invalid field or type.',
     'Compare the message with its definition in protocol/docs/reference.md.',
   ),
-  NOT_ALLOWED: code(
+  NOT_ALLOWED: defineCode(
     true,
     'This kind of protocol message is not allowed on this connection.',
     'Send only client messages on a client connection; peer messages are reserved for nodes.',
   ),
-  HELLO_EXPECTED: code(
+  HELLO_EXPECTED: defineCode(
     true,
     'The connection did not start with a hello message in time.',
     'Send a hello message first, within 5 seconds of connecting.',
   ),
-  VERSION: code(
+  VERSION: defineCode(
     true,
     'The two sides of the connection use incompatible protocol versions.',
     'Run the same version of Concord on both sides.',
   ),
-  WRONG_CLUSTER: code(
+  WRONG_CLUSTER: defineCode(
     true,
     'The node belongs to a different cluster.',
     'Check the node address and the expected cluster name, or omit the cluster name to accept any cluster.',
   ),
-  WRONG_NODE: code(
+  WRONG_NODE: defineCode(
     true,
     'A different node than expected listens at this address.',
     'Check the peer addresses in the configuration of both nodes.',
   ),
-  UNKNOWN_MEMBER: code(
+  UNKNOWN_MEMBER: defineCode(
     true,
     'The node is not a member of the cluster, or it restarted with an empty data directory.',
     "Restore the node's data directory, or remove the member and add a new node with a different id.",
   ),
-  REMOVED: code(
+  REMOVED: defineCode(
     true,
     'The node was removed from the cluster.',
     'Stop the node. To reuse its machine, join with an empty data directory and a new node id.',
   ),
-  TOO_MANY_CONNECTIONS: code(
+  TOO_MANY_CONNECTIONS: defineCode(
     true,
     'The node has reached its connection limit.',
     'Close unused connections, or connect to another node.',
   ),
-  TLS_NEEDED: code(
+  TLS_NEEDED: defineCode(
     true,
     'The node accepts only TLS connections.',
     'Pass the `secret` option to connect(). An operator creates a secret for each user.',
   ),
-  LOGIN_FAILED: code(
+  LOGIN_FAILED: defineCode(
     true,
     'Authentication failed: the secret is missing or invalid.',
     'Pass the complete secret in the `secret` option of connect(), or ask an operator for a new one.',
   ),
-  FORBIDDEN: code(
+  FORBIDDEN: defineCode(
     true,
     'The user does not have permission for this operation.',
     'Ask an operator to grant this user a permission for that queue, lock, semaphore, key or file.',
   ),
-  NO_SUCH_USER: code(true, 'The user does not exist.', 'Check the user name, or create the user first.'),
-  USER_LIMIT: code(
+  NO_SUCH_USER: defineCode(true, 'The user does not exist.', 'Check the user name, or create the user first.'),
+  USER_LIMIT: defineCode(
     true,
     'The cluster has reached its limit on the number of users.',
     'Remove a user that is no longer needed.',
   ),
-  SILENT: code(
+  SILENT: defineCode(
     true,
     'The connection was closed after its idle timeout.',
     'Send a ping periodically on an idle connection. The client library does this automatically.',
   ),
-  TOO_SLOW: code(
+  TOO_SLOW: defineCode(
     true,
     'The connection was closed because the receiver did not read its data fast enough.',
     'Read responses as they arrive, or keep fewer requests in flight.',
   ),
 
   // Routing and availability errors.
-  NOT_LEADER: code(
+  NOT_LEADER: defineCode(
     true,
     'The node is not the leader of the Raft group.',
     'Send the request to the leader that the response names.',
   ),
-  NO_LEADER: code(
+  NO_LEADER: defineCode(
     true,
     'The Raft group currently has no leader.',
     'Retry shortly. If the error persists, check that a majority of the nodes is running.',
   ),
-  MOVED: code(
+  MOVED: defineCode(
     true,
     'The node has no replica of the Raft group.',
     'Send the request to the node that the response names, or to another node.',
   ),
-  NO_SUCH_GROUP: code(true, 'The Raft group does not exist.', 'Use a name from cluster.groups.'),
-  STOPPING: code(true, 'The node is shutting down.', 'Send the request to another node.'),
-  OVERLOADED: code(
+  NO_SUCH_GROUP: defineCode(true, 'The Raft group does not exist.', 'Use a name from cluster.groups.'),
+  STOPPING: defineCode(true, 'The node is shutting down.', 'Send the request to another node.'),
+  OVERLOADED: defineCode(
     true,
     'The node or the client has too many pending requests.',
     'Retry with backoff, and keep fewer requests in flight.',
   ),
-  NO_SPACE: code(
+  NO_SPACE: defineCode(
     true,
     "The node's disk is nearly full.",
     'Free disk space on the node. Commands that delete data still work.',
   ),
-  RETRY: code(
+  RETRY: defineCode(
     true,
     'The request was not executed because of a temporary condition, such as a leader change.',
     'Retry the request. The client library normally does this automatically.',
   ),
 
   // Timeouts and cancellation.
-  DEADLINE: code(
+  DEADLINE: defineCode(
     true,
     'The request timed out before it was started.',
     'Retry, with a larger `timeout_ms` if necessary. If the error persists, check the health of the cluster.',
   ),
-  TIMEOUT: code(
+  TIMEOUT: defineCode(
     false,
     'The request timed out without a response; it may have taken effect.',
     'Check whether the operation took effect before you retry it, unless it is idempotent.',
   ),
-  UNREACHABLE: code(
+  UNREACHABLE: defineCode(
     true,
     'No node of the cluster could be reached.',
     'Check that the nodes are running and that their addresses are correct.',
   ),
-  CANCELLED: code(
+  CANCELLED: defineCode(
     false,
     'The caller cancelled the request; it may have taken effect.',
     'Check whether the operation took effect before you retry it, unless it is idempotent.',
   ),
-  CLOSED: code(
+  CLOSED: defineCode(
     false,
     'The client was closed before the response arrived.',
     'Check whether the operation took effect before you retry it with a new client, unless it is idempotent.',
   ),
 
   // Session and sequence number errors.
-  SESSION_EXPIRED: code(
+  SESSION_EXPIRED: defineCode(
     false,
     'The session has expired and its cached responses are gone, so an earlier attempt of the command may have taken effect.',
     'Check whether the command took effect, and acquire any locks again. The client library opens a new session automatically.',
   ),
-  LANE_GAP: code(
+  LANE_GAP: defineCode(
     true,
     'A command arrived before a command with a lower sequence number.',
     'Resend all commands that have no response yet, in sequence order.',
   ),
-  LANE_FORGOTTEN: code(
+  LANE_FORGOTTEN: defineCode(
     false,
     'The cached response to this command was discarded, because the client confirmed it or it is too old.',
     'Do not resend a command after you have received its response.',
   ),
-  WINDOW_FULL: code(
+  WINDOW_FULL: defineCode(
     true,
     'The session has too many responses that the client has not confirmed.',
     'Confirm the responses that you have received, or keep fewer commands in flight.',
   ),
-  VOID: code(
+  VOID: defineCode(
     true,
     'The cancelled command will never run.',
     'The command had no effect. If you still need it, send it as a new command.',
   ),
 
   // Errors of commands and queues.
-  INVALID: code(
+  INVALID: defineCode(
     true,
     'An argument or option is invalid.',
     'Correct the argument that the message names. A retry with the same argument fails again.',
   ),
-  UNKNOWN_COMMAND: code(
+  UNKNOWN_COMMAND: defineCode(
     true,
     'At least one cluster node does not support this operation.',
     'Upgrade all nodes and clients to the same version of Concord.',
   ),
-  TOO_BIG: code(
+  TOO_BIG: defineCode(
     true,
     'A value exceeds its size limit.',
     'Reduce the value to the limit, or store the data as a file and pass its path.',
   ),
-  QUEUE_FULL: code(
+  QUEUE_FULL: defineCode(
     true,
     'The queue or its shard has reached its limit of messages or bytes.',
     'Retry after workers have consumed messages, or purge the queue. If deduplication ids fill the queue, lower `dedup_window_ms`.',
   ),
-  QUEUE_LIMIT: code(
+  QUEUE_LIMIT: defineCode(
     true,
     'The shard has reached its limit on the number of queues or schedules.',
     'Delete queues or schedules that are no longer needed. An empty queue with default settings does not count.',
   ),
-  WAIT_LIMIT: code(
+  WAIT_LIMIT: defineCode(
     true,
     'Too many requests are already waiting for a lock, semaphore, queue or key.',
     'Retry with backoff, and keep fewer waiting requests in flight.',
   ),
-  STALE_RECEIPT: code(
+  STALE_RECEIPT: defineCode(
     true,
     'The receipt is stale: the message has been redelivered.',
     'Another worker may process the message too. If processing takes long, extend the visibility timeout in time.',
   ),
-  NOT_FOUND: code(
+  NOT_FOUND: defineCode(
     true,
     'The message does not exist in the queue.',
     'The message may have been acknowledged or removed. queue.peek() lists the remaining messages.',
   ),
   // Lock and semaphore errors.
-  WOULD_BLOCK: code(
+  WOULD_BLOCK: defineCode(
     true,
     'The lock or semaphore is not available immediately: other owners hold it or are waiting for it.',
     'Retry later, or set `wait_ms` to wait for the current holders.',
   ),
-  LOCK_TIMEOUT: code(
+  LOCK_TIMEOUT: defineCode(
     true,
     'The lock or semaphore did not become available within the wait time.',
     'Retry, or set a larger `wait_ms`. Holders can limit how long they keep a lock with `hold_ms`.',
   ),
-  DEADLOCK: code(
+  DEADLOCK: defineCode(
     true,
     'The request was rejected to resolve a deadlock: lock owners are waiting for each other in a cycle.',
     'Release all locks of this owner, then retry. To read first and write later, acquire the lock in update mode (u).',
   ),
-  NOT_HOLDER: code(
+  NOT_HOLDER: defineCode(
     true,
     'The owner does not hold the lock or permits.',
     'The hold may have expired or been revoked. Acquire the lock or permits again before you continue.',
   ),
-  STALE_TOKEN: code(
+  STALE_TOKEN: defineCode(
     true,
     'The fencing token is stale: the lock has been granted again since.',
     'Acquire the lock again to get a current token.',
   ),
-  FENCED: code(
+  FENCED: defineCode(
     true,
     'The fencing token is older than the newest token that the Raft group has seen for this lock.',
     'Another owner has acquired the lock since. Stop the protected work, and acquire the lock again.',
   ),
-  REENTRANCY_LIMIT: code(
+  REENTRANCY_LIMIT: defineCode(
     true,
     'The owner has reached the limit on how many times it can hold the same lock.',
     'Release the lock once for each time that you acquire it.',
   ),
-  LOCK_LIMIT: code(
+  LOCK_LIMIT: defineCode(
     true,
     'The cluster, session or client has reached its limit on locks, holds or waiting requests.',
     'Release locks that are no longer needed, then retry.',
   ),
-  LOCK_LOST: code(
+  LOCK_LOST: defineCode(
     true,
     'The lock was lost, or the client can no longer verify that it holds the lock.',
     'Stop the protected work, and acquire the lock again. Use fencing tokens to reject writes from a former holder.',
   ),
-  NO_SUCH_SEMAPHORE: code(
+  NO_SUCH_SEMAPHORE: defineCode(
     true,
     'The semaphore does not exist.',
     "Create it first: cluster.command('sem.set', [name, permits]).",
   ),
   // Cache key errors.
-  CONFLICT: code(
+  CONFLICT: defineCode(
     true,
     'A conditional write failed: the key or file does not have the expected value or version.',
     'Read the current value or version, then retry if the write still applies.',
   ),
-  KEY_LIMIT: code(
+  KEY_LIMIT: defineCode(
     true,
     'The shard has reached its limit on the number of cache keys.',
     'Delete keys that are no longer needed, or give keys an expiry.',
   ),
   // File errors.
-  NO_SUCH_FILE: code(
+  NO_SUCH_FILE: defineCode(
     true,
     'The file, or the requested version of it, does not exist.',
     'Check the path with files.list(), and the version with files.versions().',
   ),
-  BAD_PATH: code(
+  BAD_PATH: defineCode(
     true,
     'The file path is invalid.',
     'Use a path such as `docs/notes.txt`: segments separated by `/`, none of which is empty, `.` or `..`.',
   ),
-  FILE_LIMIT: code(
+  FILE_LIMIT: defineCode(
     true,
     'The cluster has reached its limit on the number of files, or of file versions with metadata.',
     'Remove files that are no longer needed. A removed file counts towards the limit for another 24 hours.',
   ),
-  RESTAGE: code(
+  RESTAGE: defineCode(
     true,
     'The uploaded file data is on too few nodes, or was uploaded too long ago to be committed.',
     'Upload the file again. The client library retries automatically before it reports this error.',
   ),
-  TOO_FEW_COPIES: code(
+  TOO_FEW_COPIES: defineCode(
     true,
     'Too few nodes could store the file data.',
     'Retry when a majority of the nodes is running and has free disk space.',
   ),
-  NO_COPY: code(
+  NO_COPY: defineCode(
     true,
     'No reachable node has an intact copy of the file data.',
     'Start the nodes that are down, then retry.',
   ),
-  LOCAL_FILE: code(
+  LOCAL_FILE: defineCode(
     true,
     'A local file cannot be read or written.',
     "Check the file's path and permissions, and the free disk space.",
   ),
   // Cluster membership errors.
-  NOT_FOUNDED: code(
+  NOT_FOUNDED: defineCode(
     true,
     'The cluster has no members yet.',
     'Start all initial members: the cluster is bootstrapped once they have all connected to each other.',
   ),
-  NAME_TAKEN: code(
+  NAME_TAKEN: defineCode(
     true,
     'The node id belongs to a current or former member with a different data directory.',
     'Choose a new node id, or start the node with its original data directory. Node ids are never reused.',
   ),
-  MEMBER_LIMIT: code(
+  MEMBER_LIMIT: defineCode(
     true,
     'The cluster has reached its limit on the number of members or node ids.',
     'Remove a member first, or restart an existing member instead of adding a new one.',
   ),
-  LAST_MEMBER: code(
+  LAST_MEMBER: defineCode(
     true,
     'The last member of a cluster cannot be removed.',
     'Add another member first. To shut the cluster down, stop its nodes.',
   ),
-  TRANSFER_FAILED: code(
+  TRANSFER_FAILED: defineCode(
     true,
     'The leadership transfer failed.',
     'Retry when the target node is running and has caught up.',
   ),
-  FAULTS_OFF: code(
+  FAULTS_OFF: defineCode(
     true,
     'Fault injection is disabled: the node was started without --faults.',
     'Enable fault injection on the nodes, for example with startTestCluster({ faults: true }).',
   ),
 
   // Errors of the CLI and TUI.
-  USAGE: code(true, 'The command line is invalid.', 'Run `help` for the usage.'),
-  UNKNOWN_WORD: code(true, 'The command does not exist.', 'Run `help` to list the commands.'),
-  UNKNOWN_NODE: code(true, 'The cluster has no node with this id.', 'Use the id of a node from cluster.members.'),
-  NO_KEEPER: code(
+  USAGE: defineCode(true, 'The command line is invalid.', 'Run `help` for the usage.'),
+  UNKNOWN_WORD: defineCode(true, 'The command does not exist.', 'Run `help` to list the commands.'),
+  UNKNOWN_NODE: defineCode(true, 'The cluster has no node with this id.', 'Use the id of a node from cluster.members.'),
+  NO_KEEPER: defineCode(
     true,
     'The nodes of this cluster are not managed by a local supervisor.',
     'Start and stop each node on its own machine, with the tool that started it.',
   ),
-  ALREADY: code(true, 'The node or cluster is already in the requested state.', 'No action is needed.'),
-  NOT_RUNNING: code(true, 'The node is not running.', 'Start the node first.'),
-  REMOVAL_BLOCKED: code(
+  ALREADY: defineCode(true, 'The node or cluster is already in the requested state.', 'No action is needed.'),
+  NOT_RUNNING: defineCode(true, 'The node is not running.', 'Start the node first.'),
+  REMOVAL_BLOCKED: defineCode(
     true,
     'The removal of a member could not finish, so it was not started.',
     'Resolve the cause, then repeat the removal.',
   ),
-  PORT_TAKEN: code(
+  PORT_TAKEN: defineCode(
     true,
     'A port is in use by another process.',
     'Stop the process that uses the port, or configure a different port.',
   ),
-  START_FAILED: code(true, 'A node failed to start.', 'Fix the reported problem, then start the node again.'),
-  BAD_CONFIG: code(true, 'The configuration is invalid.', 'Fix the reported problem, then retry.'),
-  CONFIRM: code(true, 'The command is destructive and requires confirmation.', 'Repeat the command with --yes.'),
-  INTERNAL: code(
+  START_FAILED: defineCode(true, 'A node failed to start.', 'Fix the reported problem, then start the node again.'),
+  BAD_CONFIG: defineCode(true, 'The configuration is invalid.', 'Fix the reported problem, then retry.'),
+  CONFIRM: defineCode(true, 'The command is destructive and requires confirmation.', 'Repeat the command with --yes.'),
+  INTERNAL: defineCode(
     false,
     'An internal error occurred, which indicates a bug in Concord.',
     "Please report the bug, and include the node's log.",
@@ -429,7 +429,7 @@ export class ConcordError extends Error {
 
   /** Creates an error. The default for `message` is the description of the code. */
   constructor(
-    code: ErrorCode,
+    defineCode: ErrorCode,
     message?: string,
     options: {
       /** Whether the request certainly had no effect. Default: the value for this code in `CODES`. */
@@ -438,9 +438,9 @@ export class ConcordError extends Error {
       details?: ErrorDetails;
     } = {},
   ) {
-    super(message ?? CODES[code].meaning);
-    this.code = code;
-    this.definite = options.definite ?? CODES[code].definite;
+    super(message ?? CODES[defineCode].meaning);
+    this.code = defineCode;
+    this.definite = options.definite ?? CODES[defineCode].definite;
     this.details = options.details ?? {};
   }
 

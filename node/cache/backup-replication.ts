@@ -6,7 +6,7 @@ import type { CacheController } from '../../protocol/coherence/controller.js';
 import type { RecallNotice } from '../../protocol/coherence/wire.js';
 import { decodeBackupRecord, encodeBackupRecord } from '../../protocol/coherence/wire.js';
 import { CallbackTimer } from '../../protocol/platform/timer-heap.js';
-import type { Message, MessageOf } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { BackupRecords } from './backup-records.js';
 import { OrphanFlusher, type PeerLiveness } from './orphan-flusher.js';
 import { ShutdownCoordinator, type ShutdownHost, type ShutdownPeers } from './shutdown-coordinator.js';
@@ -43,7 +43,7 @@ export interface CachePeers extends PeerLiveness, ShutdownPeers {
 
 export type CachePeerMessage = MessageOf<'record'> | MessageOf<'kept'> | MessageOf<'stopping'> | MessageOf<'needed'>;
 
-export function isCachePeerMessage(message: Message): message is CachePeerMessage {
+export function isCachePeerMessage(message: WireMessage): message is CachePeerMessage {
   const { kind } = message;
   return kind === 'record' || kind === 'kept' || kind === 'stopping' || kind === 'needed';
 }

@@ -1,9 +1,9 @@
 /** The node's cache: serves the cache reads and writes of clients. */
 
-import { CacheHost, type HostHandlers } from '../../protocol/client/cache/host.js';
+import { CacheHost, type CacheHostHandlers } from '../../protocol/client/cache/host.js';
 import { HopTracer } from '../../protocol/client/session/hop-tracer.js';
 import type { CacheLine, LineRecord } from '../../protocol/coherence/cache-line.js';
-import { decodeCacheWrite, type RecallNotice, unpooled } from '../../protocol/coherence/wire.js';
+import { copyIfPooled, decodeCacheWrite, type RecallNotice } from '../../protocol/coherence/wire.js';
 import { SETTINGS } from '../../protocol/config/settings.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { requestCodeOf } from '../../protocol/encoding/fields.js';
@@ -87,7 +87,7 @@ export const CACHE_SETTINGS: CacheSettings = {
   flush_ms: SETTINGS.cache_flush_ms.default,
 };
 
-export class NodeCache implements HostHandlers<PendingCacheRequest> {
+export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly host: CacheHost<PendingCacheRequest>;
   readonly #peers: CachePeers;
   readonly #replication: BackupReplication;
@@ -368,18 +368,19 @@ function valueFor(flags: number, value: Buffer | null): Buffer | null {
   return value !== null && flags & READ_FLAGS.noValue ? NO_BYTES : value;
 }
 
-function encodeFlaggedHit({ safe, state }: CacheLine, flags: number): Buffer {
-  return encode([valueFor(flags, safe.value), safe.version, state, 'hit']);
+function encodeFlaggedHit({ safeRecord, state }: CacheLine, flags: number): Buffer {
+  return encode([valueFor(flags, safeRecord.value), safeRecord.version, state, 'hit']);
 }
 
 /** Encodes the response to a cache hit. A small response is encoded only once per value and cache line state. */
 function encodeHit(line: CacheLine): Buffer {
-  const { safe, state } = line;
-  if (line.responseRecord === safe && line.responseState === state && line.response !== undefined) return line.response;
-  const response = encode([safe.value, safe.version, state, 'hit']);
+  const { safeRecord, state } = line;
+  if (line.responseRecord === safeRecord && line.responseState === state && line.response !== undefined)
+    return line.response;
+  const response = encode([safeRecord.value, safeRecord.version, state, 'hit']);
   if (response.length > CACHED_RESPONSE_BYTES_MAX) return response;
-  line.response = unpooled(response);
-  line.responseRecord = safe;
+  line.response = copyIfPooled(response);
+  line.responseRecord = safeRecord;
   line.responseState = state;
   return line.response;
 }

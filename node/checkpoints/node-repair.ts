@@ -6,13 +6,13 @@
  * A replica that has left its group receives no entries, so it cannot vote, even across restarts, until it rejoins.
  * With an empty log, it could help elect a node that never learned of its own removal.
  */
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 
 export interface NodeRepairHost {
   now(): number;
-  send(to: NodeId, message: Message): void;
+  send(to: NodeId, message: WireMessage): void;
   ensureConnected(to: NodeId): void;
   /** True if this node should have a replica of the group, according to its local state. */
   isMemberOf(group: GroupId): boolean;

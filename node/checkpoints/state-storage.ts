@@ -1,7 +1,7 @@
 /** Manages a node's stored Raft state: checkpoints, snapshot transfers, repair, and eviction of message bodies. */
 
 import type { Damage, Installed, RepairState } from '../../protocol/schema/node-state.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { Environment } from '../environment/environment.js';
 import type { StateStore } from '../environment/state-store.js';
 import type { RecoveredStorage } from '../groups/create-raft-group.js';
@@ -37,7 +37,7 @@ const REPAIR_QUERY_WINDOW_MS = 3000;
 export interface StateStorageHost {
   wake(): void;
   onStatusChanged(): void;
-  send(to: NodeId, message: Message): void;
+  send(to: NodeId, message: WireMessage): void;
   ensureConnected(to: NodeId): void;
   peers(): readonly NodeId[];
   event(event: string, fields: Readonly<Record<string, unknown>>): void;
@@ -234,13 +234,13 @@ export class StateStorage {
   }
 
   /** Handles a peer's snapshot or repair message. Returns false for any other kind of message. */
-  receive(from: NodeId, message: Message): boolean {
+  receive(from: NodeId, message: WireMessage): boolean {
     if (!this.#dispatch(from, message)) return false;
     this.#host.onStatusChanged();
     return true;
   }
 
-  #dispatch(from: NodeId, message: Message): boolean {
+  #dispatch(from: NodeId, message: WireMessage): boolean {
     switch (message.kind) {
       case 'snapshot_offer':
         this.snapshotReceiver.onOffer(from, message);

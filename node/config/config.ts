@@ -4,7 +4,7 @@ import { isIPv4, isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { Command } from 'commander';
 import { parse } from 'yaml';
-import { formatQuantity, unitOf } from '../../protocol/config/quantity.js';
+import { baseUnitOfSetting, formatQuantity } from '../../protocol/config/quantity.js';
 import {
   findStrayPathText,
   findStrayText,
@@ -209,13 +209,13 @@ const VALUE_PLACEHOLDERS = {
 } as const;
 
 function placeholderOf(name: SettingName, kind: keyof typeof VALUE_PLACEHOLDERS): string {
-  const unit = kind === 'number' ? unitOf(name) : null;
+  const unit = kind === 'number' ? baseUnitOfSetting(name) : null;
   return unit === null ? VALUE_PLACEHOLDERS[kind] : { ms: 'duration', bytes: 'size' }[unit];
 }
 
 function describeSetting(name: SettingName, { meaning, default: defaultValue }: SettingDeclaration): string {
   if (defaultValue === undefined || defaultValue === '' || defaultValue === false) return meaning;
-  return `${meaning} (default: ${typeof defaultValue === 'number' ? formatQuantity(defaultValue, unitOf(name)) : defaultValue})`;
+  return `${meaning} (default: ${typeof defaultValue === 'number' ? formatQuantity(defaultValue, baseUnitOfSetting(name)) : defaultValue})`;
 }
 
 const HELP_FOOTER = `

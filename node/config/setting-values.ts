@@ -1,6 +1,6 @@
 /** Parses and validates the value of a setting. */
 
-import { type BaseUnit, describeUnits, parseQuantity, unitOf } from '../../protocol/config/quantity.js';
+import { type BaseUnit, baseUnitOfSetting, describeUnits, parseQuantity } from '../../protocol/config/quantity.js';
 import { ALL_SETTINGS, SETTINGS, type SettingDeclaration } from '../../protocol/config/settings.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { isAddress } from '../../protocol/platform/address.js';
@@ -84,7 +84,7 @@ export function validateSetting(setting: SettingDeclaration, value: unknown): st
 
 function unitOfSetting(setting: SettingDeclaration): BaseUnit | null {
   const [name = ''] = ALL_SETTINGS.find(([, candidate]) => candidate === setting) ?? [];
-  return unitOf(name);
+  return baseUnitOfSetting(name);
 }
 
 function formatUnitHint(setting: SettingDeclaration): string {

@@ -7,7 +7,7 @@ import { CallbackTimer } from '../../protocol/platform/timer-heap.js';
 import { findOperation } from '../../protocol/schema/operations.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
-import type { Message, MessageOf } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import type { FileSystem as Disk } from '../environment/environment.js';
 import { type Client, sendFailure } from '../network/client.js';
 import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
@@ -52,7 +52,7 @@ export interface NodeFilesHost
   hasLeader(): boolean;
 }
 
-export type ChunkRequest = Extract<Message, { kind: `chunk${string}` | 'file_append' }>;
+export type ChunkRequest = Extract<WireMessage, { kind: `chunk${string}` | 'file_append' }>;
 
 export class NodeFiles {
   readonly #host: NodeFilesHost;

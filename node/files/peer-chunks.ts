@@ -8,7 +8,7 @@ import type { Env } from '../../protocol/platform/env.js';
 import type { TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
 import { getOrInsert } from '../../protocol/util/maps.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import { hashToBuffer } from '../services/files/rows.js';
 import type { ChunkData } from './pack.js';
 
@@ -63,13 +63,13 @@ export class PeerChunks implements LinksWatcher {
   }
 
   isUp(node: string): boolean {
-    return node !== this.#host.self && this.links.get(node) !== undefined && !this.#host.isPartitioned(node);
+    return node !== this.#host.self && this.links.connectedLink(node) !== undefined && !this.#host.isPartitioned(node);
   }
 
   /** Sends a request to a node. `done` is never called synchronously. */
   request(
     node: string,
-    buildMessage: (correlation: number, deadline_ms: number) => Message,
+    buildMessage: (correlation: number, deadline_ms: number) => WireMessage,
     done: PeerResponseCallback,
   ): void {
     if (!this.isUp(node)) {
@@ -97,7 +97,7 @@ export class PeerChunks implements LinksWatcher {
     const queue = getOrInsert(this.#sendQueues, node, () => ({ in_flight_bytes: 0, queued_bytes: 0, queued: [] }));
     const bytes = data.length;
     const hash = hashToBuffer(chunk);
-    const createRequest = (correlation: number): Message =>
+    const createRequest = (correlation: number): WireMessage =>
       prefix === null
         ? { kind: 'chunk_write', correlation, hash, data, spread: false }
         : {

@@ -1,5 +1,5 @@
 /** The node services that the integrity checks (replica comparison, stopped replicas and rebuilds) depend on. */
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { StateStorage } from '../checkpoints/state-storage.js';
 import type { Groups } from '../groups/groups.js';
 import { allMembers } from '../raft/quorum.js';
@@ -19,7 +19,7 @@ export interface IntegrityHost {
   /** Returns true if the member is connected but its release does not support the integrity messages. */
   isOutdated(peer: NodeId): boolean;
   /** Sends a message to a connected member that supports the integrity messages. Otherwise drops the message. */
-  send(to: NodeId, message: Message): void;
+  send(to: NodeId, message: WireMessage): void;
   /** Stops the node because of a disk error or corruption. */
   fatal(error: Error): void;
 }

@@ -1,7 +1,7 @@
 /** Limits the effect of software bugs on a node. Routes events and messages to replica recovery and comparison. */
 import { ConcordError } from '../../protocol/errors.js';
 import type { GroupState } from '../../protocol/schema/node-state.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { errorText, isContainable } from '../replicas/stop.js';
@@ -69,7 +69,7 @@ export class IntegrityManager {
   }
 
   /** Handles a message from a member. Returns false if it is meant for another module. */
-  receive(from: NodeId, message: Message): boolean {
+  receive(from: NodeId, message: WireMessage): boolean {
     switch (message.kind) {
       case 'replica_stopped':
         return this.#withReplica(message.group, (replica) =>

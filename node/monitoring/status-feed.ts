@@ -1,13 +1,13 @@
 /** Pushes this node's state to subscribers: the full state first, and then deltas. */
 
 import type { GroupState, NodeState, NodeStateDelta } from '../../protocol/schema/node-state.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 
 export const PUSH_INTERVAL_MS_MIN = 100;
 
 /** The connection of a status subscriber. */
 export interface StatusSink {
-  send(message: Message): unknown;
+  send(message: WireMessage): unknown;
 }
 
 interface Subscriber {

@@ -10,7 +10,7 @@ import type { Env, Network, Scheduler, Socket, SocketHandlers } from '../../prot
 import type { Connection } from '../../protocol/wire/connection.js';
 import { FrameWriter } from '../../protocol/wire/frame.js';
 import { addMessage } from '../../protocol/wire/message-codec.js';
-import type { Message, MessageOf } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 
 /** If the target member does not respond within this time, the proxy closes the connection and the client retries. */
 const RESPONSE_TIMEOUT_MS = 2000;
@@ -81,7 +81,7 @@ export class ClientProxy {
   }
 }
 
-function encodeFrame(message: Message): Buffer {
+function encodeFrame(message: WireMessage): Buffer {
   const writer = new FrameWriter();
   addMessage(writer, message);
   return writer.take() ?? Buffer.alloc(0);

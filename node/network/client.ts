@@ -4,7 +4,7 @@ import { clipText } from '../../protocol/encoding/fields.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { AccessRequirement } from '../../protocol/schema/primitives/permissions.js';
-import type { Message, MessageOf } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 
 /** An authenticated user, and the SHA-256 of the secret that the client presented. */
 export interface Login {
@@ -41,7 +41,7 @@ export interface Client {
   readonly user?: string | undefined;
   readonly address?: string;
   /** Sends the response to a request, which completes that request. */
-  respond(message: Message): void;
+  respond(message: WireMessage): void;
   /** Flushes responses now if no other request is in flight. Otherwise they leave when the loop iteration ends. */
   flushIfIdle(): void;
   /**
@@ -52,7 +52,7 @@ export interface Client {
   /** Returns true if a revocation has failed the request. Its handler must still respond; that response is dropped. */
   isCancelled?(correlation: number): boolean;
   /** Sends an unsolicited message to the client. */
-  push(message: Message): void;
+  push(message: WireMessage): void;
   /** Enables tracing for the next request with this correlation number. */
   startTrace(correlation: number, trace: RequestTrace): void;
   traceOf(correlation: number): RequestTrace | undefined;
@@ -71,8 +71,8 @@ export function toFailureFields(error: ConcordError): Omit<MessageOf<'failure'>,
  * Wraps `client` for one request, and calls `observe` before the response is sent. Matching by correlation number
  * instead would let a client substitute the response of another request that has the same number.
  */
-export function observeResponse(client: Client, observe: (response: Message) => void): Client {
-  const respond = (response: Message) => {
+export function observeResponse(client: Client, observe: (response: WireMessage) => void): Client {
+  const respond = (response: WireMessage) => {
     observe(response);
     client.respond(response);
   };

@@ -6,7 +6,7 @@ import type { Scheduler } from '../../protocol/platform/env.js';
 import { isCacheClient } from '../../protocol/schema/services/cache.js';
 import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
 import { type Connection, createTrafficCounters } from '../../protocol/wire/connection.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import { ByteBudget } from './byte-budget.js';
 import { type Client, type Login, type RequestDescription, type RequestTrace, toFailureFields } from './client.js';
 import { FairScheduler, UserShare } from './fair-scheduler.js';
@@ -18,7 +18,7 @@ const CONCURRENT_LARGE_RESPONSES_MAX = 8;
 
 /** An authenticated user's request that has no response yet. */
 export interface TrackedRequest {
-  readonly kind: Message['kind'];
+  readonly kind: WireMessage['kind'];
   readonly description: RequestDescription;
 }
 
@@ -152,7 +152,7 @@ export class ClientConnection implements Client {
     this.#share?.release(this.#runningCount, bytes);
   }
 
-  respond(message: Message): void {
+  respond(message: WireMessage): void {
     this.#inFlight--;
     if (this.#share !== undefined && !this.#isClosed)
       this.#releaseShare('correlation' in message ? message.correlation : 0);
@@ -189,7 +189,7 @@ export class ClientConnection implements Client {
     if (this.#inFlight === 0) this.connection.flush();
   }
 
-  push(message: Message): void {
+  push(message: WireMessage): void {
     this.#send(message);
   }
 
@@ -229,7 +229,7 @@ export class ClientConnection implements Client {
   }
 
   // A response that is too large for a frame must fail only this client's request, not crash the node.
-  #send(message: Message): void {
+  #send(message: WireMessage): void {
     try {
       this.connection.send(message);
     } catch (error) {
@@ -247,7 +247,7 @@ export class ClientConnection implements Client {
 }
 
 // The error is indefinite, because the request has been executed and only its response is dropped.
-function droppedResponseFailure(correlation: number): Message {
+function droppedResponseFailure(correlation: number): WireMessage {
   const error = new ConcordError(
     'OVERLOADED',
     `the response was dropped: ${RESULTS_BYTES_MAX} bytes of other responses are waiting to be sent`,

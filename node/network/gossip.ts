@@ -1,5 +1,5 @@
 /** Exchanges status with the connected members: free disk space, catch-up after startup, clocks and addresses. */
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { Environment } from '../environment/environment.js';
 import type { MemberFeatures } from './features.js';
 import type { MemberClocks } from './member-clocks.js';
@@ -97,7 +97,7 @@ export class Gossip {
   }
 
   /** Returns true if the message needs no further handling. */
-  receive(peer: string, message: Message): boolean {
+  receive(peer: string, message: WireMessage): boolean {
     switch (message.kind) {
       case 'addresses':
         for (const [id, address] of message.members) this.#peers.addAddressHint(id, address);
@@ -125,7 +125,7 @@ export class Gossip {
     }
   }
 
-  #send(peer: string, message: Message & { readonly kind: keyof typeof MESSAGE_VERSIONS }): void {
+  #send(peer: string, message: WireMessage & { readonly kind: keyof typeof MESSAGE_VERSIONS }): void {
     if (this.#features.supports(peer, MESSAGE_VERSIONS[message.kind])) this.#peers.send(peer, message);
   }
 }

@@ -1,6 +1,6 @@
 /** Injects link faults, if the node allows it. Messages are delayed or dropped silently, and connections stay open. */
 import type { Random, Scheduler, Timer } from '../../protocol/platform/env.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 
 /** Maximum number of delayed messages per link. Further messages are dropped, as by a congested router. */
 export const DELAYED_MESSAGES_MAX = 65_536;
@@ -85,7 +85,7 @@ export class LinkFaultInjector {
   }
 
   /** Applies the link's faults to an outgoing message: calls `send` immediately, after a delay or never. */
-  sendWithFaults(peer: string, message: Message, send: () => void): void {
+  sendWithFaults(peer: string, message: WireMessage, send: () => void): void {
     const link = this.#links.get(peer);
     if (link === undefined) {
       send();
@@ -118,7 +118,7 @@ export class LinkFaultInjector {
 }
 
 // An introduction is sent once per connection, and a real network could not lose it without breaking the connection.
-function isDroppable(message: Message): boolean {
+function isDroppable(message: WireMessage): boolean {
   return message.kind !== 'introduction';
 }
 

@@ -5,7 +5,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { allGroupNames } from '../../protocol/schema/routing.js';
 import { ownValue } from '../../protocol/util/records.js';
 import type { CloseReason, Connection } from '../../protocol/wire/connection.js';
-import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
+import { type MessageOf, PROTOCOL_VERSION, type WireMessage } from '../../protocol/wire/messages.js';
 import type { JoiningNode } from '../engine/log-entries.js';
 import type { Environment } from '../environment/environment.js';
 import { isOlderCopy } from '../storage/boot-ids.js';
@@ -45,7 +45,7 @@ export interface MembershipHandlers extends LinkFailureHandlers {
   /** Called when a member rejects this node or is rejected by it. Called again only if the reason changes. */
   onRejection(peer: string, error: ConcordError): void;
   onAddressChanged(): void;
-  onPeerMessage(peer: string, message: Message): void;
+  onPeerMessage(peer: string, message: WireMessage): void;
   /** Called when the wall-clock time that the members agree on may have jumped. */
   onClockJump(): void;
   onOutputQueued(connection: Connection): void;
@@ -173,7 +173,7 @@ export class Membership {
     return this.#messageCounts.get(peer) ?? 0;
   }
 
-  receive(peer: string, message: Message): void {
+  receive(peer: string, message: WireMessage): void {
     if (message.kind === 'pong') return;
     this.#messageCounts.set(peer, this.messageCountFrom(peer) + 1);
     if (message.kind === 'introduction') {

@@ -6,7 +6,7 @@ import type { Listener, Socket, SocketHandlers } from '../../protocol/platform/e
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { accept, type Connection } from '../../protocol/wire/connection.js';
-import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
+import { type MessageOf, PROTOCOL_VERSION, type WireMessage } from '../../protocol/wire/messages.js';
 import type { Environment } from '../environment/environment.js';
 import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';
@@ -57,7 +57,7 @@ export interface NetworkHandlers extends MembershipHandlers {
   };
   onClientConnected(client: ClientConnection): void;
   onClientClosed(client: ClientConnection): void;
-  onClientMessage(client: ClientConnection, message: Message): void;
+  onClientMessage(client: ClientConnection, message: WireMessage): void;
   /** Authenticates a secret, synchronously if it is known locally. Fails if no user has it or the lookup fails. */
   authenticate(secret: Buffer, done: (result: Login | ConcordError) => void): void;
 }

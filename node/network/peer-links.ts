@@ -17,7 +17,7 @@ import {
   type TrafficCounters,
 } from '../../protocol/wire/connection.js';
 import { classifyRejection } from '../../protocol/wire/failure-cause.js';
-import type { Message, MessageOf } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { type LinkFailureHandlers, LinkFailures } from './link-failures.js';
 import type { LinkFaultInjector } from './link-fault-injector.js';
 import { LinkWatchdog } from './link-watchdog.js';
@@ -40,7 +40,7 @@ export interface PeerLinkHandlers extends LinkFailureHandlers {
   onAddressChanged(): void;
   onLinkUp(peer: string): void;
   onLinkDown(peer: string, reason: CloseReason): void;
-  onMessage(peer: string, message: Message): void;
+  onMessage(peer: string, message: WireMessage): void;
   onOutputQueued(connection: Connection): void;
 }
 
@@ -179,7 +179,7 @@ export class PeerLinks {
   }
 
   /** Queues a message for a member, or drops it if the link is down. */
-  send(id: string, message: Message): void {
+  send(id: string, message: WireMessage): void {
     const connection = this.#peers.get(id)?.connection;
     if (connection == null) return;
     if (this.#faultInjector === null) connection.send(message);

@@ -6,7 +6,7 @@ import { basename, dirname, join, relative, sep } from 'node:path';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { isatty } from 'node:tty';
-import { isBackup } from '../../protocol/backup/backup-format.js';
+import { hasBackupMagic } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isStandardOutput } from '../../protocol/platform/standard-paths.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
@@ -48,7 +48,7 @@ export class ArchiveOutput {
     if (this.file === null || !existsSync(this.file)) return;
     const handle = await open(this.file);
     const { buffer, bytesRead } = await handle.read(Buffer.alloc(MAGIC_PROBE_BYTES)).finally(() => handle.close());
-    if (bytesRead > 0 && !isBackup(buffer))
+    if (bytesRead > 0 && !hasBackupMagic(buffer))
       throw usageError(`${this.#path} exists and is not a backup: choose another --output`);
   }
 

@@ -8,7 +8,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { ReplicaStop } from '../../protocol/schema/node-state.js';
 import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
-import type { Message, MessageOf } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { ENTRY_KINDS, encodeTickEntry } from '../engine/log-entries.js';
 import { RULES_V4 } from '../engine/rules.js';
@@ -569,7 +569,7 @@ export class Replica {
     });
   }
 
-  #createReply(correlation: number, index: number, term: number, outcome: Outcome): Message {
+  #createReply(correlation: number, index: number, term: number, outcome: Outcome): WireMessage {
     if (outcome.form === 'pending') return { kind: 'pending', correlation, group: this.raft.id, term, index };
     const { ok, result } = encodeOutcome(outcome);
     return { kind: 'reply', correlation, group: this.raft.id, term, index, ok, result };

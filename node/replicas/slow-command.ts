@@ -1,6 +1,6 @@
 /** Describes a slow command, and attributes its latency to what the leader was waiting for. */
 
-import { breakDownEntry } from '../../protocol/schema/latency-breakdown.js';
+import { breakDownLatency } from '../../protocol/schema/latency-breakdown.js';
 import type { SlowWait } from '../../protocol/schema/node-state.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { EntryTimes } from '../raft/view.js';
@@ -45,7 +45,7 @@ export function longestWaits(
     return sentAt === null || ackedAt === null ? undefined : Math.max(0, ackedAt - sentAt - roundTrip(member));
   };
   const sums = new Map<string, SlowWait>();
-  for (const { what, where, who, from, to } of breakDownEntry(leader, arrivedAt, respondedAt, times, diskTime)) {
+  for (const { what, where, who, from, to } of breakDownLatency(leader, arrivedAt, respondedAt, times, diskTime)) {
     const key = `${what} ${where} ${who}`;
     sums.set(key, { what, where, who, ms: (sums.get(key)?.ms ?? 0) + to - from });
   }

@@ -9,7 +9,7 @@ import {
 } from '../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../protocol/schema/primitives/permissions.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
-import type { Message, MessageOf } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { requiredAccessOf } from './required-permissions.js';
 
 /** An audited request. The text fields have the same meaning as in `AuditLine`. */
@@ -51,7 +51,7 @@ const LOGGED_ARGUMENTS = [
 ];
 
 /** Returns undefined if the request is not audited. */
-export function auditActionOf(message: Message): AuditAction | undefined {
+export function auditActionOf(message: WireMessage): AuditAction | undefined {
   switch (message.kind) {
     case 'read':
       return AUDITED_OPERATIONS.has(message.operation) ? describeOperation(message, '') : undefined;

@@ -6,7 +6,7 @@ import type { Scheduler } from '../../protocol/platform/env.js';
 import { parseSecret } from '../../protocol/secrets/secret.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import { type Client, observeResponse } from '../network/client.js';
 import { hostOf } from '../network/peer-links.js';
 import { type AuditAction, auditActionOf, auditActionOfCommand } from './audit-actions.js';
@@ -77,7 +77,7 @@ export class AuditLog {
   }
 
   /** Wraps the client of a read or an admin request. Responding through the wrapper logs the request's outcome. */
-  watch(client: Client, message: Message): Client {
+  watch(client: Client, message: WireMessage): Client {
     return this.#watch(client, auditActionOf(message));
   }
 
@@ -86,7 +86,7 @@ export class AuditLog {
     return this.#watch(client, auditActionOfCommand(envelope));
   }
 
-  logRejection(client: Client, message: Message, { code }: ConcordError): void {
+  logRejection(client: Client, message: WireMessage, { code }: ConcordError): void {
     const { user = null, address = '' } = client;
     if (code === 'LOGIN_FAILED') this.#logLogin(user, address, code);
     else {
@@ -145,7 +145,7 @@ export class AuditLog {
   }
 }
 
-function outcomeOf(response: Message): string {
+function outcomeOf(response: WireMessage): string {
   if (response.kind === 'failure') return response.definite ? response.code : 'unknown';
   return rejectionCodeOf(response) ?? 'ok';
 }

@@ -3,7 +3,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Connection } from '../../protocol/wire/connection.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { RenewalGate } from '../cache/renewal-gate.js';
 import type { NodeFiles } from '../files/node-files.js';
@@ -40,7 +40,12 @@ export interface RequestHandlers {
 }
 
 /** Checks a request against the user's login and permissions, as far as this node has applied them. */
-function authorize(groups: Groups, login: Login, message: Message, access: RequestDescription): ConcordError | null {
+function authorize(
+  groups: Groups,
+  login: Login,
+  message: WireMessage,
+  access: RequestDescription,
+): ConcordError | null {
   // A restarted node begins with the users of its checkpoint, whose permissions may have been revoked since. They allow
   // only monitoring, which operators need most while group `c` has no leader. A stopped replica cannot catch up, and
   // must accept `skip`.
@@ -52,12 +57,12 @@ function authorize(groups: Groups, login: Login, message: Message, access: Reque
 }
 
 /** Returns the bytes that a large request keeps in memory until its response, or 0 for a small request. */
-function chargedBytesOf(message: Message): number {
+function chargedBytesOf(message: WireMessage): number {
   const bytes = payloadBytesOf(message);
   return bytes > LIMITS.light_bytes_max ? bytes : 0;
 }
 
-function payloadBytesOf(message: Message): number {
+function payloadBytesOf(message: WireMessage): number {
   switch (message.kind) {
     case 'command':
       return message.envelope.length;
@@ -75,7 +80,7 @@ function payloadBytesOf(message: Message): number {
 }
 
 /** Handles a request now, or queues it if the client is over its limits. */
-export function serveRequest(handlers: RequestHandlers, client: ClientConnection, message: Message): void {
+export function serveRequest(handlers: RequestHandlers, client: ClientConnection, message: WireMessage): void {
   const correlation = 'correlation' in message ? message.correlation : 0;
   const bytes = chargedBytesOf(message);
   client.beginRequest(correlation, bytes);
@@ -86,11 +91,11 @@ export function serveRequest(handlers: RequestHandlers, client: ClientConnection
   // Copy the message's buffers, because the receive buffer will soon be overwritten.
   const copy = Object.fromEntries(
     Object.entries(message).map(([name, value]) => [name, Buffer.isBuffer(value) ? Buffer.from(value) : value]),
-  ) as unknown as Message;
+  ) as unknown as WireMessage;
   client.enqueue(correlation, bytes, () => dispatchSafely(handlers, client, copy));
 }
 
-function dispatchSafely(handlers: RequestHandlers, client: ClientConnection, message: Message): void {
+function dispatchSafely(handlers: RequestHandlers, client: ClientConnection, message: WireMessage): void {
   try {
     dispatch(handlers, client, message);
   } catch (error) {
@@ -102,7 +107,7 @@ function dispatchSafely(handlers: RequestHandlers, client: ClientConnection, mes
   }
 }
 
-function dispatch(handlers: RequestHandlers, client: ClientConnection, message: Message): void {
+function dispatch(handlers: RequestHandlers, client: ClientConnection, message: WireMessage): void {
   const { groups, reads, commands, admin, status } = handlers;
   let denial: ConcordError | null = null;
   if (client.login !== null && 'correlation' in message) {

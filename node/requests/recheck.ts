@@ -6,7 +6,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import type { Connection } from '../../protocol/wire/connection.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { Groups } from '../groups/groups.js';
 import type { Login } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
@@ -63,6 +63,6 @@ function recheckConnection(host: RecheckHost, state: AccessState, client: Client
 }
 
 /** A file append has no effect yet: the client commits it with `file.put`, which is checked separately. */
-function canTakeEffect(kind: Message['kind']): boolean {
+function canTakeEffect(kind: WireMessage['kind']): boolean {
   return kind === 'cache_write' || kind === 'admin';
 }

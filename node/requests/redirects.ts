@@ -1,6 +1,6 @@
 /** Routes clients to the right node: lists the members and leaders, and builds redirect errors. */
 import { ConcordError } from '../../protocol/errors.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { Groups } from '../groups/groups.js';
 import type { Network } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
@@ -36,7 +36,7 @@ export class Redirects {
   }
 
   /** Builds the `leaders` message, which is pushed to each client when it connects and whenever the content changes. */
-  leadersMessage(): Message {
+  leadersMessage(): WireMessage {
     const groups = [...this.#groups.replicas()]
       .filter((replica) => this.#groups.isMemberOf(replica))
       .map(({ raft: { id, term, leader } }): [string, number, string] => [id, term, leader]);

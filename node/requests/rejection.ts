@@ -6,7 +6,7 @@ import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { ERROR_RESULT, OPERATIONS } from '../../protocol/schema/operations.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import { type Client, toFailureFields } from '../network/client.js';
 
 const VOID = { operation: OPERATIONS['lane.void'].number, body: encode([]) };
@@ -32,7 +32,7 @@ export function replaceVoidWith(client: Client, error: ConcordError): Client {
     number: client.number,
     user: client.user,
     respond: (response) =>
-      client.respond(rejectionCodeOf(response) === 'VOID' ? ({ ...response, result } as Message) : response),
+      client.respond(rejectionCodeOf(response) === 'VOID' ? ({ ...response, result } as WireMessage) : response),
     flushIfIdle: () => client.flushIfIdle(),
     queueLargeResponse: (begin) => client.queueLargeResponse(begin),
     push: (pushed) => client.push(pushed),
@@ -42,7 +42,7 @@ export function replaceVoidWith(client: Client, error: ConcordError): Client {
 }
 
 /** Returns the error code if a state machine has rejected the command, and undefined for any other response. */
-export function rejectionCodeOf(response: Message): string | undefined {
+export function rejectionCodeOf(response: WireMessage): string | undefined {
   if (response.kind !== 'reply' || response.ok) return undefined;
   const [code] = ERROR_RESULT.check(decode(response.result));
   return code;

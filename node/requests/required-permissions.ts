@@ -11,7 +11,7 @@ import {
   writeAccess,
 } from '../../protocol/schema/primitives/permissions.js';
 import { decodeEnvelope } from '../../protocol/wire/envelope.js';
-import type { Message, MessageOf } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import type { RequestDescription } from '../network/client.js';
 
 /** Chunks belong to no file name, so a user who can read any file can read every chunk whose hash they know. */
@@ -30,7 +30,7 @@ const MONITORING_COMMANDS: ReadonlySet<string> = new Set([
 ]);
 
 /** A request that cannot be decoded needs the `operate` permission, so that other users get no further with it. */
-export function requiredAccessOf(message: Message): RequestDescription {
+export function requiredAccessOf(message: WireMessage): RequestDescription {
   try {
     return decodeRequiredAccess(message);
   } catch {
@@ -39,11 +39,11 @@ export function requiredAccessOf(message: Message): RequestDescription {
 }
 
 /** True for a request that only shows the state of nodes. */
-export function isMonitoring(message: Message): boolean {
+export function isMonitoring(message: WireMessage): boolean {
   return message.kind === 'subscribe' || (message.kind === 'admin' && MONITORING_COMMANDS.has(message.word));
 }
 
-function decodeRequiredAccess(message: Message): RequestDescription {
+function decodeRequiredAccess(message: WireMessage): RequestDescription {
   const needs = (...permissions: readonly AccessRequirement[]): RequestDescription => ({
     description: message.kind,
     needs: permissions,

@@ -4,7 +4,7 @@ import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { Permission } from '../../protocol/schema/primitives/permissions.js';
 import type { ListingScope } from '../../protocol/schema/services/scoped.js';
 import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 
 type OperationCall = Pick<Envelope, 'operation' | 'body'>;
 
@@ -17,7 +17,7 @@ const SCOPED_OPERATIONS = new Map(
 );
 
 /** Returns undefined unless this is a valid listing that the user can partly read. The result must be authorized. */
-export function scopeListing(message: Message, rights: readonly Permission[]): Message | undefined {
+export function scopeListing(message: WireMessage, rights: readonly Permission[]): WireMessage | undefined {
   try {
     if (message.kind === 'read') return withScope(message, rights);
     if (message.kind !== 'command') return undefined;

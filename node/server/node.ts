@@ -3,7 +3,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeState } from '../../protocol/schema/node-state.js';
 import type { CloseReason, Connection } from '../../protocol/wire/connection.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import { isCachePeerMessage } from '../cache/backup-replication.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
@@ -158,7 +158,7 @@ export class Node {
     this.#subsystems.notifyChanged();
   }
 
-  #onPeerMessage(peer: string, message: Message): void {
+  #onPeerMessage(peer: string, message: WireMessage): void {
     const { isHalted, diskGuard, layout, renewalGate, now, wake, wakeIfBusy } = this.#subsystems;
     // A member's first message is its introduction, which bootstraps this node.
     if (isHalted || !this.#isBootstrapped || diskGuard.shouldIgnore(message.kind)) return;
@@ -171,7 +171,7 @@ export class Node {
     else wake();
   }
 
-  #routeToReplicas(peer: string, message: Message): void {
+  #routeToReplicas(peer: string, message: WireMessage): void {
     const { status, stateStorage, network, now, fatal } = this.#subsystems;
     // A leader's status includes the replication progress of its followers.
     if (message.kind === 'append_reply') status.markChanged();
@@ -186,7 +186,7 @@ export class Node {
     }
   }
 
-  #onClientMessage(client: ClientConnection, message: Message): void {
+  #onClientMessage(client: ClientConnection, message: WireMessage): void {
     // A pong is not a request, so it gets no response.
     if (message.kind === 'pong' || this.#subsystems.isHalted) return;
     // Only cache writes delay a shutdown, because clients retry all other requests on another node.

@@ -2,7 +2,7 @@
 import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation } from '../../protocol/schema/operations.js';
-import { type Destination, routeQueue } from '../../protocol/schema/routing.js';
+import { type RequestDestination, routeQueue } from '../../protocol/schema/routing.js';
 import { hasFollowUps, QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 
 /** Operations that add messages to a queue. */
@@ -57,7 +57,11 @@ export function checkShard(
 }
 
 /** Returns an error if an ack produces a follow-up message for a queue in another shard. */
-function checkFollowUpShards({ group, name }: Destination, body: Buffer, shardCount: number): ConcordError | undefined {
+function checkFollowUpShards(
+  { group, name }: RequestDestination,
+  body: Buffer,
+  shardCount: number,
+): ConcordError | undefined {
   if (!hasFollowUps(body)) return undefined;
   for (const [queue] of decodeFollowUps(body)) {
     const destination = routeQueue(queue, shardCount);

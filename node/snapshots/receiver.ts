@@ -3,7 +3,7 @@
  * transaction also writes the checkpoint metadata, which atomically replaces the old state. A crash before that leaves
  * the old state and a key space to drop. A crash after it leaves the complete new state.
  */
-import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/wire/messages.js';
+import { type MessageOf, SNAPSHOT_STATE, type WireMessage } from '../../protocol/wire/messages.js';
 import type { Callback } from '../environment/environment.js';
 import type { StateStore, StoreTransaction } from '../environment/state-store.js';
 import type { GroupId, NodeId } from '../raft/types.js';
@@ -21,7 +21,7 @@ const PENDING_COMMITS_MAX = 2;
 
 export interface SnapshotReceiverHost {
   now(): number;
-  send(to: NodeId, message: Message): void;
+  send(to: NodeId, message: WireMessage): void;
   /** Records contact with the leader of `term`. Returns false if this node knows that the leader is deposed. */
   acceptLeader(group: GroupId, from: NodeId, term: number): boolean;
   /** Returns true if the Raft group's replica could use a snapshot at `index`. */

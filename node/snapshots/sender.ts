@@ -3,7 +3,7 @@
  * All rows are read as of the start of the transfer. Lost messages are retransmitted. After a leader change or a
  * restart, the transfer starts again from the beginning.
  */
-import { type Message, type MessageOf, SNAPSHOT_STATE } from '../../protocol/wire/messages.js';
+import { type MessageOf, SNAPSHOT_STATE, type WireMessage } from '../../protocol/wire/messages.js';
 import type { StateStore } from '../environment/state-store.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
@@ -33,7 +33,7 @@ export interface SnapshotSenderHost {
   term(group: GroupId): number;
   /** Returns the metadata of a Raft group's latest flushed checkpoint. */
   checkpoint(group: GroupId): CheckpointMetadata | undefined;
-  send(to: NodeId, message: Message): void;
+  send(to: NodeId, message: WireMessage): void;
   /** Called when a member has installed the snapshot at `index`, with the transfer's size and duration. */
   onSent(group: GroupId, to: NodeId, index: number, bytes: number, ms: number): void;
   /** Called when a transfer has failed. If the member still needs a snapshot, `start` will be called again. */
@@ -53,7 +53,7 @@ interface OutgoingSnapshot {
   readonly initialStoreBytes: number;
   isOfferAccepted: boolean;
   /** The unacknowledged chunks. The first has the sequence number `ackedChunks` + 1. */
-  unacknowledged: Message[];
+  unacknowledged: WireMessage[];
   ackedChunks: number;
   /** Row bytes sent so far, excluding retransmissions. */
   sentBytes: number;
@@ -211,7 +211,7 @@ export class SnapshotSender {
       const rows = this.#readChunk(chunker);
       if (rows === undefined) return false;
       transfer.isFullySent = rows === null;
-      const message: Message = {
+      const message: WireMessage = {
         kind: 'snapshot_rows',
         group,
         transfer: id,

@@ -2,8 +2,8 @@
 import {
   type BackupRecord,
   decodeClusterRecord,
-  decodeDate,
   decodeMissingShard,
+  decodeStartTimeMs,
   RECORD_KIND,
 } from '../../protocol/backup/backup-format.js';
 import { decode } from '../../protocol/encoding/codec.js';
@@ -127,7 +127,7 @@ async function verifyArchive(source: BackupSource): Promise<BackupSummary> {
   const missingShards: string[] = [];
   for await (const record of source.records()) {
     shards ??= decodeClusterRecord(record).shards;
-    if (record.kind === RECORD_KIND.date) date = decodeDate(record);
+    if (record.kind === RECORD_KIND.date) date = decodeStartTimeMs(record);
     if (record.kind === RECORD_KIND.missing) missingShards.push(decodeMissingShard(record));
     if (record.kind !== RECORD_KIND.group) continue;
     lastGroup = decodeGroupRecord(record);

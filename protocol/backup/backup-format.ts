@@ -48,9 +48,9 @@ const BODY_BYTES_MAX = LIMITS.frame_bytes_max;
 /** The magic numbers of compressed files, in hex, by the tool that decompresses them. */
 const COMPRESSION_MAGIC = { gzip: '1f8b', zstd: '28b52ffd', xz: 'fd377a585a00' } as const;
 
-const CLUSTER_RECORD = tuple(text(LIMITS.name_length_max), u32);
-const DATE_RECORD = tuple(u53);
-const MISSING_RECORD = tuple(text(LIMITS.group_length_max));
+const CLUSTER_RECORD_SCHEMA = tuple(text(LIMITS.name_length_max), u32);
+const DATE_RECORD_SCHEMA = tuple(u53);
+const MISSING_RECORD_SCHEMA = tuple(text(LIMITS.group_length_max));
 
 /** What a trial restore found in a backup. */
 export interface BackupContents {
@@ -120,7 +120,7 @@ export async function* readBackupRecords(source: AsyncIterable<Buffer>): AsyncGe
   const input = new ByteStreamReader(source);
   const hash = createHash('sha256');
   const header = await input.read(HEADER_BYTES);
-  if (!isBackup(header)) throw invalidArchive(describeOtherFormat(header));
+  if (!hasBackupMagic(header)) throw invalidArchive(describeOtherFormat(header));
   const version = header.readUInt32BE(MAGIC.length);
   if (version !== FORMAT_VERSION)
     throw invalidArchive(
@@ -150,17 +150,17 @@ export function decodeClusterRecord({ kind, body }: BackupRecord): {
   readonly shards: number;
 } {
   if (kind !== RECORD_KIND.cluster) throw invalidArchive('is corrupt: its first record does not describe a cluster');
-  const [cluster, shards] = CLUSTER_RECORD.check(decode(body));
+  const [cluster, shards] = CLUSTER_RECORD_SCHEMA.check(decode(body));
   return { cluster, shards };
 }
 
 /** Returns the time in a `date` record, in Unix ms. */
-export function decodeDate({ body }: BackupRecord): number {
-  return DATE_RECORD.check(decode(body))[0];
+export function decodeStartTimeMs({ body }: BackupRecord): number {
+  return DATE_RECORD_SCHEMA.check(decode(body))[0];
 }
 
 export function decodeMissingShard({ body }: BackupRecord): string {
-  return MISSING_RECORD.check(decode(body))[0];
+  return MISSING_RECORD_SCHEMA.check(decode(body))[0];
 }
 
 function encodeRecord(kind: number, body: Buffer): Buffer {
@@ -217,6 +217,6 @@ class ByteStreamReader {
   }
 }
 
-export function isBackup(header: Buffer): boolean {
+export function hasBackupMagic(header: Buffer): boolean {
   return MAGIC.equals(header.subarray(0, MAGIC.length));
 }

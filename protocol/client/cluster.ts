@@ -3,7 +3,7 @@ import { decode, encode } from '../encoding/codec.js';
 import { ConcordError } from '../errors.js';
 import type { Env } from '../platform/env.js';
 import { type ArgumentOf, DEFAULT_QUEUE, OPERATIONS, type OperationName } from '../schema/operations.js';
-import { allGroupNames, type Destination, routeOperation } from '../schema/routing.js';
+import { allGroupNames, type RequestDestination, routeOperation } from '../schema/routing.js';
 import { checkAdminMessage } from '../wire/message-codec.js';
 import { CacheService } from './cache/cache-service.js';
 import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
@@ -104,7 +104,7 @@ export class Client implements Cluster {
   }
 
   /** Returns the Raft group for an operation on the queue or key `name`. @throws ConcordError INVALID */
-  #destinationOf(operation: OperationName, name?: string | null): Destination {
+  #destinationOf(operation: OperationName, name?: string | null): RequestDestination {
     if (!Object.hasOwn(OPERATIONS, operation)) throwInvalid(`unknown operation ${describeValue(operation)}`);
     return routeOperation(
       operation,
@@ -113,13 +113,13 @@ export class Client implements Cluster {
     );
   }
 
-  admin(word: string, argument: unknown, options?: CallOptions): Promise<CallResponse> {
+  admin(command: string, argument: unknown, options?: CallOptions): Promise<CallResponse> {
     return tryAsync(() => {
       const resolved = this.#connection.checkCall(CLUSTER_OPTIONS.admin.check(options));
       if (resolved.fence !== '')
-        throwInvalid(`admin request ${word} does not accept \`fence\`: only requests to a Raft group can be fenced`);
+        throwInvalid(`admin request ${command} does not accept \`fence\`: only requests to a Raft group can be fenced`);
       const buildMessage = (correlation: number, deadline_ms: number) =>
-        ({ kind: 'admin', correlation, deadline_ms, word, argument: argumentCopy }) as const;
+        ({ kind: 'admin', correlation, deadline_ms, word: command, argument: argumentCopy }) as const;
       // Copy the argument, because the caller may modify it before a retry sends it again.
       const argumentCopy = decode(encode(argument));
       checkAdminMessage(buildMessage(0, 0));

@@ -2,7 +2,7 @@
 import type { LineState } from '../schema/services/cache.js';
 import type { LineRecord } from './cache-line.js';
 
-export interface ControllerSettings {
+export interface CacheControllerSettings {
   readonly lines_max: number;
   /** Approximate limit on the total size of keys and values. */
   readonly bytes_max: number;

@@ -35,7 +35,7 @@ export class CacheLine<R = unknown> {
   /** The ID of the shard's grant, which identifies this copy of the key in messages to and from the shard. */
   grant = 0;
   /** The record that reads return: the newest one that would survive the loss of this process. */
-  safe = ABSENT_RECORD;
+  safeRecord = ABSENT_RECORD;
   newest = ABSENT_RECORD;
   /** The newest versions that the shard and the backup replica are known to have. */
   flushedVersion = 0;
@@ -57,7 +57,7 @@ export class CacheLine<R = unknown> {
   readsBeforeTake = 0;
   writesBeforeTake = 0;
   /** The highest grant ID that the shard has recalled. */
-  recalledGrant = 0;
+  highestRecalledGrant = 0;
   recalledTo: 'S' | 'I' = 'S';
   /** True if the cache line will be evicted as soon as the shard or the backup replica has all its writes. */
   isEvicting = false;

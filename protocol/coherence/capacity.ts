@@ -34,7 +34,7 @@ export class CacheCapacity<R> {
     this.#policyName = name;
     const previous = this.#policy;
     this.#policy = createPolicy(name);
-    for (let line = previous.victim(); line !== undefined; line = previous.victim()) {
+    for (let line = previous.nextToEvict(); line !== undefined; line = previous.nextToEvict()) {
       previous.remove(line);
       this.#policy.add(line);
     }
@@ -63,7 +63,7 @@ export class CacheCapacity<R> {
   /** Returns the cache line to evict next, or undefined if the cache is within its limits. */
   nextToEvict(): CacheLine<R> | undefined {
     const isOverLimit = this.#policy.size > this.lines_max || this.#bytes > this.bytes_max;
-    return isOverLimit ? this.#policy.victim() : undefined;
+    return isOverLimit ? this.#policy.nextToEvict() : undefined;
   }
 }
 

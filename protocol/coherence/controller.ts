@@ -6,15 +6,15 @@
  */
 import { discountClockDrift } from '../platform/clock.js';
 import type { LineChangeCause, LineState } from '../schema/services/cache.js';
-import type { CacheAction, ControllerSettings, EvictionPolicyName, GiveAction, LineGrant } from './actions.js';
+import type { CacheAction, CacheControllerSettings, EvictionPolicyName, GiveAction, LineGrant } from './actions.js';
 import { CacheLine, type CacheWrite, type LineRecord, type WriteCondition } from './cache-line.js';
 import { CacheCapacity } from './capacity.js';
 import { CacheHistory } from './history.js';
 import { TRANSITIONS } from './transitions.js';
 
 /** Evicted clean cache lines are relinquished in a batch, after this delay or at `GIVE_BATCH_MAX` cache lines. */
-const GIVE_DELAY_MS = 1000;
-const GIVE_BATCH_MAX = 1000;
+const RELINQUISH_DELAY_MS = 1000;
+const RELINQUISH_BATCH_MAX = 1000;
 const EXPIRY_SCAN_INTERVAL_MS = 1000;
 
 export class CacheController<R> {
@@ -29,14 +29,14 @@ export class CacheController<R> {
   /** The session of the cache that shards should record as backup replica, or 0 if there is none. */
   #backupSession = 0;
   /** Grant IDs, by key, of evicted clean cache lines that have not been relinquished to their shards yet. */
-  readonly #evictedGrants = new Map<string, number>();
-  #giveDue_ms = Number.POSITIVE_INFINITY;
+  readonly #evictedGrantByKey = new Map<string, number>();
+  #relinquishDue_ms = Number.POSITIVE_INFINITY;
   /** Cache lines that are newer than the shard's value and have no flush in flight, oldest first. */
   readonly #dirtyLines = new Set<CacheLine<R>>();
   readonly #expiringLines = new Set<CacheLine<R>>();
   #expiryScanDue_ms = Number.POSITIVE_INFINITY;
 
-  constructor(settings: ControllerSettings) {
+  constructor(settings: CacheControllerSettings) {
     this.#canOwn = settings.canOwn;
     this.#flush_ms = settings.flush_ms;
     this.#capacity = new CacheCapacity(settings.lines_max, settings.bytes_max, settings.policy);
@@ -47,7 +47,8 @@ export class CacheController<R> {
   /** Returns the cache line if a read can use its value immediately. The caller must have checked the lease. */
   tryHit(key: string, now_ms: number): CacheLine<R> | undefined {
     const line = this.#lines.get(key);
-    if (line === undefined || line.state === 'I' || now_ms >= line.safe.until_ms || !this.#hasLease) return undefined;
+    if (line === undefined || line.state === 'I' || now_ms >= line.safeRecord.until_ms || !this.#hasLease)
+      return undefined;
     this.history.counts.hits++;
     this.#capacity.touch(line);
     return line;
@@ -58,7 +59,7 @@ export class CacheController<R> {
     this.history.counts.misses++;
     const line = this.#ensureLine(key);
     line.reads.push(request);
-    this.#advance(line, now_ms);
+    this.#advanceLine(line, now_ms);
   }
 
   /** Runs or queues a write. After a recall, writes wait for the next grant, so that other caches do not starve. */
@@ -67,7 +68,7 @@ export class CacheController<R> {
     const line = this.#ensureLine(key);
     line.writes.push({ change, request });
     if (!this.#isRecalled(line)) this.#applyWrites(line, now_ms);
-    this.#advance(line, now_ms);
+    this.#advanceLine(line, now_ms);
     // The new value can be larger than the old one and exceed the cache's byte limit.
     this.#evictExcess(now_ms);
   }
@@ -90,7 +91,7 @@ export class CacheController<R> {
       if (!line.isEvicting && remaining-- <= 0) break;
       this.#evictLine(line, now_ms);
     }
-    this.#giveAllEvicted();
+    this.#relinquishAllEvicted();
   }
 
   /** Flushes the unflushed writes of `key` to its shard, or those of all keys if `key` is undefined. */
@@ -98,7 +99,7 @@ export class CacheController<R> {
     for (const line of [...this.#dirtyLines])
       if (key === undefined || line.key === key) {
         line.dirtySince_ms = Number.NEGATIVE_INFINITY;
-        this.#advance(line, now_ms);
+        this.#advanceLine(line, now_ms);
       }
   }
 
@@ -130,7 +131,7 @@ export class CacheController<R> {
       const record = { value, version, until_ms: now_ms };
       for (const request of line.reads.splice(0, line.readsBeforeTake))
         this.#actions.push({ kind: 'tell', request, record, state: 'I' });
-      this.#advance(line, now_ms);
+      this.#advanceLine(line, now_ms);
       return;
     }
     // The shard measured the value's remaining lifetime at some point between the request and now.
@@ -138,21 +139,21 @@ export class CacheController<R> {
       expire_left_ms === 0 ? Number.POSITIVE_INFINITY : line.takeSent_ms + discountClockDrift(expire_left_ms);
     const record = { value, version, until_ms: line.copyUntil_ms };
     const cause = line.takeMode === 'X' ? 'write' : line.state === 'S' ? 'expire' : 'read';
-    this.#untrack(line);
+    this.#untrackLine(line);
     line.takeMode = '';
     line.grant = grant;
-    line.safe = line.newest = expire_left_ms === 0 ? record : { ...record, latest_ms: now_ms + expire_left_ms };
+    line.safeRecord = line.newest = expire_left_ms === 0 ? record : { ...record, latest_ms: now_ms + expire_left_ms };
     line.flushedVersion = version;
     line.backupVersion = 0;
     line.backup = backup;
     line.flushingVersion = 0;
     line.isEvicting = false;
     this.#transition(line, state, cause, now_ms);
-    this.#track(line);
+    this.#trackLine(line);
     // Reads that were waiting when the key was requested get this value, even if it is about to expire.
     this.#serveReads(line, line.readsBeforeTake);
     this.#applyWrites(line, now_ms, line.writesBeforeTake);
-    this.#advance(line, now_ms);
+    this.#advanceLine(line, now_ms);
     this.#evictExcess(now_ms);
   }
 
@@ -169,7 +170,7 @@ export class CacheController<R> {
     const line = this.#lines.get(key);
     if (line === undefined) return;
     line.takeMode = '';
-    this.#advance(line, now_ms);
+    this.#advanceLine(line, now_ms);
   }
 
   /** Removes and returns all reads and writes that are waiting for a cache line. */
@@ -179,18 +180,18 @@ export class CacheController<R> {
 
   /** Another cache wants to read (`to` is S) or write (I) the key. A recall can repeat, or precede its grant. */
   onRecall(key: string, grant: number, to: 'S' | 'I', now_ms: number): void {
-    if (this.#evictedGrants.get(key) === grant) {
-      this.#giveEvicted(key, grant);
+    if (this.#evictedGrantByKey.get(key) === grant) {
+      this.#relinquishEvicted(key, grant);
       return;
     }
     const line = this.#lines.get(key);
     if (line === undefined || (line.takeMode === '' && grant !== line.grant)) return;
-    if (grant < line.recalledGrant || (grant === line.recalledGrant && to === 'S')) return;
-    line.recalledGrant = grant;
+    if (grant < line.highestRecalledGrant || (grant === line.highestRecalledGrant && to === 'S')) return;
+    line.highestRecalledGrant = grant;
     line.recalledTo = to;
     // The shard's expiry can be later than the owning cache's, by the time that the write-back spent in transit.
     this.#deleteIfExpired(line, now_ms);
-    this.#advance(line, now_ms);
+    this.#advanceLine(line, now_ms);
   }
 
   /** Called when the shard has stored `version` and has recorded `backup` as the key's backup replica. */
@@ -207,7 +208,7 @@ export class CacheController<R> {
       if (isNewBackup && backup !== 0) this.#actions.push({ kind: 'record', key, backup, record: line.newest });
     } else if (line.state === 'M') this.#transition(line, 'E', 'flush', now_ms);
     this.#ackSafeWrites(line);
-    this.#advance(line, now_ms);
+    this.#advanceLine(line, now_ms);
   }
 
   /** A backup replica has `version`. Ignored unless it is the replica that the shard has recorded for the key. */
@@ -216,7 +217,7 @@ export class CacheController<R> {
     if (line === undefined || !line.isOwned || line.backup !== backup || version > line.newest.version) return;
     line.backupVersion = Math.max(line.backupVersion, version);
     this.#ackSafeWrites(line);
-    this.#advance(line, now_ms);
+    this.#advanceLine(line, now_ms);
   }
 
   // ---- session events
@@ -226,7 +227,7 @@ export class CacheController<R> {
     for (const line of [...this.#lines.values()]) {
       if (line.reads.length === 0 && line.writes.length === 0) continue;
       this.#applyWrites(line, now_ms);
-      this.#advance(line, now_ms);
+      this.#advanceLine(line, now_ms);
     }
   }
 
@@ -245,13 +246,13 @@ export class CacheController<R> {
       for (const request of line.reads) this.#actions.push({ kind: 'drop', request, definite: true });
       for (const { request } of line.writes) this.#actions.push({ kind: 'drop', request, definite: true });
       if (line.state === 'I') continue;
-      this.#untrack(line);
+      this.#untrackLine(line);
       this.#transition(line, 'I', 'end', now_ms);
       this.#actions.push({ kind: 'invalidated', key: line.key });
     }
     this.#lines.clear();
-    this.#evictedGrants.clear();
-    this.#giveDue_ms = Number.POSITIVE_INFINITY;
+    this.#evictedGrantByKey.clear();
+    this.#relinquishDue_ms = Number.POSITIVE_INFINITY;
   }
 
   // ---- backup replica
@@ -259,7 +260,7 @@ export class CacheController<R> {
   /** Sets the backup replica (0: none). A shard learns of the change with the next flush of each cache line. */
   setBackupReplica(session: number, now_ms: number): void {
     this.#backupSession = session;
-    for (const line of [...this.#dirtyLines]) this.#advance(line, now_ms);
+    for (const line of [...this.#dirtyLines]) this.#advanceLine(line, now_ms);
   }
 
   // ---- timers and status
@@ -268,14 +269,14 @@ export class CacheController<R> {
   deadline(): number {
     const [oldest] = this.#dirtyLines;
     const flush_ms = oldest === undefined ? Number.POSITIVE_INFINITY : oldest.dirtySince_ms + this.#flush_ms;
-    return Math.min(flush_ms, this.#giveDue_ms, this.#expiryScanDue_ms);
+    return Math.min(flush_ms, this.#relinquishDue_ms, this.#expiryScanDue_ms);
   }
 
   tick(now_ms: number): void {
-    if (now_ms >= this.#giveDue_ms) this.#giveAllEvicted();
+    if (now_ms >= this.#relinquishDue_ms) this.#relinquishAllEvicted();
     for (const line of [...this.#dirtyLines]) {
       if (now_ms < line.dirtySince_ms + this.#flush_ms) break;
-      this.#advance(line, now_ms);
+      this.#advanceLine(line, now_ms);
     }
     if (now_ms < this.#expiryScanDue_ms) return;
     for (const line of [...this.#expiringLines])
@@ -306,7 +307,7 @@ export class CacheController<R> {
   /** The number of cache lines that the shards consider held by this cache. */
   get heldCount(): number {
     const { M, E, S } = this.history.linesByState;
-    return M + E + S + this.#evictedGrants.size;
+    return M + E + S + this.#evictedGrantByKey.size;
   }
 
   get isAwaitingGrant(): boolean {
@@ -317,8 +318,8 @@ export class CacheController<R> {
   /** True if every acknowledged write is stored in its shard or in the current backup replica. */
   get isBackedUp(): boolean {
     if (this.history.linesByState.M === 0) return true;
-    for (const { state, safe, flushedVersion, backup } of this.#lines.values())
-      if (state === 'M' && safe.version > flushedVersion && (backup === 0 || backup !== this.#backupSession))
+    for (const { state, safeRecord, flushedVersion, backup } of this.#lines.values())
+      if (state === 'M' && safeRecord.version > flushedVersion && (backup === 0 || backup !== this.#backupSession))
         return false;
     return true;
   }
@@ -339,7 +340,8 @@ export class CacheController<R> {
   *list(key?: string): Generator<readonly [key: string, state: LineState, version: number, backup: number]> {
     const match = key === undefined ? undefined : this.#lines.get(key);
     const lines = key === undefined ? this.#lines.values() : match === undefined ? [] : [match];
-    for (const line of lines) if (line.state !== 'I') yield [line.key, line.state, line.safe.version, line.backup];
+    for (const line of lines)
+      if (line.state !== 'I') yield [line.key, line.state, line.safeRecord.version, line.backup];
     for (const invalidatedKey of this.history.invalidatedKeys)
       if (key === undefined || invalidatedKey === key) yield [invalidatedKey, 'I', 0, 0];
   }
@@ -367,10 +369,10 @@ export class CacheController<R> {
   }
 
   /** Does all work that the cache line's state currently allows. Called after every event on the cache line. */
-  #advance(line: CacheLine<R>, now_ms: number): void {
+  #advanceLine(line: CacheLine<R>, now_ms: number): void {
     if (line.reads.length > 0 && this.#hasLease && line.state !== 'I') {
       if (line.isOwned) this.#deleteIfExpired(line, now_ms);
-      if (now_ms < line.safe.until_ms) this.#serveReads(line, line.reads.length);
+      if (now_ms < line.safeRecord.until_ms) this.#serveReads(line, line.reads.length);
     }
     if (line.isOwned && mayHaveExpired(line.newest, now_ms) && line.reads.length + line.writes.length > 0) {
       // Only the shard knows whether the value has expired, so relinquish the cache line and request it again.
@@ -385,7 +387,7 @@ export class CacheController<R> {
 
   #serveReads(line: CacheLine<R>, count: number): void {
     for (const request of line.reads.splice(0, count))
-      this.#actions.push({ kind: 'tell', request, record: line.safe, state: line.state });
+      this.#actions.push({ kind: 'tell', request, record: line.safeRecord, state: line.state });
   }
 
   /**
@@ -436,7 +438,7 @@ export class CacheController<R> {
     if (now_ms < line.newest.until_ms || line.newest.latest_ms !== undefined || !line.isOwned || !this.#hasLease)
       return;
     this.#setValue(line, { value: null, expire_ms: 0 }, undefined, now_ms);
-    this.#advance(line, now_ms);
+    this.#advanceLine(line, now_ms);
   }
 
   #markDirty(line: CacheLine<R>, now_ms: number): void {
@@ -460,7 +462,7 @@ export class CacheController<R> {
     for (const { record, request, isConflict } of line.unconfirmed) {
       if (record.version > safeVersion) break;
       ackedCount++;
-      line.safe = record;
+      line.safeRecord = record;
       if (request === undefined) continue;
       this.#actions.push(
         isConflict ? { kind: 'refuse', request, record } : { kind: 'tell', request, record, state: line.state },
@@ -501,21 +503,22 @@ export class CacheController<R> {
       const { until_ms, ...record } = line.newest;
       const left_ms = discountClockDrift(until_ms - now_ms);
       if (record.latest_ms === undefined)
-        line.safe = line.newest = { ...record, until_ms: Math.min(line.copyUntil_ms, now_ms + left_ms) };
+        line.safeRecord = line.newest = { ...record, until_ms: Math.min(line.copyUntil_ms, now_ms + left_ms) };
       this.#dirtyLines.delete(line);
       this.#transition(line, 'S', event, now_ms);
       return;
     }
-    if (event === 'evict' && isClean) this.#evictedGrants.set(line.key, line.grant);
+    if (event === 'evict' && isClean) this.#evictedGrantByKey.set(line.key, line.grant);
     else this.#emitGive(line, 'I', 0);
-    this.#untrack(line);
+    this.#untrackLine(line);
     this.#transition(line, 'I', event, now_ms);
     line.grant = 0;
     line.isEvicting = false;
     if (event === 'invalidate') this.history.counts.invalidations++;
     this.#actions.push({ kind: 'invalidated', key: line.key });
-    if (this.#evictedGrants.size >= GIVE_BATCH_MAX) this.#giveAllEvicted();
-    else if (this.#evictedGrants.size === 1) this.#giveDue_ms = Math.min(this.#giveDue_ms, now_ms + GIVE_DELAY_MS);
+    if (this.#evictedGrantByKey.size >= RELINQUISH_BATCH_MAX) this.#relinquishAllEvicted();
+    else if (this.#evictedGrantByKey.size === 1)
+      this.#relinquishDue_ms = Math.min(this.#relinquishDue_ms, now_ms + RELINQUISH_DELAY_MS);
   }
 
   #emitGive(line: CacheLine<R>, keep: GiveAction['keep'], backup: number): void {
@@ -537,8 +540,8 @@ export class CacheController<R> {
     line.readsBeforeTake = line.reads.length;
     line.writesBeforeTake = line.writes.length;
     // Relinquish an evicted grant of this key first, or the shard would wait for a grant that this cache has dropped.
-    const evictedGrant = this.#evictedGrants.get(line.key);
-    if (evictedGrant !== undefined) this.#giveEvicted(line.key, evictedGrant);
+    const evictedGrant = this.#evictedGrantByKey.get(line.key);
+    if (evictedGrant !== undefined) this.#relinquishEvicted(line.key, evictedGrant);
     const mode = needsWrite ? 'X' : this.#canOwn ? 'E' : 'S';
     this.#actions.push({ kind: 'take', key: line.key, mode, backup: mode === 'S' ? 0 : this.#backupSession });
   }
@@ -549,7 +552,7 @@ export class CacheController<R> {
   }
 
   #isRecalled(line: CacheLine<R>): boolean {
-    if (line.recalledGrant === 0 || line.recalledGrant !== line.grant) return false;
+    if (line.highestRecalledGrant === 0 || line.highestRecalledGrant !== line.grant) return false;
     return line.recalledTo === 'I' || line.isOwned;
   }
 
@@ -561,12 +564,12 @@ export class CacheController<R> {
 
   // ---- capacity and eviction
 
-  #track(line: CacheLine<R>): void {
+  #trackLine(line: CacheLine<R>): void {
     this.#capacity.add(line);
     this.#trackExpiry(line, line.takeSent_ms);
   }
 
-  #untrack(line: CacheLine<R>): void {
+  #untrackLine(line: CacheLine<R>): void {
     this.#capacity.remove(line);
     this.#dirtyLines.delete(line);
     this.#expiringLines.delete(line);
@@ -582,16 +585,16 @@ export class CacheController<R> {
   #evictLine(line: CacheLine<R>, now_ms: number): void {
     this.#capacity.remove(line);
     line.isEvicting = true;
-    this.#advance(line, now_ms);
+    this.#advanceLine(line, now_ms);
   }
 
-  #giveAllEvicted(): void {
-    for (const [key, grant] of this.#evictedGrants) this.#giveEvicted(key, grant);
-    this.#giveDue_ms = Number.POSITIVE_INFINITY;
+  #relinquishAllEvicted(): void {
+    for (const [key, grant] of this.#evictedGrantByKey) this.#relinquishEvicted(key, grant);
+    this.#relinquishDue_ms = Number.POSITIVE_INFINITY;
   }
 
-  #giveEvicted(key: string, grant: number): void {
-    this.#evictedGrants.delete(key);
+  #relinquishEvicted(key: string, grant: number): void {
+    this.#evictedGrantByKey.delete(key);
     this.#actions.push({ kind: 'give', key, grant, keep: 'I', backup: 0, record: null });
   }
 }

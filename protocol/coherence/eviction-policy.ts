@@ -8,7 +8,7 @@ export interface EvictionPolicy<R> {
   touch(line: CacheLine<R>): void;
   remove(line: CacheLine<R>): void;
   /** Returns the cache line to evict next. */
-  victim(): CacheLine<R> | undefined;
+  nextToEvict(): CacheLine<R> | undefined;
 }
 
 /** An intrusive doubly linked list of cache lines, newest first. */
@@ -47,7 +47,7 @@ export class LruPolicy<R> extends LineList<R> implements EvictionPolicy<R> {
     this.add(line);
   }
 
-  victim(): CacheLine<R> | undefined {
+  nextToEvict(): CacheLine<R> | undefined {
     return this.oldest;
   }
 }
@@ -73,7 +73,7 @@ export class SievePolicy<R> extends LineList<R> implements EvictionPolicy<R> {
     super.remove(line);
   }
 
-  victim(): CacheLine<R> | undefined {
+  nextToEvict(): CacheLine<R> | undefined {
     let line = this.#hand ?? this.oldest;
     while (line?.isVisited) {
       line.isVisited = false;

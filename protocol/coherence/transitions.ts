@@ -14,39 +14,39 @@ export interface LineTransition {
   readonly to: readonly LineState[];
 }
 
-const step = (action: TransitionAction, ...to: readonly LineState[]): LineTransition => ({ does: action, to });
+const transition = (action: TransitionAction, ...to: readonly LineState[]): LineTransition => ({ does: action, to });
 
 export const TRANSITIONS: Readonly<Record<LineState, Readonly<Record<LineEvent, LineTransition>>>> = {
   I: {
-    read: step('take_s', 'S', 'E'),
-    write: step('take_x', 'E'),
-    share: step('remember', 'I'),
-    invalidate: step('remember', 'I'),
-    flush: step('nothing', 'I'),
-    evict: step('nothing', 'I'),
+    read: transition('take_s', 'S', 'E'),
+    write: transition('take_x', 'E'),
+    share: transition('remember', 'I'),
+    invalidate: transition('remember', 'I'),
+    flush: transition('nothing', 'I'),
+    evict: transition('nothing', 'I'),
   },
   S: {
-    read: step('hit', 'S'),
-    write: step('take_x', 'E'),
-    share: step('nothing', 'S'),
-    invalidate: step('give', 'I'),
-    flush: step('nothing', 'S'),
-    evict: step('give', 'I'),
+    read: transition('hit', 'S'),
+    write: transition('take_x', 'E'),
+    share: transition('nothing', 'S'),
+    invalidate: transition('give', 'I'),
+    flush: transition('nothing', 'S'),
+    evict: transition('give', 'I'),
   },
   E: {
-    read: step('hit', 'E'),
-    write: step('change', 'M'),
-    share: step('give', 'S'),
-    invalidate: step('give', 'I'),
-    flush: step('nothing', 'E'),
-    evict: step('give', 'I'),
+    read: transition('hit', 'E'),
+    write: transition('change', 'M'),
+    share: transition('give', 'S'),
+    invalidate: transition('give', 'I'),
+    flush: transition('nothing', 'E'),
+    evict: transition('give', 'I'),
   },
   M: {
-    read: step('hit', 'M'),
-    write: step('change', 'M'),
-    share: step('give', 'S'),
-    invalidate: step('give', 'I'),
-    flush: step('write_back', 'E'),
-    evict: step('give', 'I'),
+    read: transition('hit', 'M'),
+    write: transition('change', 'M'),
+    share: transition('give', 'S'),
+    invalidate: transition('give', 'I'),
+    flush: transition('write_back', 'E'),
+    evict: transition('give', 'I'),
   },
 };

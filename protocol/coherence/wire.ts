@@ -4,7 +4,7 @@ import { decode, encode } from '../encoding/codec.js';
 import { bytes, type FieldValue, orNull, tuple, u53 } from '../encoding/fields.js';
 import { encodeValue } from '../encoding/user-value.js';
 import { ConcordError } from '../errors.js';
-import { CACHE_SERVICE, HOLD_STATE, SAME_EXPIRY, TAKE_MODE } from '../schema/services/cache.js';
+import { CACHE_SERVICE, HOLD_STATE, KEEP_EXPIRY_MARKER, TAKE_MODE } from '../schema/services/cache.js';
 import type { GiveAction, LineGrant, TakeMode } from './actions.js';
 import type { CacheWrite, LineRecord } from './cache-line.js';
 
@@ -40,11 +40,11 @@ export function encodeGive(gives: readonly GiveAction[], now_ms: number): Buffer
 function toWireRecord(record: LineRecord, now_ms: number): unknown[] {
   const { value, version, until_ms, latest_ms } = record;
   if (now_ms >= (latest_ms ?? until_ms)) return [null, version, 0, []];
-  return [value, version, timeLeft(record, now_ms), latest_ms === undefined ? [] : [SAME_EXPIRY]];
+  return [value, version, timeToExpiry(record, now_ms), latest_ms === undefined ? [] : [KEEP_EXPIRY_MARKER]];
 }
 
 /** Time until a record expires, in ms. Because 0 means "never", the result for an expired record is 1. */
-function timeLeft(record: LineRecord, now_ms: number): number {
+function timeToExpiry(record: LineRecord, now_ms: number): number {
   const until_ms = record.latest_ms ?? record.until_ms;
   if (until_ms === Number.POSITIVE_INFINITY) return 0;
   // Times are floating-point, so rounding can push the result above the maximum that a message can carry.
@@ -55,7 +55,14 @@ function timeLeft(record: LineRecord, now_ms: number): number {
 export function decodeGrant(response: unknown): LineGrant {
   const [grant, state, record, backup] = checkResponse('line.take', response);
   const [value, version, expire_left_ms] = record;
-  return { grant, state: state === HOLD_STATE.E ? 'E' : 'S', value: unpooled(value), version, expire_left_ms, backup };
+  return {
+    grant,
+    state: state === HOLD_STATE.E ? 'E' : 'S',
+    value: copyIfPooled(value),
+    version,
+    expire_left_ms,
+    backup,
+  };
 }
 
 /** Returns whether the shard accepted each cache line. @throws ConcordError INTERNAL */
@@ -65,7 +72,7 @@ export function decodeGiveResponse(response: unknown): readonly boolean[] {
 
 /** Encodes a write for a backup replica as [value, version, ms until expiry or 0]. */
 export function encodeBackupRecord(record: LineRecord, now_ms: number): Buffer {
-  return encode([record.value, record.version, timeLeft(record, now_ms)]);
+  return encode([record.value, record.version, timeToExpiry(record, now_ms)]);
 }
 
 const BACKUP_RECORD = tuple(orNull(bytes(CACHE_SERVICE.limits.value_bytes_max.value)), u53, u53);
@@ -74,7 +81,11 @@ const BACKUP_RECORD = tuple(orNull(bytes(CACHE_SERVICE.limits.value_bytes_max.va
 export function decodeBackupRecord(encoded: Buffer, now_ms: number): LineRecord | undefined {
   try {
     const [value, version, left_ms] = BACKUP_RECORD.check(decode(encoded));
-    return { value: unpooled(value), version, until_ms: left_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + left_ms };
+    return {
+      value: copyIfPooled(value),
+      version,
+      until_ms: left_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + left_ms,
+    };
   } catch {
     return undefined;
   }
@@ -113,14 +124,14 @@ export function decodeCacheWrite(encoded: Buffer): CacheWrite {
   const argument = decode(encoded);
   if (Array.isArray(argument) && argument.length === 2) {
     const [value, version] = operations['line.update'].argument.check(argument);
-    return { value: unpooled(value), expire_ms: null, condition: ['version', version] };
+    return { value: copyIfPooled(value), expire_ms: null, condition: ['version', version] };
   }
   const [value, expire_ms, condition] = operations['line.write'].argument.check(argument);
-  return { value: unpooled(value), expire_ms, condition };
+  return { value: copyIfPooled(value), expire_ms, condition };
 }
 
 /** Copies bytes that share an allocation, because retaining a small pooled Buffer would retain the whole pool. */
-export function unpooled<B extends Buffer | null>(bytes: B): B | Buffer {
+export function copyIfPooled<B extends Buffer | null>(bytes: B): B | Buffer {
   if (bytes === null || bytes.buffer.byteLength === bytes.length) return bytes;
   const copy = Buffer.allocUnsafeSlow(bytes.length);
   bytes.copy(copy);

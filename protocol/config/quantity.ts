@@ -45,7 +45,7 @@ export function formatQuantity(value: number, unit: BaseUnit | null): string {
 }
 
 /** The unit of a numeric setting, derived from the suffix of its name; null for a count. */
-export function unitOf(setting: string): BaseUnit | null {
+export function baseUnitOfSetting(setting: string): BaseUnit | null {
   if (setting.endsWith('_ms')) return 'ms';
   return /_(bytes|budget)$/.test(setting) ? 'bytes' : null;
 }

@@ -47,7 +47,7 @@ function findNextRun(pattern: CronPattern, zone: TimeZone, start: number): numbe
       const localAfterChange = from + offset;
       if (pattern.isFixedTime && local < localAfterChange && dayOf(local) === dayOf(localAfterChange)) return from;
     } else if (run === horizon) {
-      if (!pattern.isFixedTime || !isRepeated(zone, run, offset)) return run;
+      if (!pattern.isFixedTime || !isRepeatedLocalTime(zone, run, offset)) return run;
       from = run + SECOND_MS;
     } else if (run === Number.POSITIVE_INFINITY) return null;
     else {
@@ -65,7 +65,7 @@ function findLocalTime(pattern: CronPattern, from: number): number {
 }
 
 /** True if the local time at `instant` has already occurred, before the clocks were set back. */
-function isRepeated(zone: TimeZone, instant: number, offset: number): boolean {
+function isRepeatedLocalTime(zone: TimeZone, instant: number, offset: number): boolean {
   const earlier = zone.offsetAt(instant - REPEAT_MS_MAX);
   return earlier > offset && zone.offsetAt(instant - (earlier - offset)) === earlier;
 }

@@ -11,7 +11,7 @@ import msgpack from 'msgpack-lite/lib/browser.js';
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import { MsgpackReader } from './reader.js';
-import { createScratch, MsgpackWriter } from './writer.js';
+import { createScratchBuffer, MsgpackWriter } from './writer.js';
 
 /** The parts of msgpack-lite that its typings leave out. */
 interface LibraryEncoder {
@@ -40,7 +40,7 @@ codec.extPackers = Object.create(null);
 const libraryEncode = codec.encode;
 codec.encode = (target, value) => libraryEncode(target, asBuffer(value));
 const encoder = new Encoder({ codec });
-const scratch = createScratch();
+const scratch = createScratchBuffer();
 const reader = new MsgpackReader('the value');
 
 /**
@@ -104,14 +104,14 @@ export function checkEncodable(value: unknown): void {
 
 /** Rejects values that `encode` does not support, and records the location of the first undefined. */
 function checkRoot(value: unknown): void {
-  path.length = 0;
+  checkedPath.length = 0;
   undefinedAt = '';
   if (checkValue(value, 0) > LIMITS.items_max)
     throw new ConcordError('TOO_BIG', `cannot encode a value of more than ${LIMITS.items_max} items`);
 }
 
 /** The keys and indexes that lead to the value being checked, for errors. Only one check runs at a time. */
-const path: (string | number)[] = [];
+const checkedPath: (string | number)[] = [];
 /** The location of the first undefined in the checked value, or '' if there is none. */
 let undefinedAt = '';
 
@@ -130,12 +130,12 @@ function checkValue(value: unknown, priorItems: number): number {
       break;
     case 'object':
       if (value === null || types.isUint8Array(value)) break;
-      if (path.length === LIMITS.depth_max)
+      if (checkedPath.length === LIMITS.depth_max)
         throwUnencodable('a value', `it is circular, or nested deeper than ${LIMITS.depth_max} levels`);
       return Array.isArray(value) ? checkArray(value, priorItems + 1) : checkObject(value, priorItems + 1);
     case 'undefined':
-      if (path.length === 0) throwUnencodable('undefined', 'use null');
-      undefinedAt ||= ` at ${path.join('.')}`;
+      if (checkedPath.length === 0) throwUnencodable('undefined', 'use null');
+      undefinedAt ||= ` at ${checkedPath.join('.')}`;
       break;
     default:
       throwUnencodable(`a ${typeof value}`);
@@ -146,9 +146,9 @@ function checkValue(value: unknown, priorItems: number): number {
 function checkArray(value: readonly unknown[], priorItems: number): number {
   let items = priorItems;
   for (let i = 0; i < value.length && items <= LIMITS.items_max; i++) {
-    path.push(i);
+    checkedPath.push(i);
     items = checkValue(value[i], items);
-    path.pop();
+    checkedPath.pop();
   }
   return items;
 }
@@ -158,11 +158,11 @@ function checkObject(value: object, priorItems: number): number {
   let items = priorItems;
   for (const [key, child] of Object.entries(value)) {
     if (items > LIMITS.items_max) break;
-    path.push(key);
+    checkedPath.push(key);
     if (RESERVED_KEYS.has(key)) throwUnencodable(`the key ${key}`);
     checkText(key);
     items = checkValue(child, items + 1);
-    path.pop();
+    checkedPath.pop();
   }
   return items;
 }
@@ -195,7 +195,7 @@ function stripUndefined(value: unknown): unknown {
 function throwUnencodable(
   subject: string,
   advice?: string,
-  location = path.length === 0 ? '' : ` at ${path.join('.')}`,
+  location = checkedPath.length === 0 ? '' : ` at ${checkedPath.join('.')}`,
 ): never {
   throw new ConcordError('INVALID', `cannot encode ${subject}${location}${advice === undefined ? '' : `: ${advice}`}`);
 }

@@ -159,7 +159,7 @@ export class MsgpackReader {
     this.open(bytes);
     this.#itemCount = 0;
     const value = this.#decodeValue(0, false);
-    if (this.#offset < this.#end) this.#reject(`${this.#end - this.#offset} unexpected bytes after the value`);
+    if (this.#offset < this.#end) this.#throwBadMessage(`${this.#end - this.#offset} unexpected bytes after the value`);
     this.#bytes = EMPTY_BUFFER;
     return value;
   }
@@ -222,25 +222,26 @@ export class MsgpackReader {
 
   /** Containers grow as their items are read, so a declared length alone allocates no memory. */
   #decodeValue(depth: number, isKey: boolean): unknown {
-    if (++this.#itemCount > LIMITS.items_max) this.#reject(`more than ${LIMITS.items_max} items`);
+    if (++this.#itemCount > LIMITS.items_max) this.#throwBadMessage(`more than ${LIMITS.items_max} items`);
     const start = this.#offset;
-    if (start >= this.#end) this.#reject('truncated value');
+    if (start >= this.#end) this.#throwBadMessage('truncated value');
     const tag = this.#bytes[this.#offset++] as number;
     if (tag < 0x80 && !isKey) return tag;
     const kind = TAG_KINDS[tag];
-    if ((TAG_WIDTHS[tag] as number) > this.#end - this.#offset) this.#reject('truncated value');
-    if (isKey && kind !== 'text') this.#reject('a map key is not a string', start);
+    if ((TAG_WIDTHS[tag] as number) > this.#end - this.#offset) this.#throwBadMessage('truncated value');
+    if (isKey && kind !== 'text') this.#throwBadMessage('a map key is not a string', start);
     if (kind === 'number') {
       const value = this.#readNumber(tag);
-      return hasLostPrecision(tag, value) ? this.#reject('an integer beyond 2^53 - 1', start) : value;
+      return hasLostPrecision(tag, value) ? this.#throwBadMessage('an integer beyond 2^53 - 1', start) : value;
     }
     if (kind === 'nil') return null;
     if (kind === 'flag') return tag === TRUE_TAG;
-    if (kind === 'other') this.#reject(`unsupported type 0x${tag.toString(16)}`, start);
+    if (kind === 'other') this.#throwBadMessage(`unsupported type 0x${tag.toString(16)}`, start);
     const length = this.#readLength(tag);
     if (kind === 'array') return this.#decodeArray(length, depth + 1);
     if (kind === 'map') return this.#decodeMap(length, depth + 1);
-    if (length > this.#end - this.#offset) this.#reject(`a declared length of ${length} bytes exceeds the input`);
+    if (length > this.#end - this.#offset)
+      this.#throwBadMessage(`a declared length of ${length} bytes exceeds the input`);
     return kind === 'text' ? this.#readText(length) : copyBytes(this.#bytes, this.skip(length), this.#offset);
   }
 
@@ -256,15 +257,16 @@ export class MsgpackReader {
     const map: Record<string, unknown> = {};
     for (let i = 0; i < count; i++) {
       const key = this.#decodeValue(depth, true) as string;
-      if (key === '__proto__') this.#reject('the key __proto__ is not allowed', this.#offset - key.length);
+      if (key === '__proto__') this.#throwBadMessage('the key __proto__ is not allowed', this.#offset - key.length);
       map[key] = this.#decodeValue(depth, false);
     }
     return map;
   }
 
   #checkContainer(count: number, bytes_min: number, depth: number): void {
-    if (bytes_min > this.#end - this.#offset) this.#reject(`a declared length of ${count} items exceeds the input`);
-    if (depth > LIMITS.depth_max) this.#reject(`nested deeper than ${LIMITS.depth_max} levels`);
+    if (bytes_min > this.#end - this.#offset)
+      this.#throwBadMessage(`a declared length of ${count} items exceeds the input`);
+    if (depth > LIMITS.depth_max) this.#throwBadMessage(`nested deeper than ${LIMITS.depth_max} levels`);
   }
 
   #readByte(): number {
@@ -317,7 +319,7 @@ export class MsgpackReader {
     return new FieldError(`expected ${expectation} before byte ${this.#offset} of ${this.#subject}`);
   }
 
-  #reject(problem: string, offset = this.#offset): never {
+  #throwBadMessage(problem: string, offset = this.#offset): never {
     this.#bytes = EMPTY_BUFFER;
     throw new ConcordError('BAD_MESSAGE', `invalid MessagePack: ${problem}, at byte ${offset}`);
   }
@@ -336,7 +338,7 @@ const INTERNED_BYTES_MAX = 32;
 /** Must be a power of 2. */
 const INTERNED_MAX = 4096;
 /** A hash table of recent strings. A collision replaces the older string. */
-const interned = new Array<string>(INTERNED_MAX).fill('');
+const internedStrings = new Array<string>(INTERNED_MAX).fill('');
 
 /** Reuses strings, because names repeat and a reused string has its hash cached. Undefined if long or not ASCII. */
 function internAscii(bytes: Buffer, start: number, end: number): string | undefined {
@@ -351,10 +353,10 @@ function internAscii(bytes: Buffer, start: number, end: number): string | undefi
   }
   if (bits >= 0x80) return undefined;
   const slot = (hash ^ (hash >>> 12)) & (INTERNED_MAX - 1);
-  const cached = interned[slot] as string;
+  const cached = internedStrings[slot] as string;
   if (cached.length === length && equalsAscii(cached, bytes, start)) return cached;
   const value = bytes.toString('latin1', start, end);
-  interned[slot] = value;
+  internedStrings[slot] = value;
   return value;
 }
 

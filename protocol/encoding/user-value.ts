@@ -7,7 +7,7 @@ import { types } from 'node:util';
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import { isPlainObject } from './codec.js';
-import { createScratch, MsgpackWriter } from './writer.js';
+import { createScratchBuffer, MsgpackWriter } from './writer.js';
 
 /** What to store instead of an unsupported type, by type name. */
 const ADVICE_BY_TYPE: Readonly<Record<string, string>> = {
@@ -32,7 +32,7 @@ export function encodeValue(value: unknown): Buffer {
 
 /** Encodes one value at a time. It must not be reused after it has thrown. */
 class ValueEncoder {
-  readonly #scratch = createScratch();
+  readonly #scratch = createScratchBuffer();
   #writer = new MsgpackWriter(this.#scratch);
   /** The keys and indexes that lead to the current value. */
   readonly #path: (string | number)[] = [];
@@ -40,7 +40,7 @@ class ValueEncoder {
   readonly #ancestors: object[] = [];
   #itemCount = 0;
   /** Distinguishes this encoder's errors from those that the application's getters and `toJSON` methods throw. */
-  #hasRejected = false;
+  #hasThrown = false;
 
   encode(input: unknown): Buffer {
     try {
@@ -52,10 +52,10 @@ class ValueEncoder {
     this.#itemCount = 0;
     try {
       const value = toJsonValue(input, '');
-      if (isOmitted(value)) this.#reject(value === undefined ? 'undefined' : `a ${typeof value}`, 'use null');
+      if (isOmitted(value)) this.#throwUnsupported(value === undefined ? 'undefined' : `a ${typeof value}`, 'use null');
       this.#write(value);
     } catch (cause) {
-      if (this.#hasRejected) throw cause;
+      if (this.#hasThrown) throw cause;
       const message = (cause as Partial<Error> | null | undefined)?.message;
       const advice = `its getter or toJSON threw${typeof message === 'string' ? `: ${message}` : ''}`;
       throw Object.assign(this.#createError('the value', advice), { cause });
@@ -67,14 +67,14 @@ class ValueEncoder {
 
   #write(value: unknown): void {
     if (++this.#itemCount > LIMITS.items_max) {
-      this.#hasRejected = true;
+      this.#hasThrown = true;
       const message = `cannot store a value of more than ${LIMITS.items_max} items: split it, or store it as a string`;
       throw new ConcordError('TOO_BIG', message);
     }
     if (typeof value === 'string') this.#writeString(value);
     else if (typeof value === 'number') this.#writer.number(value);
     else if (typeof value === 'boolean') this.#writer.flag(value);
-    else if (typeof value === 'bigint') this.#reject('a BigInt', 'convert it to a string or a number');
+    else if (typeof value === 'bigint') this.#throwUnsupported('a BigInt', 'convert it to a string or a number');
     else if (typeof value !== 'object' || value === null) this.#writer.nil();
     else if (Array.isArray(value)) this.#writeArray(value);
     else if (isPlainObject(value)) this.#writeObject(value);
@@ -85,12 +85,12 @@ class ValueEncoder {
 
   #writeString(text: string): void {
     if (!this.#writer.tryText(text))
-      this.#reject('a string with an unpaired surrogate', 'UTF-8 cannot represent it; use toWellFormed()');
+      this.#throwUnsupported('a string with an unpaired surrogate', 'UTF-8 cannot represent it; use toWellFormed()');
   }
 
   #writeDate(date: Date): void {
     const ms = date.getTime();
-    if (Number.isNaN(ms)) this.#reject('an invalid Date', 'use a valid Date or null');
+    if (Number.isNaN(ms)) this.#throwUnsupported('an invalid Date', 'use a valid Date or null');
     this.#writer.timestamp(ms);
   }
 
@@ -108,7 +108,10 @@ class ValueEncoder {
   #writeInstance(instance: object): void {
     const type = findOpaqueType(instance);
     if (type !== undefined)
-      this.#reject(`${/^[AEIO]/.test(type) ? 'an' : 'a'} ${type}`, ADVICE_BY_TYPE[type] ?? 'convert it to plain data');
+      this.#throwUnsupported(
+        `${/^[AEIO]/.test(type) ? 'an' : 'a'} ${type}`,
+        ADVICE_BY_TYPE[type] ?? 'convert it to plain data',
+      );
     this.#writeObject(instance);
   }
 
@@ -122,7 +125,7 @@ class ValueEncoder {
       this.#path[depth] = key;
       const value = toJsonValue((object as Record<string, unknown>)[key], key);
       if (isOmitted(value)) continue;
-      if (key === '__proto__') this.#reject('the key __proto__', 'rename it');
+      if (key === '__proto__') this.#throwUnsupported('the key __proto__', 'rename it');
       this.#write(key);
       this.#write(value);
       count++;
@@ -133,9 +136,10 @@ class ValueEncoder {
 
   /** Enters an array or object. Returns the position in `#path` for the container's keys. */
   #enter(container: object): number {
-    if (this.#ancestors.includes(container)) this.#reject('a circular reference', 'remove it, or define toJSON');
+    if (this.#ancestors.includes(container))
+      this.#throwUnsupported('a circular reference', 'remove it, or define toJSON');
     if (this.#ancestors.length === LIMITS.depth_max)
-      this.#reject('the value', `it is nested deeper than ${LIMITS.depth_max} levels`);
+      this.#throwUnsupported('the value', `it is nested deeper than ${LIMITS.depth_max} levels`);
     this.#ancestors.push(container);
     return this.#path.push('') - 1;
   }
@@ -145,8 +149,8 @@ class ValueEncoder {
     this.#path.pop();
   }
 
-  #reject(subject: string, advice: string): never {
-    this.#hasRejected = true;
+  #throwUnsupported(subject: string, advice: string): never {
+    this.#hasThrown = true;
     throw this.#createError(subject, advice);
   }
 

@@ -11,12 +11,12 @@ const FIXSTR_MAX = 31;
 const TIMESTAMP_TYPE = 0xff;
 
 /** Allocates a buffer that successive writers can reuse. */
-export function createScratch(): Buffer {
+export function createScratchBuffer(): Buffer {
   return Buffer.allocUnsafeSlow(65_536);
 }
 
 /** The encoded size of an unsigned integer, in bytes. */
-export function uintSize(value: number): number {
+export function encodedUintSize(value: number): number {
   return value < 0x80 ? 1 : value < 0x100 ? 2 : value < 0x1_0000 ? 3 : value <= 0xffff_ffff ? 5 : 9;
 }
 
@@ -54,32 +54,32 @@ export class MsgpackWriter {
   }
 
   nil(): this {
-    return this.#tag(0xc0);
+    return this.#writeTag(0xc0);
   }
 
   flag(value: boolean): this {
-    return this.#tag(value ? 0xc3 : 0xc2);
+    return this.#writeTag(value ? 0xc3 : 0xc2);
   }
 
   /** Writes an integer from 0 to 2^53 - 1. From 2^32 on it is written as a float64, which holds it exactly. */
   uint(value: number): this {
     if (value < 0) throw new RangeError('expected an unsigned integer');
-    if (value < 0x80) return this.#tag(value);
+    if (value < 0x80) return this.#writeTag(value);
     if (value < 0x100) return this.#tag8(0xcc, value);
-    return value <= 0xffff_ffff ? this.#tag16or32(0xcd, value) : this.#float(value);
+    return value <= 0xffff_ffff ? this.#tag16or32(0xcd, value) : this.#writeFloat64(value);
   }
 
   number(value: number): this {
     if (value >>> 0 === value) return this.uint(value);
-    if ((value | 0) !== value) return this.#float(value);
-    if (value >= -0x20) return this.#tag(value);
+    if ((value | 0) !== value) return this.#writeFloat64(value);
+    if (value >= -0x20) return this.#writeTag(value);
     if (value >= -0x80) return this.#tag8(0xd0, value);
-    return value >= -0x8000 ? this.#tag16(0xd1, value) : this.#tag(0xd2).#int32(value);
+    return value >= -0x8000 ? this.#tag16(0xd1, value) : this.#writeTag(0xd2).#writeLow32(value);
   }
 
   /** Writes a string. An unpaired surrogate, which UTF-8 cannot represent, becomes U+FFFD. */
   text(text: string): this {
-    return this.#tryShortAscii(text) ? this : this.#utf8(text, Buffer.byteLength(text));
+    return this.#tryShortAscii(text) ? this : this.#writeUtf8(text, Buffer.byteLength(text));
   }
 
   /** Like `text`, but returns false and writes nothing if the string contains an unpaired surrogate. */
@@ -87,7 +87,7 @@ export class MsgpackWriter {
     if (this.#tryShortAscii(text)) return true;
     const length = Buffer.byteLength(text);
     if (length !== text.length && /\p{Surrogate}/u.test(text)) return false;
-    this.#utf8(text, length);
+    this.#writeUtf8(text, length);
     return true;
   }
 
@@ -108,12 +108,12 @@ export class MsgpackWriter {
 
   /** Writes the header of an array. The caller must write `count` items next. */
   array(count: number): this {
-    return count < 0x10 ? this.#tag(0x90 + count) : this.#tag16or32(0xdc, count);
+    return count < 0x10 ? this.#writeTag(0x90 + count) : this.#tag16or32(0xdc, count);
   }
 
   /** Writes the header of a map. The caller must write `count` keys and values next. */
   map(count: number): this {
-    return count < 0x10 ? this.#tag(0x80 + count) : this.#tag16or32(0xde, count);
+    return count < 0x10 ? this.#writeTag(0x80 + count) : this.#tag16or32(0xde, count);
   }
 
   /** Corrects the header at `start` of the map that was just written, which has `count` entries, not `declared`. */
@@ -131,9 +131,9 @@ export class MsgpackWriter {
     const nanoseconds = (ms - seconds * 1000) * 1_000_000;
     const high = Math.floor(seconds / 2 ** 32);
     if (high === 0 && nanoseconds === 0) this.#tag8(0xd6, TIMESTAMP_TYPE);
-    else if (high >= 0 && high < 4) this.#tag8(0xd7, TIMESTAMP_TYPE).#int32(nanoseconds * 4 + high);
-    else this.#tag8(0xc7, 12).#tag(TIMESTAMP_TYPE).#int32(nanoseconds).#int32(high);
-    return this.#int32(seconds);
+    else if (high >= 0 && high < 4) this.#tag8(0xd7, TIMESTAMP_TYPE).#writeLow32(nanoseconds * 4 + high);
+    else this.#tag8(0xc7, 12).#writeTag(TIMESTAMP_TYPE).#writeLow32(nanoseconds).#writeLow32(high);
+    return this.#writeLow32(seconds);
   }
 
   /**
@@ -175,20 +175,20 @@ export class MsgpackWriter {
     return true;
   }
 
-  #utf8(text: string, length: number): this {
-    if (length <= FIXSTR_MAX) this.#tag(0xa0 + length);
+  #writeUtf8(text: string, length: number): this {
+    if (length <= FIXSTR_MAX) this.#writeTag(0xa0 + length);
     else if (length < 0x100) this.#tag8(0xd9, length);
     else this.#tag16or32(0xda, length);
     this.#offset += this.#reserve(length).write(text, this.#offset, length, length === text.length ? 'latin1' : 'utf8');
     return this;
   }
 
-  #float(value: number): this {
-    this.#offset = this.#tag(0xcb).#reserve(8).writeDoubleBE(value, this.#offset);
+  #writeFloat64(value: number): this {
+    this.#offset = this.#writeTag(0xcb).#reserve(8).writeDoubleBE(value, this.#offset);
     return this;
   }
 
-  #tag(tag: number): this {
+  #writeTag(tag: number): this {
     this.#reserve(1)[this.#offset++] = tag;
     return this;
   }
@@ -201,16 +201,16 @@ export class MsgpackWriter {
   }
 
   #tag16(tag: number, value: number): this {
-    return this.#tag8(tag, value >> 8).#tag(value);
+    return this.#tag8(tag, value >> 8).#writeTag(value);
   }
 
   /** The tag of each 32-bit encoding is the tag of the 16-bit encoding plus 1. */
   #tag16or32(tag16: number, value: number): this {
-    return value < 0x1_0000 ? this.#tag16(tag16, value) : this.#tag(tag16 + 1).#int32(value);
+    return value < 0x1_0000 ? this.#tag16(tag16, value) : this.#writeTag(tag16 + 1).#writeLow32(value);
   }
 
   /** Writes the low 32 bits of an integer. */
-  #int32(value: number): this {
+  #writeLow32(value: number): this {
     this.#offset = this.#reserve(4).writeInt32BE(value | 0, this.#offset);
     return this;
   }

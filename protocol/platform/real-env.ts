@@ -18,7 +18,7 @@ const KEEPALIVE_DELAY_MS = 60_000;
 /** All sockets read into this buffer, because allocating memory for each read costs more than a small request. */
 const READ_BUFFER = Buffer.allocUnsafeSlow(64 << 10);
 /** Cached views of the read buffer by length: small requests have few distinct lengths, and views are costly. */
-const SHORT_VIEWS: Buffer[] = [];
+const READ_VIEWS_BY_LENGTH: Buffer[] = [];
 const SHORT_VIEW_BYTES_MAX = 1024;
 const RANDOM_BATCH_SIZE = 256;
 
@@ -141,8 +141,8 @@ function sharedReadOptions(handlers: () => SocketHandlers | null): net.SocketCon
 
 function readBufferView(length: number): Buffer {
   if (length > SHORT_VIEW_BYTES_MAX) return READ_BUFFER.subarray(0, length);
-  SHORT_VIEWS[length] ??= READ_BUFFER.subarray(0, length);
-  return SHORT_VIEWS[length];
+  READ_VIEWS_BY_LENGTH[length] ??= READ_BUFFER.subarray(0, length);
+  return READ_VIEWS_BY_LENGTH[length];
 }
 
 /**

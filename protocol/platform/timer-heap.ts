@@ -34,7 +34,7 @@ export class CallbackTimer implements HeapTimer {
 export class TimerHeap {
   readonly #scheduler: Scheduler;
   readonly #heap: HeapTimer[] = [];
-  #wakeup: Timer | undefined;
+  #wakeupTimer: Timer | undefined;
   #wakeup_at_ms = Number.POSITIVE_INFINITY;
   #isStopped = false;
 
@@ -92,13 +92,13 @@ export class TimerHeap {
     this.#isStopped = true;
     for (const timer of this.#heap) timer.slot = UNSET_SLOT;
     this.#heap.length = 0;
-    this.#wakeup?.cancel();
-    this.#wakeup = undefined;
+    this.#wakeupTimer?.cancel();
+    this.#wakeupTimer = undefined;
   }
 
   /** The earliest timer is due. No new scheduler timer is needed until all due timers have fired. */
   #onWakeup(): void {
-    this.#wakeup = undefined;
+    this.#wakeupTimer = undefined;
     this.#wakeup_at_ms = Number.NEGATIVE_INFINITY;
     this.#scheduler.defer(() => this.#fireDue());
   }
@@ -124,9 +124,9 @@ export class TimerHeap {
   }
 
   #scheduleWakeup(at_ms: number): void {
-    this.#wakeup?.cancel();
+    this.#wakeupTimer?.cancel();
     this.#wakeup_at_ms = at_ms;
-    this.#wakeup = this.#scheduler.after(Math.max(0, at_ms - this.#scheduler.now()), () => this.#onWakeup());
+    this.#wakeupTimer = this.#scheduler.after(Math.max(0, at_ms - this.#scheduler.now()), () => this.#onWakeup());
   }
 
   #putAt(timer: HeapTimer, slot: number): void {

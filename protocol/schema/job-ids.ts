@@ -1,7 +1,7 @@
 /** The bitmap with which one `purged` or `redriven` event covers many jobs. Bit n represents the event's ID plus n. */
-import type { JobEvent } from './services/queues.js';
+import type { JobEventKind } from './services/queues.js';
 
-export function hasIdBitmap(event: JobEvent | undefined, value: Buffer | null): value is Buffer {
+export function hasIdBitmap(event: JobEventKind | undefined, value: Buffer | null): value is Buffer {
   return value !== null && (event === 'purged' || event === 'redriven');
 }
 

@@ -32,18 +32,18 @@ export interface WaitInterval {
 export const TRACE_CLIENT = 'client';
 
 /** Returns the ms from an entry's arrival at a member until it was on that member's disk; undefined if unknown. */
-export type MemberDiskTime = (member: string) => number | undefined;
+export type DiskTimeLookup = (member: string) => number | undefined;
 
 /**
  * Divides the leader's time from a command's arrival to its response into contiguous intervals. The wait for
  * replication is attributed to the member whose acknowledgement completed the majority.
  */
-export function breakDownEntry(
+export function breakDownLatency(
   leader: string,
   arrived: number,
   responded: number,
   timings: EntryTimings,
-  diskTimeOf: MemberDiskTime,
+  diskTimeOf: DiskTimeLookup,
 ): WaitInterval[] {
   const { appended, committed, members } = timings;
   if (appended === null || committed === null || committed > responded || committed < arrived)

@@ -9,22 +9,22 @@ export function allGroupNames(shardCount: number): string[] {
   return [COORDINATION_GROUP, ...shardGroupNames(shardCount)];
 }
 
-export interface Destination {
+export interface RequestDestination {
   readonly group: string;
   /** The queue or key that the request's envelope names, or ''. */
   readonly name: string;
 }
 
 /** The destination of every operation that targets neither a queue nor a key. */
-export const COORDINATION_DESTINATION: Destination = { group: COORDINATION_GROUP, name: '' };
+export const COORDINATION_DESTINATION: RequestDestination = { group: COORDINATION_GROUP, name: '' };
 
-export function routeOperation(operation: OperationName, name: string, shardCount: number): Destination {
+export function routeOperation(operation: OperationName, name: string, shardCount: number): RequestDestination {
   const service = findOperation(OPERATIONS[operation].number)?.service;
   return service?.home === 'shard' ? routeQueue(name, shardCount) : COORDINATION_DESTINATION;
 }
 
 /** As in an envelope, the name '' means the default queue. */
-export function routeQueue(queue: string, shardCount: number): Destination {
+export function routeQueue(queue: string, shardCount: number): RequestDestination {
   const name = queue || DEFAULT_QUEUE;
   return { group: shardGroupName(shardOf(name, shardCount)), name };
 }

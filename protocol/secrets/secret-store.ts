@@ -35,11 +35,11 @@ export class SecretStore {
   #current: Secrets;
   #failure: Error | null = null;
   /** The timeout of the async call in flight, which all waiters share. */
-  #timeout: NodeJS.Timeout | null = null;
+  #readTimer: NodeJS.Timeout | null = null;
   readonly #waiters = new Set<RefreshCallback>();
   /** Numbers the calls of the source, so that a late result never replaces a newer one. */
   #callCount = 0;
-  #currentCall = 0;
+  #lastAcceptedCall = 0;
   /** True if `open` called the source in this event loop iteration, so the first connections need not call it. */
   #isFresh = false;
   #last_warning_ms = Number.NEGATIVE_INFINITY;
@@ -93,58 +93,58 @@ export class SecretStore {
     }
     const waiter: RefreshCallback = (error) => done(error);
     this.#waiters.add(waiter);
-    if (this.#timeout === null) this.#read(source);
-    else this.#timeout.ref();
+    if (this.#readTimer === null) this.#readSource(source);
+    else this.#readTimer.ref();
     return {
       cancel: () => {
         this.#waiters.delete(waiter);
         // A function that hangs must not keep the process alive after its client has closed.
-        if (this.#waiters.size === 0) this.#timeout?.unref();
+        if (this.#waiters.size === 0) this.#readTimer?.unref();
       },
     };
   }
 
-  #read(source: () => unknown): void {
+  #readSource(source: () => unknown): void {
     const call = ++this.#callCount;
     let value: unknown;
     try {
       value = callSource(source);
     } catch (error) {
-      this.#finish(error as Error);
+      this.#notifyWaiters(error as Error);
       return;
     }
     if (typeof value !== 'object' || value === null || !('then' in value)) {
-      this.#accept(call, value);
+      this.#acceptSecrets(call, value);
       return;
     }
     const { timeout_ms = READ_TIMEOUT_MS } = this.#options;
-    this.#timeout = setTimeout(() => this.#finish(timeoutError(timeout_ms)), timeout_ms);
+    this.#readTimer = setTimeout(() => this.#notifyWaiters(timeoutError(timeout_ms)), timeout_ms);
     Promise.resolve(value).then(
-      (result) => this.#accept(call, result),
-      (error) => this.#reject(call, sourceError(error)),
+      (result) => this.#acceptSecrets(call, result),
+      (error) => this.#failCall(call, sourceError(error)),
     );
   }
 
   /** Accepts a valid result even after its timeout, because a consistently slow source would never succeed. */
-  #accept(call: number, value: unknown): void {
-    if (call < this.#currentCall) return;
+  #acceptSecrets(call: number, value: unknown): void {
+    if (call < this.#lastAcceptedCall) return;
     try {
       this.#current = this.#parse(value);
     } catch (error) {
-      this.#reject(call, error as Error);
+      this.#failCall(call, error as Error);
       return;
     }
-    this.#currentCall = call;
-    this.#finish(null);
+    this.#lastAcceptedCall = call;
+    this.#notifyWaiters(null);
   }
 
-  #reject(call: number, error: Error): void {
-    if (call === this.#callCount && (this.#timeout !== null || this.#waiters.size > 0)) this.#finish(error);
+  #failCall(call: number, error: Error): void {
+    if (call === this.#callCount && (this.#readTimer !== null || this.#waiters.size > 0)) this.#notifyWaiters(error);
   }
 
-  #finish(error: Error | null): void {
-    clearTimeout(this.#timeout ?? undefined);
-    this.#timeout = null;
+  #notifyWaiters(error: Error | null): void {
+    clearTimeout(this.#readTimer ?? undefined);
+    this.#readTimer = null;
     this.#failure = error;
     if (error !== null && this.#waiters.size > 0) this.#warn(error);
     for (const waiter of [...this.#waiters]) if (this.#waiters.delete(waiter)) waiter(error);

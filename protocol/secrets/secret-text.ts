@@ -8,7 +8,7 @@ export type Secrets = readonly [Secret, ...Secret[]];
 /** Far more than any list of secrets needs. The limit makes a wrong path such as /dev/zero harmless. */
 export const SECRET_BYTES_MAX = 65_536;
 
-const FORMAT_HINT = 'user@cluster/ followed by 43 characters';
+const SECRET_FORMAT_HINT = 'user@cluster/ followed by 43 characters';
 
 /** Parses UTF-8 or UTF-16 text. @throws ConcordError INVALID, which names `origin` but never quotes the value */
 export function parseSecrets(value: unknown, origin: string): Secrets {
@@ -17,7 +17,7 @@ export function parseSecrets(value: unknown, origin: string): Secrets {
     throw invalidSecret(`must be a string or a Buffer, got ${value === null ? 'null' : typeof value}`);
   if ((typeof value === 'string' ? value.length : value.byteLength) > SECRET_BYTES_MAX)
     throw invalidSecret(
-      `is larger than ${SECRET_BYTES_MAX / 1024} KiB, so it cannot be a secret; expected ${FORMAT_HINT}`,
+      `is larger than ${SECRET_BYTES_MAX / 1024} KiB, so it cannot be a secret; expected ${SECRET_FORMAT_HINT}`,
     );
   const text = decodeAsciiText(value).trim();
   const secrets = parseSecretList(text);
@@ -38,10 +38,10 @@ export function decodeAsciiText(value: string | ArrayBufferView): string {
 }
 
 function describeInvalidSecret(text: string): string {
-  if (text === '') return `is empty; expected a secret: ${FORMAT_HINT}`;
+  if (text === '') return `is empty; expected a secret: ${SECRET_FORMAT_HINT}`;
   if (/^\\?["'`‘’“”]|["'`‘’“”]$/.test(text)) return 'holds a value in quotes; remove the quotes';
   if (text.includes('-----BEGIN '))
-    return `holds a PEM certificate or key instead of a secret; expected ${FORMAT_HINT}`;
+    return `holds a PEM certificate or key instead of a secret; expected ${SECRET_FORMAT_HINT}`;
   if (/^(?:export\s+)?\w+\s*=\s*\S+@/.test(text))
     return 'holds an assignment (NAME=value) instead of only a secret; keep only the part after "="';
   if (/^[^\s/]+:\d+\/[^\s/]+@/.test(text))
@@ -49,11 +49,11 @@ function describeInvalidSecret(text: string): string {
   const tokens = text.split(/\s+/);
   const validCount = tokens.filter((token) => parseSecret(token) !== undefined).length;
   if (validCount === tokens.length) return 'holds secrets of different users or clusters; keep only those of one user';
-  if (validCount > 0) return `holds other text besides a secret; keep only the secret: ${FORMAT_HINT}`;
+  if (validCount > 0) return `holds other text besides a secret; keep only the secret: ${SECRET_FORMAT_HINT}`;
   const key = /^[\w.-]+@[\w.-]+\/([\w-]*)$/.exec(text)?.[1];
   if (key !== undefined && key.length !== 43)
     return `holds an invalid secret: it has ${key.length} characters after the slash instead of 43; copy the secret again`;
-  return `holds no secret; expected ${FORMAT_HINT}`;
+  return `holds no secret; expected ${SECRET_FORMAT_HINT}`;
 }
 
 /** Replaces the part of a secret after the slash. It has no punctuation, so a redacted command still parses. */

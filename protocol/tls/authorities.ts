@@ -63,11 +63,17 @@ export function findNextAuthority(node: NodeAuthorities, users: readonly UserAut
   if (candidate === undefined || others.length > 1 || node.former.includes(candidate.id)) return null;
   if (users.some(([, [newer, older]]) => newer === node.root && older === candidate.id)) return null;
   const current = node.trusted.find(({ id }) => id === node.root);
-  return candidate.begins_at > (current?.begins_at ?? 0) || winsTie(candidate, current, users) ? candidate.id : null;
+  return candidate.begins_at > (current?.begins_at ?? 0) || isNextDespiteTie(candidate, current, users)
+    ? candidate.id
+    : null;
 }
 
 /** Scripts can create both CAs in the same second. Then the CA that users already have secrets for is the old one. */
-function winsTie(other: AuthorityInfo, current: AuthorityInfo | undefined, users: readonly UserAuthorities[]): boolean {
+function isNextDespiteTie(
+  other: AuthorityInfo,
+  current: AuthorityInfo | undefined,
+  users: readonly UserAuthorities[],
+): boolean {
   const wasIssued = users.some(([, [newer, older]]) => newer === current?.id && older === null);
   return other.begins_at === current?.begins_at && !wasIssued;
 }

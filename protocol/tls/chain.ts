@@ -10,15 +10,15 @@ import type { TLSSocket } from 'node:tls';
 import { anchorPem } from './dialer.js';
 import { extractCertificates } from './pem.js';
 
-const ID_BYTES = 16;
+const KEY_ID_BYTES = 16;
 export const CHAIN_LENGTH_MAX = 10;
 /** Limits the path search, which is exponential in the number of cross-signed copies. */
-const PATHS_MAX = 500;
+const CERT_PATHS_MAX = 500;
 
 /** The ID by which secrets identify a CA: the first 16 bytes of the SHA-256 of its public key. */
 export function keyIdOf({ publicKey }: X509Certificate): Buffer {
   const key = publicKey.export({ type: 'spki', format: 'der' });
-  return createHash('sha256').update(key).digest().subarray(0, ID_BYTES);
+  return createHash('sha256').update(key).digest().subarray(0, KEY_ID_BYTES);
 }
 
 export const validFromMs = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
@@ -55,11 +55,11 @@ export function findAnchors(ca: readonly X509Certificate[]): X509Certificate[] {
 }
 
 /** Every certification path of any length from `leaf` through the issuers in `pool`. */
-function findPaths(leaf: X509Certificate, pool: readonly X509Certificate[]): X509Certificate[][] {
+function findCertPaths(leaf: X509Certificate, pool: readonly X509Certificate[]): X509Certificate[][] {
   const paths = [[leaf]];
   for (const path of paths) {
     const last = path.at(-1) ?? leaf;
-    if (paths.length >= PATHS_MAX || path.length >= CHAIN_LENGTH_MAX || isSelfSigned(last)) continue;
+    if (paths.length >= CERT_PATHS_MAX || path.length >= CHAIN_LENGTH_MAX || isSelfSigned(last)) continue;
     for (const issuer of pool)
       if (isIssuedBy(last, issuer) && !path.some((cert) => isSameAuthority(cert, issuer)))
         paths.push([...path, issuer]);
@@ -89,7 +89,7 @@ export function buildChain(
 ): CertificateChain {
   const anchors = new Set(findAnchors(ca).map(({ fingerprint256 }) => fingerprint256));
   const isAnchor = (cert: X509Certificate | undefined) => anchors.has(cert?.fingerprint256 ?? '');
-  const paths = findPaths(leaf, sortByExpiry([...ca, ...intermediates]));
+  const paths = findCertPaths(leaf, uniqueLatestFirst([...ca, ...intermediates]));
   const trusted = paths.filter((path) => isAnchor(path.at(-1)));
   const isValid = (path: readonly X509Certificate[]) => path.slice(1).every((cert) => isValidAt(cert, now));
   const usable = trusted.some(isValid) ? trusted.filter(isValid) : trusted;
@@ -121,7 +121,7 @@ function sumOfExpiries(path: readonly X509Certificate[]): number {
 }
 
 /** Removes duplicates, and sorts the certificates with the latest expiry first. */
-function sortByExpiry(certificates: readonly X509Certificate[]): X509Certificate[] {
+function uniqueLatestFirst(certificates: readonly X509Certificate[]): X509Certificate[] {
   const unique = new Map(certificates.map((cert) => [cert.fingerprint256, cert]));
   return [...unique.values()].sort((a, b) => validToMs(b) - validToMs(a) || a.raw.compare(b.raw));
 }
@@ -141,13 +141,13 @@ export interface TrustOptions {
 
 /** Omits certificates that have expired at `now`, because OpenSSL tries only the first issuer that it finds. */
 export function buildTrustOptions(pem: string, now = Date.now()): TrustOptions {
-  const certificates = sortByExpiry(extractCertificates(pem));
+  const certificates = uniqueLatestFirst(extractCertificates(pem));
   const anchors = findAnchors(certificates);
   const unexpired = certificates.filter((cert) => now < validToMs(cert));
   const trusted = unexpired.filter(
     (cert) =>
       anchors.includes(cert) ||
-      (cert.ca && findPaths(cert, unexpired).some((path) => path.some((issuer) => anchors.includes(issuer)))),
+      (cert.ca && findCertPaths(cert, unexpired).some((path) => path.some((issuer) => anchors.includes(issuer)))),
   );
   // With an empty `ca`, Node.js would trust its built-in roots. The original text yields the right error instead.
   if (trusted.length === 0) return { ca: pem, allowPartialTrustChain: false };

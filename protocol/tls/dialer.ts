@@ -51,8 +51,8 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
   const CACHE_ENTRIES_MAX = 256;
   const minVersion = 'TLSv1.3';
   /** The trust anchors by key ID. `lastIds` has the key ID that each address presented last. */
-  const anchors = new Map<string, tlsModule.SecureContext>();
-  const lastIds = new Map<string, string>();
+  const contextsByKeyId = new Map<string, tlsModule.SecureContext>();
+  const lastKeyIds = new Map<string, string>();
   const contextsByCa = new Map<string, tlsModule.SecureContext>();
 
   function addToCache<V>(cache: Map<string, V>, key: string, value: V): V {
@@ -150,8 +150,8 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
         const isPartial = anchor.issuer !== anchor.subject || !anchor.verify(anchor.publicKey);
         const pem = isPartial ? anchorPem(anchor) : anchor.toString();
         const context = tls.createSecureContext({ minVersion, ca: pem, allowPartialTrustChain: isPartial });
-        addToCache(anchors, id, context);
-        addToCache(lastIds, address, id);
+        addToCache(contextsByKeyId, id, context);
+        addToCache(lastKeyIds, address, id);
         connectVerified(context, () => secretFor(id), handlers.failed);
       });
     }
@@ -164,9 +164,11 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
         secretFor(readPeerChain(socket).map(keyIdOf).find(secretFor)) ?? secrets[0]?.text;
       connectVerified(context, chooseSecret, handlers.failed);
     } else {
-      const candidates = [lastIds.get(address), ...secrets.map(({ authority }) => authority)];
-      const id = candidates.find((candidate) => anchors.has(candidate ?? '') && secretFor(candidate) !== undefined);
-      const context = anchors.get(id ?? '');
+      const candidates = [lastKeyIds.get(address), ...secrets.map(({ authority }) => authority)];
+      const id = candidates.find(
+        (candidate) => contextsByKeyId.has(candidate ?? '') && secretFor(candidate) !== undefined,
+      );
+      const context = contextsByKeyId.get(id ?? '');
       // An operating system error has an errno. Any other error can mean that the node has a new certificate.
       const retry = (error: NodeJS.ErrnoException | null) =>
         error === null || error.errno !== undefined || error instanceof AggregateError || error.code === 'ECONNRESET'

@@ -26,7 +26,7 @@ export class TlsNetwork implements Network {
   #anonymousContext: tls.SecureContext;
   readonly #servers = new Set<tls.Server>();
   /** The incoming connections that authenticated as nodes, with the IDs of the keys in their certificate chains. */
-  readonly #peerKeyIds = new Map<tls.TLSSocket, readonly string[]>();
+  readonly #keyIdsByPeer = new Map<tls.TLSSocket, readonly string[]>();
 
   constructor(credentials: Credentials) {
     this.#credentials = credentials;
@@ -65,7 +65,7 @@ export class TlsNetwork implements Network {
   /** Closes connections from nodes whose CA is no longer trusted. A real member reconnects with a trusted chain. */
   disconnectUntrustedPeers(): void {
     const trusted = new Set(extractCertificates(this.#credentials.ca).map(hexKeyIdOf));
-    for (const [socket, keyIds] of this.#peerKeyIds) if (!keyIds.some((id) => trusted.has(id))) socket.destroy();
+    for (const [socket, keyIds] of this.#keyIdsByPeer) if (!keyIds.some((id) => trusted.has(id))) socket.destroy();
   }
 
   connect(address: string, handlers: SocketHandlers, { asNobody = false }: TlsConnectOptions = {}): Socket {
@@ -82,8 +82,8 @@ export class TlsNetwork implements Network {
       const peerChain = socket.authorized ? readPeerChain(socket) : [];
       const isNode = peerChain[0] !== undefined && isIssuedFor(peerChain[0], this.#credentials.name);
       if (isNode) {
-        this.#peerKeyIds.set(socket, peerChain.map(hexKeyIdOf));
-        socket.once('close', () => this.#peerKeyIds.delete(socket));
+        this.#keyIdsByPeer.set(socket, peerChain.map(hexKeyIdOf));
+        socket.once('close', () => this.#keyIdsByPeer.delete(socket));
       }
       const accepted = acceptedByRemote.get(remote);
       if (accepted === undefined) socket.destroy();
@@ -159,8 +159,8 @@ export function tlsClientOptions(name: string, secureContext: tls.SecureContext)
     secureContext,
     // Overrides NODE_TLS_REJECT_UNAUTHORIZED=0.
     rejectUnauthorized: true,
-    checkServerIdentity: (_, { raw: tcpSocket }) =>
-      isIssuedFor(new X509Certificate(tcpSocket), name)
+    checkServerIdentity: (_, { raw: der }) =>
+      isIssuedFor(new X509Certificate(der), name)
         ? undefined
         : new Error(`the server's certificate is not valid for cluster ${name}`),
   };

@@ -14,7 +14,7 @@ const HANDSHAKE_TIMEOUT_MS = 10_000;
 const KEY_USAGE_PATTERN = /0603551d0f(?:0101..)?04..03..0.(..)/;
 const DIGITAL_SIGNATURE = 0x80;
 
-const REMEDIES: readonly (readonly [RegExp, string])[] = [
+const TLS_ERROR_REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/key too (small|weak)/i, 'a key in the chain is too weak; use ECDSA P-256, or RSA with at least 2048 bits'],
   [/md too weak|digest.*weak/i, 'a certificate is signed with a weak digest; have it signed with SHA-256'],
   [
@@ -40,7 +40,7 @@ export async function checkCredentials(credentials: Credentials): Promise<void> 
     await runHandshake(credentials, createTlsContext({ ca }), false);
   } catch (error) {
     const { message, reason = message } = error as Error & { reason?: string };
-    const remedy = REMEDIES.find(([pattern]) => pattern.test(reason))?.[1] ?? describeUsageProblem(chain);
+    const remedy = TLS_ERROR_REMEDIES.find(([pattern]) => pattern.test(reason))?.[1] ?? describeUsageProblem(chain);
     throw new Error(`a TLS handshake with cert fails (${reason.trim()}): ${remedy}`);
   }
 }

@@ -1,7 +1,7 @@
 /** Counts values in fixed buckets that widen with the value. Recording a value allocates no memory. */
 
 /** Larger values are clamped to this maximum. */
-const VALUE_MAX = 2 ** 32 - 1;
+const CLAMPED_VALUE_MAX = 2 ** 32 - 1;
 /** The upper bounds of the buckets that metrics export. */
 const EXPORTED_BOUNDS = Array.from({ length: 16 }, (_, i) => 4 ** i);
 
@@ -34,7 +34,7 @@ export class Histogram implements Distribution {
   constructor(perUnit = 1, layout = METRIC_LAYOUT) {
     this.#perUnit = perUnit;
     this.#layout = layout;
-    this.#counts = new Float64Array(this.#bucketOf(VALUE_MAX) + 1);
+    this.#counts = new Float64Array(this.#bucketOf(CLAMPED_VALUE_MAX) + 1);
   }
 
   get count(): number {
@@ -47,7 +47,7 @@ export class Histogram implements Distribution {
 
   /** Adds a value, rounded up to an integer. */
   record(value: number): void {
-    const integer = Math.min(Math.max(Math.ceil(value), 0), VALUE_MAX);
+    const integer = Math.min(Math.max(Math.ceil(value), 0), CLAMPED_VALUE_MAX);
     const bucket = this.#bucketOf(integer);
     this.#counts[bucket] = (this.#counts[bucket] ?? 0) + 1;
     this.#count++;

@@ -24,7 +24,7 @@ export function decodeTextFile(file: Buffer): string {
 /** Decodes UTF-8 that starts at `line` of its source. @throws TextDecodingError */
 export function decodeUtf8Strictly(bytes: Buffer, line = 1): string {
   if (isUtf8(bytes) && !bytes.includes(0)) return bytes.toString();
-  const offset = findInvalidByte(bytes);
+  const offset = findNulOrInvalidByte(bytes);
   const validPrefix = bytes.toString('utf8', 0, offset);
   const problem =
     bytes[offset] === 0
@@ -35,18 +35,18 @@ export function decodeUtf8Strictly(bytes: Buffer, line = 1): string {
 }
 
 /** The offset of the first byte that is zero or is invalid UTF-8. */
-function findInvalidByte(bytes: Buffer): number {
+function findNulOrInvalidByte(bytes: Buffer): number {
   let offset = 0;
   for (const part of bytes.toString().split(/[\0\uFFFD]/)) {
     offset += Buffer.byteLength(part);
     // The input can also contain a correctly encoded replacement character.
-    if (!bytes.subarray(offset, offset + REPLACEMENT.length).equals(REPLACEMENT)) break;
-    offset += REPLACEMENT.length;
+    if (!bytes.subarray(offset, offset + REPLACEMENT_CHAR.length).equals(REPLACEMENT_CHAR)) break;
+    offset += REPLACEMENT_CHAR.length;
   }
   return offset;
 }
 
-const REPLACEMENT = Buffer.from('\uFFFD');
+const REPLACEMENT_CHAR = Buffer.from('\uFFFD');
 
 const BYTE_ORDER_MARKS = {
   utf8: Buffer.from([0xef, 0xbb, 0xbf]),
@@ -64,15 +64,15 @@ const EMPTY_BUFFER = Buffer.alloc(0);
 export class Utf8Transcoder {
   #encoding: Encoding | null = null;
   /** The incomplete byte order mark or character at the end of the previous chunk. */
-  #pending: Buffer = EMPTY_BUFFER;
+  #incompleteBytes: Buffer = EMPTY_BUFFER;
 
   write(chunk: Buffer): Buffer {
-    let bytes = this.#pending.length === 0 ? chunk : Buffer.concat([this.#pending, chunk]);
-    this.#pending = EMPTY_BUFFER;
+    let bytes = this.#incompleteBytes.length === 0 ? chunk : Buffer.concat([this.#incompleteBytes, chunk]);
+    this.#incompleteBytes = EMPTY_BUFFER;
     if (this.#encoding === null) {
       const detected = ENCODINGS.find((encoding) => startsWith(bytes, BYTE_ORDER_MARKS[encoding]));
       if (detected === undefined && ENCODINGS.some((encoding) => startsWith(BYTE_ORDER_MARKS[encoding], bytes))) {
-        this.#pending = bytes;
+        this.#incompleteBytes = bytes;
         return EMPTY_BUFFER;
       }
       this.#encoding = detected ?? 'utf8';
@@ -83,8 +83,8 @@ export class Utf8Transcoder {
 
   /** Ends the input. Returns an invalid byte if the last character is truncated. */
   end(): Buffer {
-    const isTruncated = this.#pending.length > 0;
-    this.#pending = EMPTY_BUFFER;
+    const isTruncated = this.#incompleteBytes.length > 0;
+    this.#incompleteBytes = EMPTY_BUFFER;
     return isTruncated ? INVALID_BYTE : EMPTY_BUFFER;
   }
 
@@ -93,7 +93,7 @@ export class Utf8Transcoder {
     const highByte = bytes[length - (isBigEndian ? 2 : 1)] ?? 0;
     // Hold back a high surrogate until its low surrogate arrives.
     if (length > 0 && highByte >= 0xd8 && highByte <= 0xdb) length -= 2;
-    this.#pending = bytes.subarray(length);
+    this.#incompleteBytes = bytes.subarray(length);
     const units = bytes.subarray(0, length);
     const text = (isBigEndian ? Buffer.from(units).swap16() : units).toString('utf16le');
     const parts = text.split(/\p{Surrogate}/u).map((part) => Buffer.from(part));

@@ -13,7 +13,7 @@ import { classifySocketError, type FailureCause } from './failure-cause.js';
 import { FrameDecoder, FrameWriter } from './frame.js';
 import { errorFromRefused, isAllowedAfterHello, parseHello, parseWelcome } from './handshake.js';
 import { addMessage, decodeInPlace, decodeMessage } from './message-codec.js';
-import type { Message, MessageName, MessageOf, SenderRole } from './messages.js';
+import type { MessageName, MessageOf, SenderRole, WireMessage } from './messages.js';
 
 /**
  * A ping can wait behind a large frame on a slow link, or behind requests that this side has stopped reading. In both
@@ -37,10 +37,10 @@ export interface CloseReason {
 }
 
 /** The callbacks of a connection's owner. `G` is the other side's first message: hello or welcome. */
-export interface ConnectionHandlers<G extends Message = Message> {
+export interface ConnectionHandlers<G extends WireMessage = WireMessage> {
   onReady(connection: Connection, greeting: G): void;
   /** Receives messages and pongs, not pings. Buffers stay valid, but see `decodeMessage` before retaining them. */
-  onMessage(connection: Connection, message: Message): void;
+  onMessage(connection: Connection, message: WireMessage): void;
   /** Called exactly once, as the last callback, even if the handshake never completed. */
   onClose(connection: Connection, reason: CloseReason): void;
   /** All flushed data has been passed to the operating system, either immediately or after buffering. */
@@ -80,9 +80,9 @@ export class Connection {
   /** Caches the last permitted message kind, because the next message usually has the same kind. */
   #lastAllowedKind: MessageName | undefined;
   /** The handshake timeout, and later the linger timeout while the connection closes. */
-  #timer: Timer | null = null;
+  #timeoutTimer: Timer | null = null;
   #closeReason: CloseReason | null = null;
-  #successor: SocketHandlers | null = null;
+  #handoffHandlers: SocketHandlers | null = null;
   #isDirty = false;
   #flushCount = 0;
   #writeCount = 0;
@@ -145,7 +145,7 @@ export class Connection {
   ): SocketHandlers {
     const connection = new Connection(scheduler, handlers);
     const timeoutMessage = `no hello message received within ${LIMITS.hello_ms_max} ms`;
-    connection.#timer = startDeadline(scheduler, LIMITS.hello_ms_max, () =>
+    connection.#timeoutTimer = startDeadline(scheduler, LIMITS.hello_ms_max, () =>
       connection.refuse('HELLO_EXPECTED', timeoutMessage),
     );
     connection.#onFirstMessage = (firstMessage) => {
@@ -224,7 +224,7 @@ export class Connection {
    * Queues a message for the next flush. Returns false and sends nothing if the connection is not open.
    * @throws ConcordError FRAME_TOO_BIG, or INVALID if an untyped field cannot be encoded; nothing is sent
    */
-  send(message: Message): boolean {
+  send(message: WireMessage): boolean {
     if (this.#state !== 'open') return false;
     this.#enqueue(message);
     return true;
@@ -286,8 +286,8 @@ export class Connection {
     const socket = this.#socket;
     if (socket === null || this.#state === 'closed') throw new Error('there is no open socket to hand over');
     this.#state = 'closed';
-    this.#timer?.cancel();
-    this.#successor = successor;
+    this.#timeoutTimer?.cancel();
+    this.#handoffHandlers = successor;
     return socket;
   }
 
@@ -296,7 +296,7 @@ export class Connection {
     if (this.#state === 'closed') return;
     this.#closeReason ??= { by: 'us', error, message: error?.message ?? 'closed by this side' };
     this.#state = 'closed';
-    this.#timer?.cancel();
+    this.#timeoutTimer?.cancel();
     this.#socket?.destroy();
   }
 
@@ -304,8 +304,8 @@ export class Connection {
   #startDialTimeout(isResolving: boolean): void {
     if (this.#state !== 'connecting') return;
     const timeout_ms = isResolving ? LIMITS.lookup_ms_max : LIMITS.hello_ms_max;
-    this.#timer?.cancel();
-    this.#timer = startDeadline(this.#scheduler, timeout_ms, () => {
+    this.#timeoutTimer?.cancel();
+    this.#timeoutTimer = startDeadline(this.#scheduler, timeout_ms, () => {
       this.#failureCause = isResolving ? 'dns' : 'timeout';
       this.destroy(
         new ConcordError('UNREACHABLE', `no ${isResolving ? 'DNS answer' : 'welcome'} within ${timeout_ms} ms`),
@@ -316,21 +316,21 @@ export class Connection {
   #createSocketHandlers(open: SocketHandlers['open']): SocketHandlers {
     return {
       open,
-      data: (chunk) => (this.#successor === null ? this.#onData(chunk) : this.#successor.data(chunk)),
+      data: (chunk) => (this.#handoffHandlers === null ? this.#onData(chunk) : this.#handoffHandlers.data(chunk)),
       drain: () => {
-        this.#successor?.drain();
+        this.#handoffHandlers?.drain();
         this.#isCongested = false;
         this.#updateReading();
         if (this.#state === 'open') this.#owner.onDrain?.(this);
       },
       close: (error) => {
-        if (this.#successor !== null) {
-          this.#successor.close(error);
+        if (this.#handoffHandlers !== null) {
+          this.#handoffHandlers.close(error);
           return;
         }
         if (this.#state === 'connecting' && error !== null) this.#failureCause = classifySocketError(error);
         this.#state = 'closed';
-        this.#timer?.cancel();
+        this.#timeoutTimer?.cancel();
         this.#progressPongTimer?.cancel();
         const message = error?.message ?? 'closed by the other side';
         const reason = { by: 'network', error: null, message } as const;
@@ -388,10 +388,10 @@ export class Connection {
     // Exceptions from the calls below are not caught, because they come from the owner's handlers.
     if (message instanceof ConcordError) this.refuse('BAD_MESSAGE', message.message);
     else if (this.#state === 'greeting') this.#onFirstMessage(message);
-    else this.#dispatch(message as Message);
+    else this.#dispatch(message as WireMessage);
   }
 
-  #dispatch(message: Message): void {
+  #dispatch(message: WireMessage): void {
     if (message.kind === 'ping') this.#enqueue({ kind: 'pong', correlation: message.correlation });
     else if (message.kind === 'pong' && message.correlation === PROGRESS_PONG_ID)
       this.#slowUntil = this.#scheduler.now() + SLOW_PERIOD_MS;
@@ -408,10 +408,10 @@ export class Connection {
     this.#state = 'open';
     this.#remoteRole = remoteRole;
     this.#decoder.limit = LIMITS.frame_bytes_max;
-    this.#timer?.cancel();
+    this.#timeoutTimer?.cancel();
   }
 
-  #enqueue(message: Message): void {
+  #enqueue(message: WireMessage): void {
     addMessage(this.#writer, message);
     this.#traffic.sentFrames++;
     if (this.#writer.bytes > LIMITS.outgoing_bytes_max) this.#disconnectSlowReader();
@@ -451,8 +451,8 @@ export class Connection {
     }
     this.flush();
     this.#state = 'closing';
-    this.#timer?.cancel();
-    this.#timer = this.#scheduler.after(LIMITS.linger_ms_max, () => this.destroy());
+    this.#timeoutTimer?.cancel();
+    this.#timeoutTimer = this.#scheduler.after(LIMITS.linger_ms_max, () => this.destroy());
     this.#updateReading();
     this.#socket?.end();
   }

@@ -27,7 +27,7 @@ const POOLED_BUFFERS_MAX = 8;
 const bufferPool: Buffer[] = [];
 
 /** Reads a frame body in `chunk` without retaining that memory. Returns false if it needs a copy of the body. */
-export type ReadInPlace = (chunk: Buffer, start: number, end: number) => boolean;
+export type InPlaceReader = (chunk: Buffer, start: number, end: number) => boolean;
 
 /**
  * Extracts frames from a byte stream that is split at arbitrary points, in time linear in the number of bytes. It
@@ -39,7 +39,7 @@ export class FrameDecoder {
   #headerBytes = 0;
   #bodyLength = 0;
   #body: Buffer | null = null;
-  #filled = 0;
+  #bodyBytes = 0;
   #error: ConcordError | null = null;
 
   constructor(limit: number) {
@@ -55,14 +55,14 @@ export class FrameDecoder {
    * offered to `readInPlace` first, because copying is much of the cost of a short message. Returns BAD_FRAME or
    * FRAME_TOO_BIG for invalid input, and then returns that error on every later call.
    */
-  push(chunk: Buffer, onBody: (body: Buffer) => void, readInPlace?: ReadInPlace): ConcordError | null {
+  push(chunk: Buffer, onBody: (body: Buffer) => void, readInPlace?: InPlaceReader): ConcordError | null {
     let offset = 0;
     while (this.#error === null && offset < chunk.length) {
       if (this.#headerBytes < FRAME_HEADER_BYTES) {
         offset = this.#readHeader(chunk, offset);
         continue;
       }
-      const missing = this.#bodyLength - this.#filled;
+      const missing = this.#bodyLength - this.#bodyBytes;
       const available = Math.min(missing, chunk.length - offset);
       const end = offset + available;
       if (available < missing) {
@@ -72,7 +72,7 @@ export class FrameDecoder {
         if (readInPlace === undefined || !readInPlace(chunk, offset, end)) onBody(copyBytes(chunk, offset, end));
       } else {
         this.#appendToBody(chunk, offset, end);
-        const body = this.#body.subarray(0, this.#filled);
+        const body = this.#body.subarray(0, this.#bodyBytes);
         this.#reset();
         onBody(body);
       }
@@ -103,23 +103,23 @@ export class FrameDecoder {
   }
 
   #appendToBody(chunk: Buffer, start: number, end: number): void {
-    const filled = this.#filled + end - start;
+    const filled = this.#bodyBytes + end - start;
     if (this.#body === null || filled > this.#body.length) {
       // After this much data, trust the declared length: growing in steps would copy a large body repeatedly.
       const capacity = filled > INITIAL_BODY_BYTES ? this.#bodyLength : INITIAL_BODY_BYTES;
       const larger = Buffer.allocUnsafe(Math.min(this.#bodyLength, capacity));
-      this.#body?.copy(larger, 0, 0, this.#filled);
+      this.#body?.copy(larger, 0, 0, this.#bodyBytes);
       this.#body = larger;
     }
-    chunk.copy(this.#body, this.#filled, start, end);
-    this.#filled = filled;
+    chunk.copy(this.#body, this.#bodyBytes, start, end);
+    this.#bodyBytes = filled;
   }
 
   #reset(): void {
     this.#headerBytes = 0;
     this.#bodyLength = 0;
     this.#body = null;
-    this.#filled = 0;
+    this.#bodyBytes = 0;
   }
 }
 
@@ -129,7 +129,7 @@ export class FrameWriter {
   #parts: Buffer[] = [];
   #partBytes = 0;
   #buffer: Buffer | null = null;
-  #used = 0;
+  #usedBytes = 0;
   #initialCapacity = FLUSH_BYTES_MIN;
   /** The buffer of the last flush, if it was small, and the view of it that was returned. */
   #smallBuffer: Buffer | null = null;
@@ -139,7 +139,7 @@ export class FrameWriter {
 
   /** The number of bytes added since the last `take`. */
   get bytes(): number {
-    return this.#partBytes + this.#used;
+    return this.#partBytes + this.#usedBytes;
   }
 
   /** Adds a frame with a copy of `body`. @throws ConcordError FRAME_TOO_BIG, and nothing is added */
@@ -156,15 +156,15 @@ export class FrameWriter {
 
   /** The offset at which the next frame's body starts. */
   get position(): number {
-    return this.#used + FRAME_HEADER_BYTES;
+    return this.#usedBytes + FRAME_HEADER_BYTES;
   }
 
   /** Adds the begun frame, whose body ends at `end`. @throws ConcordError FRAME_TOO_BIG, and nothing is added */
   end(end: number): void {
     const length = end - this.position;
     checkLength(length);
-    this.#buffer?.writeUInt32BE(length, this.#used);
-    this.#used = end;
+    this.#buffer?.writeUInt32BE(length, this.#usedBytes);
+    this.#usedBytes = end;
   }
 
   /** Like `add`, for a body in three parts. A long `middle` is not copied, so the caller must not modify it. */
@@ -180,12 +180,12 @@ export class FrameWriter {
     }
     const target = this.#reserve(FRAME_HEADER_BYTES + before.length);
     const end = this.position + before.copy(target, this.position);
-    target.writeUInt32BE(length, this.#used);
+    target.writeUInt32BE(length, this.#usedBytes);
     this.#parts.push(target.subarray(0, end), middle);
     this.#partBytes += end + middle.length;
     this.#buffer = null;
-    this.#used = 0;
-    if (after.length > 0) this.#used = after.copy(this.#reserve(after.length));
+    this.#usedBytes = 0;
+    if (after.length > 0) this.#usedBytes = after.copy(this.#reserve(after.length));
   }
 
   /** Removes and returns the pending bytes as a list of buffers, which stay unchanged until `reuse`. */
@@ -215,30 +215,30 @@ export class FrameWriter {
   }
 
   #takeBuffer(): Buffer | null {
-    if (this.#buffer === null || this.#used === 0) return null;
+    if (this.#buffer === null || this.#usedBytes === 0) return null;
     const buffer = this.#buffer;
     // Reuse the previous view, because many responses have the same length as the previous one.
     const previousView = buffer === this.#smallBuffer ? this.#smallView : null;
-    const view = previousView?.length === this.#used ? previousView : buffer.subarray(0, this.#used);
+    const view = previousView?.length === this.#usedBytes ? previousView : buffer.subarray(0, this.#usedBytes);
     const isSmall = buffer.length === FLUSH_BYTES_MIN;
     this.#smallBuffer = isSmall ? buffer : null;
     this.#smallView = isSmall ? view : null;
     this.#poolCandidate = buffer.length >= POOLED_BYTES_MIN && buffer.length <= FLUSH_BYTES_MAX ? buffer : null;
     // The next flush is likely to be as large as this one.
     this.#initialCapacity = Math.min(
-      Math.max(1 << (32 - Math.clz32(this.#used - 1)), FLUSH_BYTES_MIN),
+      Math.max(1 << (32 - Math.clz32(this.#usedBytes - 1)), FLUSH_BYTES_MIN),
       FLUSH_BYTES_MAX,
     );
     this.#buffer = null;
-    this.#used = 0;
+    this.#usedBytes = 0;
     return view;
   }
 
   #reserve(bytes: number): Buffer {
-    const end = this.#used + bytes;
+    const end = this.#usedBytes + bytes;
     if (this.#buffer !== null && end <= this.#buffer.length) return this.#buffer;
-    const larger = allocateBuffer(Math.max(end, 2 * this.#used, this.#initialCapacity));
-    this.#buffer?.copy(larger, 0, 0, this.#used);
+    const larger = allocateBuffer(Math.max(end, 2 * this.#usedBytes, this.#initialCapacity));
+    this.#buffer?.copy(larger, 0, 0, this.#usedBytes);
     this.#buffer = larger;
     return larger;
   }

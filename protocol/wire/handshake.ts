@@ -2,12 +2,12 @@
 import { ConcordError, isErrorCode, toErrorDetails } from '../errors.js';
 import {
   MESSAGES,
-  type Message,
   type MessageName,
   type MessageOf,
   messageFromArray,
   PROTOCOL_VERSION,
   type SenderRole,
+  type WireMessage,
 } from './messages.js';
 
 export type ConnectionRole = 'client' | 'peer';
@@ -37,7 +37,7 @@ export function parseWelcome(decoded: unknown): MessageOf<'welcome'> | MessageOf
   return new ConcordError('HELLO_EXPECTED', `the response to hello must be welcome, got ${message.kind}`);
 }
 
-function parseFirstMessage(decoded: unknown, kind: 'hello' | 'welcome'): Message | ConcordError {
+function parseFirstMessage(decoded: unknown, kind: 'hello' | 'welcome'): WireMessage | ConcordError {
   const versionError = findVersionError(decoded, kind);
   if (versionError !== null) return versionError;
   try {

@@ -13,11 +13,11 @@ import { FILE_SERVICE, HASH_BYTES, HASH_FIELD } from '../schema/services/files.j
 import type { FrameWriter } from './frame.js';
 import {
   MESSAGES,
-  type Message,
   type MessageName,
   type MessageOf,
   messageFromArray,
   messageToArray,
+  type WireMessage,
 } from './messages.js';
 
 /** An upper bound on the total size of a message's numbers, flags and item headers. */
@@ -53,7 +53,7 @@ const MESSAGES_WITH_ANY: ReadonlySet<string> = new Set(
 );
 
 /** Adds a message to `frames`. @throws ConcordError INVALID or FRAME_TOO_BIG, and nothing is added */
-export function addMessage(frames: FrameWriter, message: Message): void {
+export function addMessage(frames: FrameWriter, message: WireMessage): void {
   if (message.kind === 'chunk_write') {
     const { correlation, hash, data, spread } = message;
     const prefix = beginPrefix(CHUNK_WRITE, hash.length).uint(correlation).bytes(hash).bytesHeader(data.length);
@@ -69,7 +69,7 @@ export function addMessage(frames: FrameWriter, message: Message): void {
 }
 
 /** Writes a frequent message directly into the buffer of `frames`. Returns undefined for any other message. */
-function writeInPlace(frames: FrameWriter, message: Message): MsgpackWriter | undefined {
+function writeInPlace(frames: FrameWriter, message: WireMessage): MsgpackWriter | undefined {
   switch (message.kind) {
     case 'command':
       return beginFrame(frames, COMMAND, message.envelope.length).uint(message.correlation).bytes(message.envelope);
@@ -118,7 +118,7 @@ function beginPrefix({ items, number }: MessageHeader, payload_max: number): Msg
 }
 
 /** The next call of any encoder overwrites the result, so copy it immediately. @throws ConcordError INVALID */
-export function encodeMessage(message: Message): Buffer {
+export function encodeMessage(message: WireMessage): Buffer {
   const fields = messageToArray(message);
   if (MESSAGES_WITH_ANY.has(message.kind)) checkEncodable(fields);
   return encodeBorrowed(fields);
@@ -143,7 +143,7 @@ export function checkAdminMessage(message: MessageOf<'admin'>): void {
  * part before retaining it for long.
  * @throws ConcordError BAD_MESSAGE, FieldError
  */
-export function decodeMessage(body: Buffer): Message {
+export function decodeMessage(body: Buffer): WireMessage {
   return decodeFast(body) ?? messageFromArray(decode(body));
 }
 
@@ -151,7 +151,7 @@ export function decodeMessage(body: Buffer): Message {
  * The fast path of `decodeMessage`. Returns undefined for other messages and for malformed ones, whose errors the
  * general path reports. A `read` waits for its confirmation, so its argument is copied.
  */
-export function decodeFast(body: Buffer): Message | undefined {
+export function decodeFast(body: Buffer): WireMessage | undefined {
   try {
     switch (body[1]) {
       case COMMAND.number:
@@ -175,7 +175,7 @@ export function decodeFast(body: Buffer): Message | undefined {
 }
 
 /** Decodes a frequent message without binaries directly from a larger buffer. Undefined for other messages. */
-export function decodeInPlace(bytes: Buffer, start: number, end: number): Message | undefined {
+export function decodeInPlace(bytes: Buffer, start: number, end: number): WireMessage | undefined {
   try {
     if (bytes[start + 1] === CACHE_READ.number) return decodeCacheRead(bytes, start, end);
     return bytes[start + 1] === APPEND_REPLY.number ? decodeAppendReply(bytes, start, end) : undefined;

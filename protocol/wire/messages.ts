@@ -371,7 +371,7 @@ export type MessageOf<N extends MessageName> = { readonly kind: N } & {
   readonly [F in keyof (typeof MESSAGES)[N]['fields']]: FieldValue<(typeof MESSAGES)[N]['fields'][F]>;
 };
 
-export type Message = { [N in MessageName]: MessageOf<N> }[MessageName];
+export type WireMessage = { [N in MessageName]: MessageOf<N> }[MessageName];
 
 interface MessageLayout {
   readonly name: MessageName;
@@ -393,7 +393,7 @@ for (const [name, schema] of Object.entries(MESSAGES)) {
   LAYOUTS_BY_NUMBER[schema.number] = layout;
 }
 
-export function messageToArray(message: Message): unknown[] {
+export function messageToArray(message: WireMessage): unknown[] {
   const layout = LAYOUTS_BY_NAME.get(message.kind);
   if (layout === undefined) throw new FieldError(`unknown message kind ${message.kind}`);
   const items: unknown[] = [layout.number];
@@ -402,7 +402,7 @@ export function messageToArray(message: Message): unknown[] {
 }
 
 /** Validates a decoded array as a message. @throws FieldError naming the invalid message and field */
-export function messageFromArray(value: unknown): Message {
+export function messageFromArray(value: unknown): WireMessage {
   if (!Array.isArray(value) || typeof value[0] !== 'number')
     throw new FieldError('a message must be an array that starts with its message number');
   const layout = LAYOUTS_BY_NUMBER[value[0]];
@@ -420,5 +420,5 @@ export function messageFromArray(value: unknown): Message {
       throw new FieldError(`${layout.name}.${name}: ${(error as Error).message}`);
     }
   }
-  return result as unknown as Message;
+  return result as unknown as WireMessage;
 }

@@ -7,7 +7,7 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS } from '../../protocol/schema/operations.js';
 import { FILE_SERVICE, HASH_BYTES } from '../../protocol/schema/services/files.js';
-import type { Message, MessageOf } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import type { SimulatedCluster } from './cluster.js';
 import { RawClient } from './scenario-helpers.js';
 
@@ -155,7 +155,7 @@ export class FileClient {
     throw new Error(response.kind === 'failure' ? response.code : `unexpected response of kind ${response.kind}`);
   }
 
-  async request(node: string, message: FileRequest): Promise<Message> {
+  async request(node: string, message: FileRequest): Promise<WireMessage> {
     let connection = this.#connections.get(node);
     if (connection === undefined || connection.closeReason !== '') {
       connection = await new RawClient(this.#cluster, node).waitUntilConnected();

@@ -6,7 +6,7 @@ import { decodeEntryBatch, ENTRIES_VERSION, forEachEntry } from '../../node/raft
 import type { Network, Socket, SocketHandlers } from '../../protocol/platform/env.js';
 import { FrameWriter } from '../../protocol/wire/frame.js';
 import { addMessage, decodeMessage } from '../../protocol/wire/message-codec.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 
 /** Size of the length prefix of each frame. */
 const PREFIX_BYTES = 4;
@@ -80,7 +80,7 @@ function upgradeFeature(feature: string): string[] {
 }
 
 /** True if a release with the given entry format version would reject this message and close the connection. */
-export function isRejectedByOlderRelease(message: Message, entriesVersion: number): boolean {
+export function isRejectedByOlderRelease(message: WireMessage, entriesVersion: number): boolean {
   if (message.kind !== 'append') return (MESSAGE_VERSIONS[message.kind] ?? 1) > entriesVersion;
   return message.runs.some((bytes) => {
     const { first } = decodeEntryBatch(bytes);

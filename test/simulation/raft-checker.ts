@@ -11,7 +11,7 @@ import type { Configuration } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import type { Node } from '../../node/server/node.js';
 import type { CheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import { GroupHistory, type GroupHistoryContext } from './group-history.js';
 import { InvariantViolation } from './invariant-violation.js';
 import { IsolationChecker } from './isolation-checker.js';
@@ -164,7 +164,7 @@ export class RaftChecker {
    * Checks a message between nodes, and records the term, vote or acknowledgement that the sender must not forget.
    * @throws InvariantViolation
    */
-  checkMessage(from: string, to: string, message: Message): void {
+  checkMessage(from: string, to: string, message: WireMessage): void {
     switch (message.kind) {
       case 'vote_request':
         this.#checkCanVote(from, message.group);

@@ -4,7 +4,7 @@
 import type { Cluster, Queue } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Connection, dial } from '../../protocol/wire/connection.js';
-import type { Message, MessageOf } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { hello } from '../support/protocol/handshake-messages.js';
 import { SimulatedCluster } from './cluster.js';
 import type { SimulationOptions } from './nodes.js';
@@ -173,7 +173,7 @@ export async function startClusterUnderLoad(): Promise<LoadedCluster> {
 
 /** A raw protocol client, which can send any message and records all messages that it receives. */
 export class RawClient {
-  readonly received: Message[] = [];
+  readonly received: WireMessage[] = [];
   closeReason = '';
   readonly #cluster: SimulatedCluster;
   readonly #connection: Connection;
@@ -196,17 +196,17 @@ export class RawClient {
     return this;
   }
 
-  send(message: Message): void {
+  send(message: WireMessage): void {
     this.#connection.send(message);
   }
 
   /** Sends a request, and waits for its response. */
-  async request(message: Message & { readonly correlation: number }): Promise<Message> {
+  async request(message: WireMessage & { readonly correlation: number }): Promise<WireMessage> {
     this.send(message);
     const { correlation } = message;
     const findResponse = () =>
       this.received.find((received) => 'correlation' in received && received.correlation === correlation);
     await this.#cluster.until(() => findResponse() !== undefined, STEP_TIMEOUT_MS);
-    return findResponse() as Message;
+    return findResponse() as WireMessage;
   }
 }

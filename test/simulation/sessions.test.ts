@@ -7,7 +7,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { encodeEnvelope } from '../../protocol/wire/envelope.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { SimulatedCluster } from './cluster.js';
 import { leaderOf, makeLeader, RawClient, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './scenario-helpers.js';
 
@@ -42,7 +42,7 @@ describe('client sessions', () => {
     return outcomeOf(await sendEnqueue(session, lane));
   }
 
-  async function sendEnqueue(session: number, lane: number): Promise<Message> {
+  async function sendEnqueue(session: number, lane: number): Promise<WireMessage> {
     const header = { group: 's0', session, lane, confirmed: 0, name: '', fence: '', principal: '' };
     const { number } = OPERATIONS['queue.enqueue'];
     const body = encode([encode('first')]);
@@ -51,7 +51,7 @@ describe('client sessions', () => {
     return await rawClient.request({ kind: 'command', correlation: 1, envelope });
   }
 
-  function outcomeOf(response: Message): unknown {
+  function outcomeOf(response: WireMessage): unknown {
     if (response.kind === 'failure') return response.code;
     if (response.kind === 'reply')
       return response.ok ? decode(response.result) : (decode(response.result) as [string])[0];

@@ -10,7 +10,7 @@ import { explainEntry } from '../../node/state-machine/explain.js';
 import type { NodeStateDelta } from '../../protocol/schema/node-state.js';
 import { routeQueue } from '../../protocol/schema/routing.js';
 import { decodeMessage } from '../../protocol/wire/message-codec.js';
-import type { Message } from '../../protocol/wire/messages.js';
+import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { TimedAction } from '../../tui/screen/recording/action-codec.js';
 import { buildRecording, type Recording } from '../../tui/screen/recording/recording.js';
 import type { RecordedAction } from '../../tui/screen/state/reducer.js';
@@ -168,7 +168,7 @@ export class TuiRecorder {
 }
 
 /** Returns a short description of a message between nodes. */
-function describeMessage(message: Message): string {
+function describeMessage(message: WireMessage): string {
   switch (message.kind) {
     case 'append': {
       const batches = message.runs.map((batch) => decodeEntryBatch(batch));

@@ -2,7 +2,7 @@
 import { open } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 import { constants, gunzipSync } from 'node:zlib';
-import { isBackup } from '../../protocol/backup/backup-format.js';
+import { hasBackupMagic } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { type LocalDestination, saveToDestination } from './local-file.js';
@@ -13,7 +13,7 @@ interface FileKind {
   matches(header: Buffer): boolean;
 }
 
-export const BACKUP_FILE: FileKind = { name: 'backup', matches: isBackup };
+export const BACKUP_FILE: FileKind = { name: 'backup', matches: hasBackupMagic };
 
 export const RECORDING_FILE: FileKind = {
   name: 'recording',

@@ -7,7 +7,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { readAccess, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
-import { CACHE_SERVICE, HOLD_STATE, SAME_EXPIRY, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
+import { CACHE_SERVICE, HOLD_STATE, KEEP_EXPIRY_MARKER, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
 import { writeInteger } from '../../engine/fast-codec.js';
@@ -547,7 +547,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
 }
 
 function isSameExpiry(writers: LastWrites): boolean {
-  return writers.length === 1 && SAME_EXPIRY.every((number, i) => writers[0]?.[i] === number);
+  return writers.length === 1 && KEEP_EXPIRY_MARKER.every((number, i) => writers[0]?.[i] === number);
 }
 
 function isBackedUpBy(line: LineRow, backup: number, owner: number): boolean {

@@ -4,7 +4,7 @@
  */
 import { FieldError } from '../../../protocol/encoding/fields.js';
 import { MsgpackReader } from '../../../protocol/encoding/reader.js';
-import { createScratch, MsgpackWriter } from '../../../protocol/encoding/writer.js';
+import { createScratchBuffer, MsgpackWriter } from '../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { LOCK_LIMITS, type Lock, type RequestItem } from './model.js';
@@ -13,7 +13,7 @@ import type { Mode } from './modes.js';
 const { name_length_max } = LIMITS;
 const { note_length_max, locks_per_request_max } = LOCK_LIMITS;
 
-const scratch = createScratch();
+const scratch = createScratchBuffer();
 const reader = new MsgpackReader('the argument');
 
 /** Decodes the argument of `lock.acquire`. Returns undefined if the body has any other shape. */

@@ -4,7 +4,12 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { encodeIdBitmap, hasIdBitmap } from '../../../protocol/schema/job-ids.js';
-import { BASIC_EVENTS, JOB_EVENTS, type JobEvent, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import {
+  JOB_EVENTS,
+  type JobEventKind,
+  LEGACY_EVENTS,
+  QUEUE_SERVICE,
+} from '../../../protocol/schema/services/queues.js';
 import { fillPage } from '../../engine/paging.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import {
@@ -42,9 +47,9 @@ const EVICTIONS_PER_EVENT_MAX = 8;
 const WAKE_UP_KIND = 255;
 
 /** The last event of a job, in its response format. */
-export type LastJobEvent = readonly [event: JobEvent, ago_ms: number, value: Buffer | null];
+export type LastJobEvent = readonly [event: JobEventKind, ago_ms: number, value: Buffer | null];
 
-type EventRow = readonly [id: number, event: JobEvent | undefined, ago_ms: number, value: Buffer | null];
+type EventRow = readonly [id: number, event: JobEventKind | undefined, ago_ms: number, value: Buffer | null];
 
 /** A queue's retention period, and the numbers of its first and last job events. `first` > `last` if it has none. */
 interface Retention {
@@ -124,12 +129,12 @@ export class JobEvents {
   }
 
   /** Records a job event if the queue retains events. Copies `value`. */
-  record(queue: string, id: number, event: JobEvent, value: Buffer | null, at: Instant): void {
+  record(queue: string, id: number, event: JobEventKind, value: Buffer | null, at: Instant): void {
     if (this.#retentions.size > 0) this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
   }
 
   /** Records a job event only under `RULES_V4`, because release 0.2.0 did not record it. */
-  recordV4(queue: string, id: number, event: JobEvent, at: Instant): void {
+  recordV4(queue: string, id: number, event: JobEventKind, at: Instant): void {
     if (at.rules >= RULES_V4) this.record(queue, id, event, null, at);
   }
 
@@ -305,8 +310,8 @@ export class JobEvents {
 }
 
 /** True for the kinds of job events that clients of release 0.2.0 know. */
-export function isBasicEvent(event: JobEvent): boolean {
-  return (BASIC_EVENTS as readonly JobEvent[]).includes(event);
+export function isBasicEvent(event: JobEventKind): boolean {
+  return (LEGACY_EVENTS as readonly JobEventKind[]).includes(event);
 }
 
 function expiryOf(timestamp: number | undefined, keep_ms: number): number | undefined {

@@ -2,7 +2,7 @@
 
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { toPositional } from '../../../protocol/schema/services/queue-settings.js';
-import { BASIC_STATES, MESSAGE_STATES, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { LEGACY_STATES, MESSAGE_STATES, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { matchesGlob } from '../../engine/glob.js';
 import { ListingScope } from '../../engine/listing-scope.js';
 import { listAllOrReject, ResponsePage } from '../../engine/paging.js';
@@ -90,7 +90,7 @@ export interface QueueView {
 }
 
 export function toQueueView(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string): QueueView {
-  const [ready = 0, delayed = 0, taken = 0, dead = 0] = BASIC_STATES.map((state) =>
+  const [ready = 0, delayed = 0, taken = 0, dead = 0] = LEGACY_STATES.map((state) =>
     lifecycle.countInStates(name, BASIC_STATE_MASKS[state]),
   );
   const progress = lifecycle.events.recentProgress(name);
@@ -156,7 +156,7 @@ export function getStackTraces(lifecycle: MessageLifecycle, queue: string, [ids]
 
 /** Returns [ready, delayed, taken, dead, age of the oldest ready message, workers, settings]. */
 export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant): unknown[] {
-  const counts = BASIC_STATES.map((state) => lifecycle.countInStates(name, BASIC_STATE_MASKS[state]));
+  const counts = LEGACY_STATES.map((state) => lifecycle.countInStates(name, BASIC_STATE_MASKS[state]));
   const age = isFencedRead(now) ? 0 : (lifecycle.messages.find(name)?.readyAge(now.time) ?? 0);
   return [
     ...counts,

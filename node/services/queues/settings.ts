@@ -5,7 +5,7 @@
 import { either, flag, tuple, u32 } from '../../../protocol/encoding/fields.js';
 import {
   NAMED_SETTINGS,
-  POSITIONAL_NAMES,
+  POSITIONAL_SETTING_NAMES,
   POSITIONAL_SETTINGS,
   QUEUE_DEFAULTS,
   type QueueSettingName,
@@ -30,7 +30,7 @@ const SETTINGS_ROW: RowCodec<unknown, RowSettings> = {
   since: 3,
   pack(settings) {
     const named = nonDefaultEntries(settings)
-      .filter(([name]) => !POSITIONAL_NAMES.some((positional) => positional === name))
+      .filter(([name]) => !POSITIONAL_SETTING_NAMES.some((positional) => positional === name))
       .sort(([a], [b]) => compareStrings(a, b));
     return named.length === 0 ? toPositional(settings) : [...toPositional(settings), named];
   },

@@ -1,5 +1,5 @@
 /** Maps the stored states of messages to the state names that clients see. */
-import type { BasicState, MessageState } from '../../../protocol/schema/services/queues.js';
+import type { LegacyMessageState, MessageState } from '../../../protocol/schema/services/queues.js';
 import type { MessageLocation } from '../messages/backlog.js';
 import { BLOCKED, STATES, stateOf } from '../messages/state-bits.js';
 
@@ -20,7 +20,7 @@ export function stateNameAt({ page, slot }: MessageLocation): MessageState {
 }
 
 /** Returns the state name for a message's state bits. A blocked message is reported as `delayed`. */
-export function basicStateName(bits: number): BasicState {
+export function basicStateName(bits: number): LegacyMessageState {
   const state = stateOf(bits);
   if (state === STATES.ready) return 'ready';
   if (state === STATES.delayed) return 'delayed';

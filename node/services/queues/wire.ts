@@ -4,7 +4,7 @@
  */
 import { FieldError } from '../../../protocol/encoding/fields.js';
 import { MsgpackReader } from '../../../protocol/encoding/reader.js';
-import { createScratch, MsgpackWriter } from '../../../protocol/encoding/writer.js';
+import { createScratchBuffer, MsgpackWriter } from '../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
@@ -12,7 +12,7 @@ import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 const { body_bytes_max, name_length_max } = LIMITS;
 const { value: messages_max } = QUEUE_SERVICE.limits.messages_per_command_max;
 
-const scratch = createScratch();
+const scratch = createScratchBuffer();
 const reader = new MsgpackReader('the argument');
 
 /** Returns undefined if `body` is not a `queue.produce` argument. The decoded messages share memory with `body`. */

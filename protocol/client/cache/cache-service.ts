@@ -11,7 +11,7 @@ export class CacheService implements ClientService {
 
   constructor(connection: ClusterConnection) {
     this.#connection = connection;
-    this.#remote = new RemoteCache(connection, () => this.#ensureNear().copyingReads);
+    this.#remote = new RemoteCache(connection, () => this.#ensureNearCache().copyingReads);
     connection.watch(this);
   }
 
@@ -20,17 +20,17 @@ export class CacheService implements ClientService {
   }
 
   near<T>(options?: NearCacheOptions): NearCache<T> {
-    const near = this.#ensureNear(options);
+    const near = this.#ensureNearCache(options);
     if (options !== undefined) near.resize(options);
     return near as NearCache<unknown> as NearCache<T>;
   }
 
   async onClosing(): Promise<void> {
-    this.#remote.closing();
+    this.#remote.onClosing();
     await this.#near?.close();
   }
 
-  #ensureNear(options?: NearCacheOptions): LocalNearCache<unknown> {
+  #ensureNearCache(options?: NearCacheOptions): LocalNearCache<unknown> {
     this.#near ??= new LocalNearCache(this.#connection, this.#remote, options);
     return this.#near;
   }

@@ -4,7 +4,7 @@
  * callbacks, because a node must not depend on when promises run.
  */
 
-import type { CacheAction, ControllerSettings, GiveAction, TakeMode } from '../../coherence/actions.js';
+import type { CacheAction, CacheControllerSettings, GiveAction, TakeMode } from '../../coherence/actions.js';
 import type { CacheLine, LineRecord } from '../../coherence/cache-line.js';
 import { CacheController } from '../../coherence/controller.js';
 import {
@@ -44,7 +44,7 @@ import { TakeWindow } from './take-window.js';
  */
 const CLOSE_TIMEOUT_MS = 1000;
 /** How long `close` waits for the session to end if the Raft log accepts no writes. */
-const CUT_OFF_TIMEOUT_MS = 250;
+const NO_WRITES_TIMEOUT_MS = 250;
 /** Limits of one command that relinquishes cache lines: their number, and the size of their keys and values. */
 const GIVE_LINES_MAX = 1000;
 const GIVE_BYTES_MAX = 500_000;
@@ -57,7 +57,7 @@ const CLOSE_BATCH_LINES = 2000;
 const LINE_OVERHEAD_BYTES = 64;
 
 /** Callbacks for the results of a cache's requests, and for changes to its cache lines and session. */
-export interface HostHandlers<R> {
+export interface CacheHostHandlers<R> {
   /** Called when a read has its value or a write has completed. */
   onResult(request: R, record: LineRecord, state: LineState): void;
   /** Called when a conditional write fails. `record` is the key's current value and version. */
@@ -76,7 +76,7 @@ export interface HostHandlers<R> {
   onOrphans?(group: string, orphans: RecallNotice['orphans']): void;
 }
 
-export interface HostSettings extends ControllerSettings {
+export interface CacheHostSettings extends CacheControllerSettings {
   readonly clientId: string;
   readonly cluster: string;
   /** Returns the seed addresses for the first connection. */
@@ -105,11 +105,11 @@ export class CacheHost<R> implements ClientService {
   readonly controller: CacheController<R>;
   readonly #connection: ClusterConnection;
   readonly #nodes: () => readonly string[];
-  readonly #handlers: HostHandlers<R>;
+  readonly #handlers: CacheHostHandlers<R>;
   readonly #session: Session;
   /** A node's cache always keeps a session open, because it is the backup replica of other caches. */
   readonly #isNode: boolean;
-  readonly #watches = new Map<string, RecallWatch>();
+  readonly #recallWatchByShard = new Map<string, RecallWatch>();
   readonly #takeWindows = new Map<string, TakeWindow>();
   readonly #tickTimer = new CallbackTimer(() => {
     this.withController((controller, now_ms) => controller.tick(now_ms));
@@ -123,7 +123,7 @@ export class CacheHost<R> implements ClientService {
   #isClosed = false;
   readonly #givesInFlight = new Map<CommandSpec, { readonly lines: number; readonly hasValues: boolean }>();
 
-  constructor(settings: HostSettings, env: Env, handlers: HostHandlers<R>) {
+  constructor(settings: CacheHostSettings, env: Env, handlers: CacheHostHandlers<R>) {
     const { clientId, cluster } = settings;
     // `timeout_ms` is unused: it applies only to application calls, and this connection makes none.
     const session = { clientId, ttl_ms: CACHE_SESSION_TTL_MS, follow: true, purpose: CACHE_SESSION_MARKER };
@@ -171,8 +171,8 @@ export class CacheHost<R> implements ClientService {
   }
 
   /** Returns the reason why the key's shard is currently unreachable, or undefined. */
-  obstacleTo(key: string): SendBlocker | undefined {
-    return this.links.sendBlockerFor(this.links.shards === 0 ? COORDINATION_GROUP : this.#groupOf(key));
+  sendBlockerForKey(key: string): SendBlocker | undefined {
+    return this.links.sendBlockerFor(this.links.shards === 0 ? COORDINATION_GROUP : this.#shardNameOf(key));
   }
 
   hasLease(): boolean {
@@ -202,7 +202,7 @@ export class CacheHost<R> implements ClientService {
 
   /** Subscribes to recalls and recovery requests of all shards, because a backup replica may hold no key of a shard. */
   watchAll(): void {
-    for (const group of shardGroupNames(this.links.shards)) this.#watch(group);
+    for (const group of shardGroupNames(this.links.shards)) this.#subscribeToRecalls(group);
   }
 
   /** As backup replica of the ended session `owner`, writes its records to one shard and frees its cache lines. */
@@ -213,9 +213,9 @@ export class CacheHost<R> implements ClientService {
     onWritten: (key: string, version: number) => void,
     done: () => void,
   ): void {
-    const records = [...backedUp].filter(([key]) => this.#groupOf(key) === group);
+    const records = [...backedUp].filter(([key]) => this.#shardNameOf(key) === group);
     do {
-      const batch = records.splice(0, countFitting(records));
+      const batch = records.splice(0, countLinesPerCommand(records));
       const isLast = records.length === 0;
       const encodeBodyAt = (now_ms: number) => encodeRecover(owner, isLast, batch, now_ms);
       this.#persistRecords(
@@ -236,9 +236,9 @@ export class CacheHost<R> implements ClientService {
     done: () => void,
   ): void {
     const groups = new Map<string, [key: string, record: LineRecord][]>();
-    for (const [key, record] of backedUp) getOrInsert(groups, this.#groupOf(key), () => []).push([key, record]);
+    for (const [key, record] of backedUp) getOrInsert(groups, this.#shardNameOf(key), () => []).push([key, record]);
     const sendNext = (group: string, records: [key: string, record: LineRecord][]) => {
-      const batch = records.splice(0, countFitting(records));
+      const batch = records.splice(0, countLinesPerCommand(records));
       if (batch.length === 0) {
         groups.delete(group);
         if (groups.size === 0) done();
@@ -338,7 +338,7 @@ export class CacheHost<R> implements ClientService {
   }
 
   onSessionOpened(session: number): void {
-    for (const watch of this.#watches.values()) watch.start(session);
+    for (const watch of this.#recallWatchByShard.values()) watch.start(session);
     this.#handlers.onSessionOpened?.(session);
   }
 
@@ -356,8 +356,8 @@ export class CacheHost<R> implements ClientService {
   }
 
   onSessionLost(): void {
-    for (const watch of this.#watches.values()) watch.stop();
-    this.#dropTakes();
+    for (const watch of this.#recallWatchByShard.values()) watch.stop();
+    this.#dropQueuedTakes();
     this.withController((controller, now_ms) => controller.onSessionEnded(now_ms));
     this.#handlers.onSessionEnded?.();
   }
@@ -365,24 +365,24 @@ export class CacheHost<R> implements ClientService {
   // ---- connection events
 
   onLinkDown(link: Link, _wasUp: boolean, reason: CloseReason): void {
-    for (const watch of this.#watches.values()) watch.onLinkDown(link);
+    for (const watch of this.#recallWatchByShard.values()) watch.onLinkDown(link);
     // The user or secret was removed, so no recall can arrive. Evict now, or the lease would allow hits for 2 s more.
     if (!this.#isNode && reason.error?.code === 'LOGIN_FAILED')
       this.withController((controller, now_ms) => controller.evictAll(now_ms));
   }
 
-  onPush(_link: Link, news: PushMessage): void {
-    if (news.kind === 'recalls') {
-      if (news.session === this.#session.info.id) this.#onRecalls(news.group, news);
-    } else if (news.kind === 'leaders') this.#scheduleActions();
+  onPush(_link: Link, push: PushMessage): void {
+    if (push.kind === 'recalls') {
+      if (push.session === this.#session.info.id) this.#onRecalls(push.group, push);
+    } else if (push.kind === 'leaders') this.#scheduleActions();
   }
 
   onLinksChanged(): void {
-    for (const watch of this.#watches.values()) watch.ensureSubscribed();
+    for (const watch of this.#recallWatchByShard.values()) watch.ensureSubscribed();
   }
 
   onLeaderChanged(group: string): void {
-    this.#watches.get(group)?.ensureSubscribed();
+    this.#recallWatchByShard.get(group)?.ensureSubscribed();
   }
 
   // ---- execution of the controller's actions
@@ -412,9 +412,9 @@ export class CacheHost<R> implements ClientService {
     if (this.links.shards === 0) return;
     const gives = new Map<string, GiveAction[]>();
     for (const action of this.controller.drainActions()) {
-      if (action.kind === 'give') getOrInsert(gives, this.#groupOf(action.key), () => []).push(action);
+      if (action.kind === 'give') getOrInsert(gives, this.#shardNameOf(action.key), () => []).push(action);
       else if (action.kind === 'take') {
-        const group = this.#groupOf(action.key);
+        const group = this.#shardNameOf(action.key);
         // Preserve the controller's order: a cache line must be relinquished before it is requested again.
         this.#sendGives(group, gives);
         this.#queueTake(group, action.key, action.mode, action.backup);
@@ -449,15 +449,15 @@ export class CacheHost<R> implements ClientService {
   }
 
   #queueTake(group: string, key: string, mode: TakeMode, backup: number): void {
-    this.#watch(group);
+    this.#subscribeToRecalls(group);
     const takeWindow = this.#takeWindows.get(group) ?? new TakeWindow(this.alarms);
     this.#takeWindows.set(group, takeWindow);
     takeWindow.add(() => this.#sendTake(takeWindow, group, key, mode, backup));
   }
 
   /** If a queued `line.take` ran in a later session, it would get a cache line that the controller does not expect. */
-  #dropTakes(): void {
-    for (const takeWindow of this.#takeWindows.values()) takeWindow.stop();
+  #dropQueuedTakes(): void {
+    for (const takeWindow of this.#takeWindows.values()) takeWindow.discardQueued();
     this.#takeWindows.clear();
   }
 
@@ -492,7 +492,7 @@ export class CacheHost<R> implements ClientService {
     const gives = byShard.get(group) ?? [];
     byShard.delete(group);
     while (gives.length > 0) {
-      const count = countFitting(gives.map(({ key, record }) => [key, record]));
+      const count = countLinesPerCommand(gives.map(({ key, record }) => [key, record]));
       this.#sendGiveBatch(group, gives.splice(0, count));
     }
   }
@@ -500,8 +500,8 @@ export class CacheHost<R> implements ClientService {
   /** Returns the trace of the first traced key, because a write without a backup replica waits for this flush. */
   #firstTrace(gives: readonly GiveAction[]): HopTracer | undefined {
     for (const { key } of gives) {
-      const hops = this.#handlers.traceFor?.(key);
-      if (hops !== undefined) return hops;
+      const tracer = this.#handlers.traceFor?.(key);
+      if (tracer !== undefined) return tracer;
     }
     return undefined;
   }
@@ -539,15 +539,15 @@ export class CacheHost<R> implements ClientService {
     });
   }
 
-  #groupOf(key: string): string {
+  #shardNameOf(key: string): string {
     return shardGroupName(shardOf(key, this.links.shards));
   }
 
   /** Subscribes to a shard's recalls, which name the cache lines that other caches are waiting for. */
-  #watch(group: string): void {
-    if (this.#watches.has(group)) return;
+  #subscribeToRecalls(group: string): void {
+    if (this.#recallWatchByShard.has(group)) return;
     const watch = new RecallWatch(group, this.#connection.queries, (recalls) => this.#onRecalls(group, recalls));
-    this.#watches.set(group, watch);
+    this.#recallWatchByShard.set(group, watch);
     if (this.#session.isOpen) watch.start(this.#session.info.id);
   }
 
@@ -566,7 +566,7 @@ export class CacheHost<R> implements ClientService {
     }
     const finish = () => {
       this.#session.stopRenewing();
-      this.#dropTakes();
+      this.#dropQueuedTakes();
       this.#connection.abandonAll('the cache was closed');
       // Some requests already have results, which were only deferred to the end of the loop iteration.
       for (const action of this.controller.drainActions())
@@ -583,7 +583,7 @@ export class CacheHost<R> implements ClientService {
     }
     this.#isEndingSession = true;
     this.controller.onLeaseUncertain();
-    this.closeSession(this.#session.info.id, isCutOff ? CUT_OFF_TIMEOUT_MS : CLOSE_TIMEOUT_MS, finish);
+    this.closeSession(this.#session.info.id, isCutOff ? NO_WRITES_TIMEOUT_MS : CLOSE_TIMEOUT_MS, finish);
   }
 }
 
@@ -596,7 +596,7 @@ function hasExpiry({ record }: GiveAction): boolean {
 }
 
 /** Returns how many cache lines from the start of the list fit in one command: always at least one. */
-function countFitting(lines: readonly (readonly [key: string, record: LineRecord | null])[]): number {
+function countLinesPerCommand(lines: readonly (readonly [key: string, record: LineRecord | null])[]): number {
   let bytes = 0;
   const end = lines.findIndex(([key, record], i) => {
     bytes += LINE_OVERHEAD_BYTES + Buffer.byteLength(key) + (record?.value?.length ?? 0);

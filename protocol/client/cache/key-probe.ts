@@ -18,7 +18,7 @@ export class KeyProbe {
   readonly #connection: ClusterConnection;
   readonly #read: ReadAtNode;
   /** The number of keys that each node has resolved so far, so that the likeliest owner is queried first. */
-  readonly #resolvedCounts = new Map<string, number>();
+  readonly #resolvedCountByNode = new Map<string, number>();
   readonly #failedNodes = new Set<string>();
 
   constructor(connection: ClusterConnection, read: ReadAtNode) {
@@ -44,7 +44,7 @@ export class KeyProbe {
       await forEachConcurrent(unresolved, (key) =>
         probe(key, probeOptions, READ_FLAGS.noValue | READ_FLAGS.heldOnly),
       ).catch(() => this.#failedNodes.add(node));
-      this.#resolvedCounts.set(node, (this.#resolvedCounts.get(node) ?? 0) + countBefore - unresolved.size);
+      this.#resolvedCountByNode.set(node, (this.#resolvedCountByNode.get(node) ?? 0) + countBefore - unresolved.size);
     }
     // The remaining keys have moved to another cache since the shard listed them, or their owner is unreachable.
     await forEachConcurrent(unresolved, (key) => probe(key, options, READ_FLAGS.noValue));
@@ -52,7 +52,7 @@ export class KeyProbe {
   }
 
   #candidateNodes(): string[] {
-    const resolvedBy = (node: string) => this.#resolvedCounts.get(node) ?? 0;
+    const resolvedBy = (node: string) => this.#resolvedCountByNode.get(node) ?? 0;
     return this.#connection.links.members
       .filter(({ id, connected }) => connected && !this.#failedNodes.has(id))
       .map(({ id }) => id)

@@ -22,7 +22,7 @@ import { createRejecter } from '../session/async-stack.js';
 import { abandonedQueryError } from '../session/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
-import { CacheHost, type HostHandlers } from './host.js';
+import { CacheHost, type CacheHostHandlers } from './host.js';
 import { forEachConcurrent } from './key-listing.js';
 import { CACHE_OPTIONS } from './options.js';
 import { checkKeys, type NearReads, type RemoteCache } from './remote-cache.js';
@@ -37,7 +37,7 @@ const READS_IN_FLIGHT_MAX = 512;
 /** Stored in place of a cache line's decoded value if readers cannot safely share that value. */
 const UNSHARED = Symbol('unshared');
 
-class PendingRead implements HeapTimer {
+class NearCacheRead implements HeapTimer {
   at_ms = 0;
   slot = UNSET_SLOT;
   skipsGrace = false;
@@ -52,17 +52,17 @@ class PendingRead implements HeapTimer {
   }
 }
 
-export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead> {
+export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCacheRead> {
   readonly #connection: ClusterConnection;
-  readonly #host: CacheHost<PendingRead>;
+  readonly #host: CacheHost<NearCacheRead>;
   readonly #remote: RemoteCache<T>;
-  readonly #pendingReads = new Set<PendingRead>();
+  readonly #pendingReads = new Set<NearCacheRead>();
   readonly #listeners = new Set<(key: string) => void>();
   /** The reads that `cluster.cache()` uses. Each returns a private copy of the value, not the shared frozen object. */
   readonly copyingReads: NearReads<T> = {
     get: async <V extends T = T>(key: string, options?: CallOptions) =>
-      decodeRecord(this.#host.tryHit(key)?.safe ?? (await this.#load(key, options))) as V | undefined,
-    entry: (key, options) => this.#entry(key, options, decodeRecord),
+      decodeRecord(this.#host.tryHit(key)?.safeRecord ?? (await this.#loadRecord(key, options))) as V | undefined,
+    entry: (key, options) => this.#readEntry(key, options, decodeRecord),
     getMany: (keys, options) => this.#getMany(keys, (key) => this.copyingReads.get(key, options)),
     onInvalidate: (listener) => this.onInvalidate(listener),
   };
@@ -105,7 +105,7 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
 
   async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
     if (options?.node || options?.fence !== undefined) return this.#remote.entry<V>(key, options);
-    return this.#entry<V>(key, options, (record) => deepFreeze(decodeRecord(record)));
+    return this.#readEntry<V>(key, options, (record) => deepFreeze(decodeRecord(record)));
   }
 
   set(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
@@ -184,14 +184,14 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
     return new Promise((resolve) => this.#host.close(resolve));
   }
 
-  onResult(pending: PendingRead, record: LineRecord, _state?: LineState): void {
+  onResult(pending: NearCacheRead, record: LineRecord, _state?: LineState): void {
     if (this.#removePending(pending)) pending.resolve(record);
   }
 
   /** Never called, because only writes can conflict and a near cache performs none. */
   onConflict(): void {}
 
-  onError(pending: PendingRead, error: ConcordError): void {
+  onError(pending: NearCacheRead, error: ConcordError): void {
     if (!this.#pendingReads.has(pending)) return;
     // The cache's session expired, so retry the read in the next session.
     if (error.code === 'RETRY') this.#host.read(pending.key, pending);
@@ -206,13 +206,13 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
       });
   }
 
-  async #entry<V>(
+  async #readEntry<V>(
     key: string,
     options: CallOptions | undefined,
     decode: (record: LineRecord) => unknown,
   ): Promise<CacheEntry<V> | undefined> {
     const line = this.#host.tryHit(key);
-    const record = line?.safe ?? (await this.#load(key, options));
+    const record = line?.safeRecord ?? (await this.#loadRecord(key, options));
     if (record.value === null) return undefined;
     const source = line === undefined ? 'miss' : 'hit';
     return { value: decode(record) as V, version: record.version, state: 'S', source, node: '' };
@@ -220,23 +220,23 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
 
   /** Handles a cache miss. The `await` keeps the caller in the stack trace of an error. */
   async #loadValue<V>(key: string, options: CallOptions | undefined): Promise<V | undefined> {
-    return deepFreeze(decodeRecord(await this.#load(key, options))) as V | undefined;
+    return deepFreeze(decodeRecord(await this.#loadRecord(key, options))) as V | undefined;
   }
 
-  async #load(key: string, options: CallOptions | undefined): Promise<LineRecord> {
+  async #loadRecord(key: string, options: CallOptions | undefined): Promise<LineRecord> {
     checkName('the key', key);
     const { timeout_ms, signal } = this.#connection.checkCall(CACHE_OPTIONS.get.check(options));
     if (signal?.aborted === true) throw cancelledError('the call was cancelled before it was sent');
     const fail = (error: ConcordError) => {
       if (this.#removePending(pending)) pending.reject(error);
     };
-    const pending = new PendingRead(key, () => {
+    const pending = new NearCacheRead(key, () => {
       const timeout = {
         code: 'DEADLINE',
         message: `the near cache could not load key ${key} within ${timeout_ms} ms`,
         details: {},
       } as const;
-      const { code, message, details } = this.#host.obstacleTo(key) ?? timeout;
+      const { code, message, details } = this.#host.sendBlockerForKey(key) ?? timeout;
       fail(new ConcordError(code, message, { details }));
     });
     const loaded = new Promise<unknown>((resolve) => {
@@ -255,7 +255,7 @@ export class LocalNearCache<T> implements NearCache<T>, HostHandlers<PendingRead
   }
 
   /** Removes a pending read and clears its timeout. Returns false if the read was no longer pending. */
-  #removePending(pending: PendingRead): boolean {
+  #removePending(pending: NearCacheRead): boolean {
     this.#host.alarms.clear(pending);
     return this.#pendingReads.delete(pending);
   }
@@ -272,12 +272,12 @@ function parseSizeLimits(options: NearCacheOptions | undefined) {
 
 /** Returns a cache line's value, which is decoded once and shared by all readers unless it has mutable parts. */
 function sharedValueOf(line: CacheLine): unknown {
-  if (line.decodedFrom !== line.safe) {
-    const value = deepFreeze(decodeRecord(line.safe));
+  if (line.decodedFrom !== line.safeRecord) {
+    const value = deepFreeze(decodeRecord(line.safeRecord));
     line.decoded = hasMutableParts(value) ? UNSHARED : value;
-    line.decodedFrom = line.safe;
+    line.decodedFrom = line.safeRecord;
   }
-  return line.decoded === UNSHARED ? deepFreeze(decodeRecord(line.safe)) : line.decoded;
+  return line.decoded === UNSHARED ? deepFreeze(decodeRecord(line.safeRecord)) : line.decoded;
 }
 
 function decodeRecord({ value }: LineRecord): unknown {

@@ -44,13 +44,13 @@ export class RecallWatch {
     if (
       this.#link !== undefined &&
       links.leaderLink(this.#group) === this.#link &&
-      links.epoch(this.#group) === this.#epoch
+      links.leaderEpoch(this.#group) === this.#epoch
     )
       return;
     timers.clear(this.#retryTimer);
     this.#isSubscribing = true;
     const session = this.#session;
-    const epoch = links.epoch(this.#group);
+    const epoch = links.leaderEpoch(this.#group);
     const onFailure = () => {
       this.#isSubscribing = false;
       timers.set(this.#retryTimer, SUBSCRIBE_TIMEOUT_MS / 10);

@@ -31,7 +31,7 @@ export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onI
 
 export class RemoteCache<T> implements Cache<T> {
   readonly #connection: ClusterConnection;
-  readonly #near: () => NearReads<T>;
+  readonly #nearReads: () => NearReads<T>;
   readonly #updates: UpdateBatcher;
   /** A random ID with which node caches deduplicate this client's writes. 0 before the first write. */
   #writerId = 0;
@@ -42,17 +42,17 @@ export class RemoteCache<T> implements Cache<T> {
 
   constructor(connection: ClusterConnection, near: () => NearReads<T>) {
     this.#connection = connection;
-    this.#near = near;
+    this.#nearReads = near;
     this.#updates = new UpdateBatcher(connection, (key, durability) => this.#createUpdateTarget(key, durability));
   }
 
   async get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined> {
-    if (this.#usesNearCache(options)) return this.#near().get<V>(key, options);
+    if (this.#usesNearCache(options)) return this.#nearReads().get<V>(key, options);
     return (await this.entry<V>(key, options))?.value;
   }
 
   async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
-    if (this.#usesNearCache(options)) return this.#near().entry<V>(key, options);
+    if (this.#usesNearCache(options)) return this.#nearReads().entry<V>(key, options);
     checkName('the key', key);
     return decodeEntry<V>(await this.#read(key, this.#connection.checkCall(CACHE_OPTIONS.get.check(options))));
   }
@@ -79,7 +79,7 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   async getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>> {
-    if (this.#usesNearCache(options)) return this.#near().getMany<V>(keys, options);
+    if (this.#usesNearCache(options)) return this.#nearReads().getMany<V>(keys, options);
     const values = new Map<string, V>();
     await forEachConcurrent(new Set(checkKeys(keys)), async (key) => {
       const value = await this.get<V>(key, options);
@@ -108,7 +108,7 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   onInvalidate(listener: (key: string) => void): () => void {
-    const stop = this.#near().onInvalidate(listener);
+    const stop = this.#nearReads().onInvalidate(listener);
     let isRemoved = false;
     this.#listenerCount++;
     return () => {
@@ -118,7 +118,7 @@ export class RemoteCache<T> implements Cache<T> {
     };
   }
 
-  closing(): void {
+  onClosing(): void {
     this.#updates.close();
   }
 
@@ -144,7 +144,7 @@ export class RemoteCache<T> implements Cache<T> {
       condition?.() ?? toVersionCondition(options?.ifVersion),
     ];
     try {
-      return decodeWriteResult(await this.#send(key, 'line.write', change, durability, resolved));
+      return decodeWriteResult(await this.#sendWrite(key, 'line.write', change, durability, resolved));
     } catch (error) {
       throw withDecodedValue(error);
     }
@@ -165,7 +165,7 @@ export class RemoteCache<T> implements Cache<T> {
     );
   }
 
-  #send<N extends 'line.write' | 'line.update'>(
+  #sendWrite<N extends 'line.write' | 'line.update'>(
     key: string,
     name: N,
     change: ArgumentOf<N>,
@@ -187,24 +187,24 @@ export class RemoteCache<T> implements Cache<T> {
       write: async (value, version, expire_ms, resolved) => {
         connection.checkCall(undefined);
         const write = (ttl_ms: number, remaining: ResolvedOptions) =>
-          this.#send(key, 'line.write', [value, ttl_ms, ['version', version]], durability, remaining);
+          this.#sendWrite(key, 'line.write', [value, ttl_ms, ['version', version]], durability, remaining);
         // A key that does not exist has no expiry to keep.
         if (expire_ms !== undefined || version === 0) return write(expire_ms ?? 0, resolved);
         const deadline_ms = connection.timers.now() + resolved.timeout_ms;
         try {
-          return await this.#send(key, 'line.update', [value, version], durability, resolved);
+          return await this.#sendWrite(key, 'line.update', [value, version], durability, resolved);
         } catch (error) {
           // Release 0.2.0 has no `line.update`, and its node cache rejects that operation's argument as INVALID.
           if (!isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'INVALID')) throw error;
         }
         const remaining = () => ({ ...resolved, timeout_ms: Math.max(1, deadline_ms - connection.timers.now()) });
-        return write(await this.#timeLeft(key, remaining), remaining());
+        return write(await this.#readTimeToExpiry(key, remaining), remaining());
       },
     };
   }
 
   /** Returns the time until the key expires, in ms, or 0 if it never expires. */
-  async #timeLeft(key: string, resolved: () => ResolvedOptions): Promise<number> {
+  async #readTimeToExpiry(key: string, resolved: () => ResolvedOptions): Promise<number> {
     const options = () => toCallOptions({ ...resolved(), onReceipt: undefined });
     // A read through the Raft log makes the owning cache flush, so that the shard has the key's current expiry.
     await this.#connection.runAt(this.#shardFor(key), 'line.read', [], options(), fullResponse);

@@ -12,7 +12,7 @@ const IN_FLIGHT_MAX = LIMITS.window_max / 2;
 const BACKOFF_MS = 25;
 
 export class TakeWindow {
-  readonly #alarms: TimerHeap;
+  readonly #timers: TimerHeap;
   readonly #backoffTimer = new CallbackTimer(() => this.#sendQueued());
   /** Two stacks form a FIFO queue with amortized constant time. `#outgoing` has the oldest request last. */
   #incoming: (() => void)[] = [];
@@ -20,7 +20,7 @@ export class TakeWindow {
   #inFlight = 0;
 
   constructor(alarms: TimerHeap) {
-    this.#alarms = alarms;
+    this.#timers = alarms;
   }
 
   /** Calls `send` once a slot is free. The caller must then call either `onResponse` or `releaseSlot`, once. */
@@ -32,7 +32,7 @@ export class TakeWindow {
   /** `isShardFull` is true if the shard rejected the request with WAIT_LIMIT. */
   onResponse(isShardFull: boolean): void {
     this.#inFlight--;
-    if (isShardFull && this.#backoffTimer.slot === UNSET_SLOT) this.#alarms.set(this.#backoffTimer, BACKOFF_MS);
+    if (isShardFull && this.#backoffTimer.slot === UNSET_SLOT) this.#timers.set(this.#backoffTimer, BACKOFF_MS);
     this.#sendQueued();
   }
 
@@ -42,10 +42,10 @@ export class TakeWindow {
   }
 
   /** Discards the queued requests. */
-  stop(): void {
+  discardQueued(): void {
     this.#incoming = [];
     this.#outgoing = [];
-    this.#alarms.clear(this.#backoffTimer);
+    this.#timers.clear(this.#backoffTimer);
   }
 
   #sendQueued(): void {

@@ -69,12 +69,12 @@ interface BatchResult {
 }
 
 export class UpdateBatcher {
-  readonly #connection: UpdateEnv;
+  readonly #env: UpdateEnv;
   readonly #targetOf: (key: string, durability: Durability) => UpdateTarget;
-  readonly #queues = new Map<string, UpdateQueue>();
+  readonly #queueByRoute = new Map<string, UpdateQueue>();
 
   constructor(connection: UpdateEnv, targetOf: (key: string, durability: Durability) => UpdateTarget) {
-    this.#connection = connection;
+    this.#env = connection;
     this.#targetOf = targetOf;
   }
 
@@ -83,24 +83,24 @@ export class UpdateBatcher {
     if (signal?.aborted === true) return Promise.reject(abandonedQueryError('CANCELLED', true));
     // Each route has its own queue, so that an unreachable node delays only the calls that are addressed to it.
     const route = JSON.stringify([key, durability, node, fence]);
-    let queue = this.#queues.get(route);
+    let queue = this.#queueByRoute.get(route);
     if (queue === undefined) {
-      queue = new UpdateQueue(this.#connection, key, this.#targetOf(key, durability));
-      this.#queues.set(route, queue);
-      void queue.drain(() => this.#queues.delete(route));
+      queue = new UpdateQueue(this.#env, key, this.#targetOf(key, durability));
+      this.#queueByRoute.set(route, queue);
+      void queue.drain(() => this.#queueByRoute.delete(route));
     }
     return queue.add(request);
   }
 
   /** Ends every backoff, because a closing client's timers stop. The pending calls then fail with CLOSED. */
   close(): void {
-    for (const queue of this.#queues.values()) queue.close();
+    for (const queue of this.#queueByRoute.values()) queue.close();
   }
 }
 
 /** The pending `update` calls for one key and route, oldest first. */
 class UpdateQueue {
-  readonly #connection: UpdateEnv;
+  readonly #env: UpdateEnv;
   readonly #key: string;
   readonly #target: UpdateTarget;
   readonly #calls = new Set<UpdateCall>();
@@ -109,18 +109,18 @@ class UpdateQueue {
   #deadline_ms = 0;
   #requestAbort: AbortController | undefined;
   /** The number of consecutive attempts that were rejected. */
-  #retries = 0;
+  #consecutiveRetries = 0;
   #endBackoff: (() => void) | undefined;
   #isClosed = false;
 
   constructor(connection: UpdateEnv, key: string, target: UpdateTarget) {
-    this.#connection = connection;
+    this.#env = connection;
     this.#key = key;
     this.#target = target;
   }
 
   add(request: UpdateRequest): Promise<unknown> {
-    const { timers } = this.#connection;
+    const { timers } = this.#env;
     const { timeout_ms, signal } = request.options;
     return new Promise((resolve) => {
       const withCleanup = (settle: (outcome: unknown) => void) => (outcome: unknown) => {
@@ -153,7 +153,7 @@ class UpdateQueue {
 
   /** Runs attempts until no call is left, and then calls `done` synchronously. Never rejects. */
   async drain(done: () => void): Promise<void> {
-    const { timers } = this.#connection;
+    const { timers } = this.#env;
     // Yield once, so that all calls that the application makes in the same tick join the first batch.
     await undefined;
     while (this.#calls.size > 0) {
@@ -161,8 +161,8 @@ class UpdateQueue {
       this.#beginBatch(started_ms);
       try {
         // The cache that reports a conflict has just acquired the key, so an immediate retry has the best chance.
-        const conflicting = this.#batch.size === 0 ? undefined : await this.#attempt(undefined);
-        if (conflicting !== undefined && this.#retries > 1) await this.#attempt(conflicting);
+        const conflicting = this.#batch.size === 0 ? undefined : await this.#attemptBatch(undefined);
+        if (conflicting !== undefined && this.#consecutiveRetries > 1) await this.#attemptBatch(conflicting);
       } catch (error) {
         this.#requestAbort = undefined;
         // Updates of many other keys can briefly exhaust the session's limit of pending commands.
@@ -171,7 +171,7 @@ class UpdateQueue {
       }
       this.#requestAbort = undefined;
       this.#batch = new Set();
-      if (this.#retries > 0 && this.#calls.size > 0) await this.#backOff(timers.now() - started_ms);
+      if (this.#consecutiveRetries > 0 && this.#calls.size > 0) await this.#backOff(timers.now() - started_ms);
     }
     done();
   }
@@ -183,7 +183,10 @@ class UpdateQueue {
 
   #beginBatch(now_ms: number): void {
     // A large batch always loses against a fast writer, so the batch shrinks while the conflicts continue.
-    const size = Math.max(1, Math.floor(Math.min(BATCH_CALLS_MAX, this.#calls.size) / 2 ** (this.#retries >> 1)));
+    const size = Math.max(
+      1,
+      Math.floor(Math.min(BATCH_CALLS_MAX, this.#calls.size) / 2 ** (this.#consecutiveRetries >> 1)),
+    );
     this.#deadline_ms = 0;
     let first: UpdateCall | undefined;
     for (const call of this.#calls) {
@@ -200,10 +203,10 @@ class UpdateQueue {
   }
 
   /** Applies the batch to `known`, or to a fresh read. Returns the stored value if the write had a conflict. */
-  async #attempt(known: StoredValue | undefined): Promise<StoredValue | undefined> {
+  async #attemptBatch(known: StoredValue | undefined): Promise<StoredValue | undefined> {
     if (this.#batch.size === 0) return undefined;
     const stored = known ?? (await this.#target.read(this.#requestOptions()));
-    const { value, expire_ms, results, errors } = this.#apply(stored.value);
+    const { value, expire_ms, results, errors } = this.#runUpdateFunctions(stored.value);
     // Remove the calls that contributed no result, because a failure of this write must not reject them.
     for (const call of this.#batch) if (!results.has(call)) this.#batch.delete(call);
     if (value === undefined || this.#batch.size === 0) return undefined;
@@ -215,7 +218,7 @@ class UpdateQueue {
       const { value: bytes, version } = error.details;
       return { value: Buffer.isBuffer(bytes) ? bytes : null, version: Number(version) };
     }
-    this.#retries = 0;
+    this.#consecutiveRetries = 0;
     this.#requestAbort = undefined;
     for (const [call, result] of results) call.resolve(result);
     for (const [call, error] of errors) call.reject(error);
@@ -224,19 +227,19 @@ class UpdateQueue {
 
   /** Records an attempt that had no effect. The calls of the batch stay queued for a retry. */
   #markForRetry(cause: ConcordError): void {
-    this.#retries++;
+    this.#consecutiveRetries++;
     for (const call of this.#batch) {
       call.isWriting = false;
       call.retryCause = cause;
     }
   }
 
-  #apply(stored: Buffer | null): BatchResult {
+  #runUpdateFunctions(stored: Buffer | null): BatchResult {
     const applied: BatchResult = { value: undefined, expire_ms: undefined, results: new Map(), errors: new Map() };
     let bytes = 0;
     for (const call of this.#batch) {
       if (bytes > BATCH_BYTES_MAX) break;
-      if (this.#connection.timers.now() >= call.deadline_ms) {
+      if (this.#env.timers.now() >= call.deadline_ms) {
         call.reject(this.#timeoutError(call));
         continue;
       }
@@ -278,14 +281,14 @@ class UpdateQueue {
     // An AbortController is expensive, and a single call without a signal cannot end before its request.
     this.#requestAbort = calls.length > 1 || options.signal !== undefined ? new AbortController() : undefined;
     this.#deadline_ms = Math.max(...calls.map(({ deadline_ms }) => deadline_ms));
-    const timeout_ms = Math.max(1, this.#deadline_ms - this.#connection.timers.now());
+    const timeout_ms = Math.max(1, this.#deadline_ms - this.#env.timers.now());
     return { ...options, timeout_ms, signal: this.#requestAbort?.signal, onReceipt };
   }
 
   #backOff(attempt_ms: number): Promise<void> | undefined {
     if (this.#isClosed) return undefined;
-    const { timers, random } = this.#connection;
-    const span_ms = Math.min(attempt_ms * Math.min(this.#retries, BACKOFF_FACTOR_MAX), BACKOFF_MS_MAX);
+    const { timers, random } = this.#env;
+    const span_ms = Math.min(attempt_ms * Math.min(this.#consecutiveRetries, BACKOFF_FACTOR_MAX), BACKOFF_MS_MAX);
     return new Promise((resolve) => {
       this.#endBackoff = resolve;
       timers.set(new CallbackTimer(resolve), (span_ms * random.uint32()) / 2 ** 32);

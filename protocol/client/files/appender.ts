@@ -9,7 +9,7 @@ import { abortableSleep, type ChunkClient, type ChunkOptions } from './chunk-cli
 import { CHUNK_BYTES, readFirstChunk } from './chunks.js';
 import { ConcurrencyLimiter } from './concurrency-limiter.js';
 import { fetchChunk, fetchChunkHashes, fetchChunks } from './download.js';
-import { type FileCatalog, type FileRow, type FileWrite, REPLICATE_ATTEMPTS_MAX } from './file-catalog.js';
+import { type CatalogFileRow, type FileCatalog, type FileWrite, REPLICATE_ATTEMPTS_MAX } from './file-catalog.js';
 import { ResumableSha256 } from './resumable-sha256.js';
 import type { StoredFile } from './types.js';
 import { createResumableHasher, type FileHasher, FileUpload } from './upload.js';
@@ -34,14 +34,14 @@ interface ConflictedAppend {
 
 export class FileAppender {
   readonly #connection: ClusterConnection;
-  readonly #nodes: () => ChunkClient;
+  readonly #chunkClient: () => ChunkClient;
   readonly #catalog: FileCatalog;
   /** One limiter per path, so that this client's appends to the same file run one at a time. */
-  readonly #limiters = new Map<string, ConcurrencyLimiter>();
+  readonly #limiterByPath = new Map<string, ConcurrencyLimiter>();
 
   constructor(connection: ClusterConnection, nodes: () => ChunkClient, catalog: FileCatalog) {
     this.#connection = connection;
-    this.#nodes = nodes;
+    this.#chunkClient = nodes;
     this.#catalog = catalog;
   }
 
@@ -53,12 +53,12 @@ export class FileAppender {
   }
 
   async #runExclusive<T>({ path, resolved }: FileWrite, work: () => Promise<T>): Promise<T> {
-    const limiter = this.#limiters.get(path) ?? new ConcurrencyLimiter(1);
-    this.#limiters.set(path, limiter);
+    const limiter = this.#limiterByPath.get(path) ?? new ConcurrencyLimiter(1);
+    this.#limiterByPath.set(path, limiter);
     try {
       return await limiter.run(work, resolved.signal);
     } finally {
-      if (limiter.isIdle) this.#limiters.delete(path);
+      if (limiter.isIdle) this.#limiterByPath.delete(path);
     }
   }
 
@@ -68,7 +68,7 @@ export class FileAppender {
     const backOff = this.#createBackoff(resolved);
     let restages = 0;
     for (let minVersion = 0; ; await backOff()) {
-      const appended = await this.#nodes().append(path, data, minVersion, copies, resolved);
+      const appended = await this.#chunkClient().append(path, data, minVersion, copies, resolved);
       if (appended === null) return null;
       const [version, root, size, sha256, state, ...fileCopies] = appended;
       if (minVersion === 0) options.onProgress?.({ bytes: data.length, total });
@@ -101,7 +101,7 @@ export class FileAppender {
     const backOff = this.#createBackoff(resolved);
     const deadline_ms = timers.now() + resolved.timeout_ms;
     for (let last = conflict; ; await backOff()) {
-      const next = await this.#uploadAndCommit(write, this.#readBack(last, resolved), () => {});
+      const next = await this.#uploadAndCommit(write, this.#readUploadedBytes(last, resolved), () => {});
       if ('path' in next) return next;
       if (timers.now() > deadline_ms) throw next.error;
       last = next;
@@ -116,10 +116,12 @@ export class FileAppender {
     const { path, resolved, options } = write;
     const row = await this.#catalog.find(path, 0, options);
     const [version = 0] = row ?? [];
-    const { hashes, tail, hasher } = await this.#readBase(row, resolved);
+    const { hashes, tail, hasher } = await this.#readAppendBase(row, resolved);
     // The upload starts with the file's existing tail, which does not count as progress.
     const onSent = (bytes: number) => onProgress(Math.max(0, bytes - tail.length));
-    const staged = await new FileUpload(this.#nodes(), resolved, hasher, hashes, onSent).send(prepend(tail, pieces));
+    const staged = await new FileUpload(this.#chunkClient(), resolved, hasher, hashes, onSent).send(
+      prepend(tail, pieces),
+    );
     try {
       return await this.#catalog.commit(write, staged, version);
     } catch (error) {
@@ -131,11 +133,11 @@ export class FileAppender {
   #createBackoff({ signal }: ChunkOptions): () => Promise<void> {
     const { timers, random } = this.#connection;
     const backoff = new Backoff(random, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
-    return () => abortableSleep(timers, backoff.next(), signal);
+    return () => abortableSleep(timers, backoff.nextDelayMs(), signal);
   }
 
-  async #readBase(row: FileRow | undefined, resolved: ChunkOptions): Promise<AppendBase> {
-    const nodes = this.#nodes();
+  async #readAppendBase(row: CatalogFileRow | undefined, resolved: ChunkOptions): Promise<AppendBase> {
+    const nodes = this.#chunkClient();
     const all = row === undefined ? [] : await fetchChunkHashes(nodes, row, resolved);
     const [, , size = 0, , state = null] = row ?? [];
     const hashes = all.slice(0, Math.floor(size / CHUNK_BYTES));
@@ -149,9 +151,9 @@ export class FileAppender {
     return { hashes, tail, hasher };
   }
 
-  async *#readBack({ hashes, offset }: ConflictedAppend, resolved: ChunkOptions): AsyncGenerator<Buffer> {
+  async *#readUploadedBytes({ hashes, offset }: ConflictedAppend, resolved: ChunkOptions): AsyncGenerator<Buffer> {
     let skipBytes = offset;
-    for await (const { bytes } of fetchChunks(this.#nodes(), hashes, resolved)) {
+    for await (const { bytes } of fetchChunks(this.#chunkClient(), hashes, resolved)) {
       yield bytes.subarray(skipBytes);
       skipBytes = 0;
     }

@@ -87,13 +87,13 @@ export class ChunkClient {
         )
           throw error;
       }
-      await abortableSleep(this.#queries.timers, backoff.next(), signal);
+      await abortableSleep(this.#queries.timers, backoff.nextDelayMs(), signal);
     }
   }
 
   /** @throws ConcordError UNREACHABLE, CANCELLED */
   async waitForAnyNode(options: ChunkOptions): Promise<void> {
-    await this.#request({ ...options, node: '' }, IDEMPOTENT, (correlation) => ({
+    await this.#request({ ...options, node: '' }, IDEMPOTENT_QUERY, (correlation) => ({
       kind: 'chunks_have',
       correlation,
       hashes: [],
@@ -113,7 +113,7 @@ export class ChunkClient {
         if (needed === 0 || pending < needed) resolve(needed === 0);
       };
       for (const { node } of connected)
-        this.#queryChunks(node, [hash], { timeout_ms: PROBE_TIMEOUT_MS, signal, node }).then(
+        this.#queryHasChunks(node, [hash], { timeout_ms: PROBE_TIMEOUT_MS, signal, node }).then(
           ([, [has = false]]) => onResponse(has),
           () => onResponse(false),
         );
@@ -123,7 +123,7 @@ export class ChunkClient {
   /** Has the nodes retain the chunks in `hashes`, including any added later, until the returned function is called. */
   retain(hashes: readonly Buffer[], signal: AbortSignal): () => void {
     const touchTimer = new CallbackTimer(() => {
-      void this.#touch(hashes, signal);
+      void this.#renewRetention(hashes, signal);
       this.#queries.timers.set(touchTimer, TOUCH_INTERVAL_MS);
     });
     this.#queries.timers.set(touchTimer, TOUCH_INTERVAL_MS);
@@ -144,18 +144,18 @@ export class ChunkClient {
     );
   }
 
-  async #touch(hashes: readonly Buffer[], signal: AbortSignal): Promise<void> {
+  async #renewRetention(hashes: readonly Buffer[], signal: AbortSignal): Promise<void> {
     const { value: batchSize } = FILE_SERVICE.limits.hashes_per_message_max;
     for (const { node } of this.#queries.links.all.filter(({ isUp }) => isUp))
       for (let i = 0; i < hashes.length; i += batchSize)
-        await this.#queryChunks(node, hashes.slice(i, i + batchSize), {
+        await this.#queryHasChunks(node, hashes.slice(i, i + batchSize), {
           timeout_ms: TRANSFER_TIMEOUT_MS_MIN,
           signal,
           node,
         }).catch(() => {});
   }
 
-  #queryChunks(
+  #queryHasChunks(
     node: string,
     hashes: readonly Buffer[],
     options: ChunkOptions,
@@ -165,7 +165,7 @@ export class ChunkClient {
 
   /** Stores a chunk on `node`, which copies it to a second node. @throws ConcordError, UNREACHABLE on disconnect */
   async write(node: string, hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
-    await this.#requestAt(node, forTransfer(options), (correlation) => ({
+    await this.#requestAt(node, withTransferTimeout(options), (correlation) => ({
       kind: 'chunk_write',
       correlation,
       hash,
@@ -178,7 +178,7 @@ export class ChunkClient {
   read(hash: Buffer, options: ChunkOptions): Promise<CallResponse> {
     const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunk_read', correlation, deadline_ms, hash, fetch: true }) as const;
-    const send = () => this.#request(forTransfer(options), IDEMPOTENT, message);
+    const send = () => this.#request(withTransferTimeout(options), IDEMPOTENT_QUERY, message);
     return this.withRetry(options, () => this.#readLimiter.run(send, options.signal));
   }
 
@@ -186,7 +186,9 @@ export class ChunkClient {
   async replicate(root: Buffer, size: number, wanted: 'quorum' | 'all', options: ChunkOptions): Promise<FileCopies> {
     const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunks_spread', correlation, deadline_ms, root, size, wanted }) as const;
-    const { value } = await this.withRetry(options, () => this.#request(forTransfer(options), IDEMPOTENT, message));
+    const { value } = await this.withRetry(options, () =>
+      this.#request(withTransferTimeout(options), IDEMPOTENT_QUERY, message),
+    );
     return value as FileCopies;
   }
 
@@ -207,8 +209,8 @@ export class ChunkClient {
       ({ kind: 'file_append', correlation, deadline_ms, path, data, least, wanted }) as const;
     const send = () => {
       const { node = '' } =
-        this.#queries.links.get(options.node) ?? this.#queries.links.leaderLink(COORDINATION_GROUP) ?? {};
-      return this.#request({ ...forTransfer(options), node }, IDEMPOTENT, message);
+        this.#queries.links.connectedLink(options.node) ?? this.#queries.links.leaderLink(COORDINATION_GROUP) ?? {};
+      return this.#request({ ...withTransferTimeout(options), node }, IDEMPOTENT_QUERY, message);
     };
     try {
       return (await this.withRetry(options, send)).value as StagedAppend | null;
@@ -244,7 +246,7 @@ export class ChunkClient {
 }
 
 /** Resolves after `ms`, or as soon as `signal` is aborted. */
-export function abortableSleep(alarms: TimerHeap, ms: number, signal: AbortSignal | undefined): Promise<void> {
+export function abortableSleep(timers: TimerHeap, ms: number, signal: AbortSignal | undefined): Promise<void> {
   if (signal?.aborted === true) return Promise.resolve();
   return new Promise((resolve) => {
     const end = () => {
@@ -252,14 +254,14 @@ export function abortableSleep(alarms: TimerHeap, ms: number, signal: AbortSigna
       timer.cancel();
       resolve();
     };
-    const timer = alarms.setStrict(ms, end);
+    const timer = timers.setStrict(ms, end);
     const unlisten = onAbort(signal, end);
   });
 }
 
 /** The kind of a request that is safe to retry on one node after another. */
-const IDEMPOTENT = { hasEffect: false, responseKind: 'answer', group: '' } as const;
+const IDEMPOTENT_QUERY = { hasEffect: false, responseKind: 'answer', group: '' } as const;
 
-function forTransfer(options: ChunkOptions): ChunkOptions {
+function withTransferTimeout(options: ChunkOptions): ChunkOptions {
   return { ...options, timeout_ms: Math.max(options.timeout_ms, TRANSFER_TIMEOUT_MS_MIN) };
 }

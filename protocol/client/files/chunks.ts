@@ -21,7 +21,7 @@ export function hashChunk(bytes: Buffer): Buffer {
 }
 
 /** A file's root hash is that of its only chunk, or that of its index: an extra chunk that lists all chunk hashes. */
-export function computeRoot(hashes: readonly Buffer[]): { readonly root: Buffer; readonly index: Buffer | null } {
+export function computeRootHash(hashes: readonly Buffer[]): { readonly root: Buffer; readonly index: Buffer | null } {
   const [only = hashChunk(Buffer.alloc(0))] = hashes;
   if (hashes.length < 2) return { root: only, index: null };
   const index = Buffer.concat(hashes);

@@ -4,7 +4,7 @@ import { ConcordError } from '../../errors.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import type { ChunkClient, ChunkOptions } from './chunk-client.js';
 import { CHUNK_BYTES, hashChunk, parseIndex } from './chunks.js';
-import type { FileRow } from './file-catalog.js';
+import type { CatalogFileRow } from './file-catalog.js';
 import type { FileInfo, FileStream } from './types.js';
 
 export interface FetchedChunk {
@@ -20,7 +20,7 @@ export async function fetchChunk(nodes: ChunkClient, hash: Buffer, options: Chun
 
 export async function fetchChunkHashes(
   nodes: ChunkClient,
-  [, root, size]: FileRow,
+  [, root, size]: CatalogFileRow,
   options: ChunkOptions,
 ): Promise<readonly Buffer[]> {
   if (size === 0) return [];

@@ -10,15 +10,15 @@ import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import type { ChunkClient, FileCopies } from './chunk-client.js';
 import type { StoredFile, TransferOptions } from './types.js';
-import type { StagedFile } from './upload.js';
+import type { UploadedFile } from './upload.js';
 
 const { operations } = FILE_SERVICE;
 
 /** Maximum attempts to replicate a file's chunks if the commit rejects the copies as too old or too few. */
 export const REPLICATE_ATTEMPTS_MAX = 5;
 
-export type FileRow = NonNullable<FieldValue<(typeof operations)['file.find']['result']>>;
-export type FileDescription = FieldValue<typeof FILE_DESCRIPTION>;
+export type CatalogFileRow = NonNullable<FieldValue<(typeof operations)['file.find']['result']>>;
+export type FileTypeAndMetadata = FieldValue<typeof FILE_DESCRIPTION>;
 
 export interface FileWrite {
   readonly path: string;
@@ -28,21 +28,21 @@ export interface FileWrite {
   /** The size of the source in bytes, or null if it is unknown. */
   readonly total: number | null;
   /** The content type and metadata, or undefined if the caller set neither. */
-  readonly description?: FileDescription | undefined;
+  readonly description?: FileTypeAndMetadata | undefined;
 }
 
 export class FileCatalog {
   readonly #connection: ClusterConnection;
-  readonly #nodes: () => ChunkClient;
+  readonly #chunkClient: () => ChunkClient;
   /** True once the cluster has responded to a file query, which proves that its release supports files. */
   isSupported = false;
 
   constructor(connection: ClusterConnection, nodes: () => ChunkClient) {
     this.#connection = connection;
-    this.#nodes = nodes;
+    this.#chunkClient = nodes;
   }
 
-  async find(path: string, version: number, options: CallOptions): Promise<FileRow | undefined> {
+  async find(path: string, version: number, options: CallOptions): Promise<CatalogFileRow | undefined> {
     const row = await this.#connection.readAt(
       COORDINATION_DESTINATION,
       'file.find',
@@ -59,7 +59,7 @@ export class FileCatalog {
     path: string,
     version: number,
     options: CallOptions,
-  ): Promise<readonly [FileRow, FileDescription] | undefined> {
+  ): Promise<readonly [CatalogFileRow, FileTypeAndMetadata] | undefined> {
     const { result } = operations['file.look'];
     try {
       const found = await this.#connection.readAt(
@@ -81,12 +81,15 @@ export class FileCatalog {
   /** Replicates the chunks to enough nodes, and then creates the file version. @throws ConcordError CONFLICT */
   async commit(
     write: FileWrite,
-    staged: Omit<StagedFile, 'hashes'>,
+    staged: Omit<UploadedFile, 'hashes'>,
     ifVersion: number | undefined,
   ): Promise<StoredFile> {
     for (let attempt = 1; ; attempt++) {
       const { copies, resolved } = write;
-      const fileCopies = await this.#nodes().replicate(staged.root, staged.size, copies, { ...resolved, node: '' });
+      const fileCopies = await this.#chunkClient().replicate(staged.root, staged.size, copies, {
+        ...resolved,
+        node: '',
+      });
       try {
         return await this.put(write, staged, fileCopies, ifVersion);
       } catch (error) {
@@ -99,7 +102,7 @@ export class FileCatalog {
   /** @throws ConcordError CONFLICT, RESTAGE */
   async put(
     { path, options, description }: FileWrite,
-    { root, size, sha256, state }: Omit<StagedFile, 'hashes'>,
+    { root, size, sha256, state }: Omit<UploadedFile, 'hashes'>,
     [nodes, staged_at]: FileCopies,
     ifVersion: number | undefined,
   ): Promise<StoredFile> {

@@ -26,7 +26,13 @@ import { FileAppender } from './appender.js';
 import { ChunkClient } from './chunk-client.js';
 import { openSource } from './chunks.js';
 import { ChunkStream, fetchChunkHashes, fetchChunks } from './download.js';
-import { decodeFileVersion, FileCatalog, type FileDescription, type FileRow, type FileWrite } from './file-catalog.js';
+import {
+  type CatalogFileRow,
+  decodeFileVersion,
+  FileCatalog,
+  type FileTypeAndMetadata,
+  type FileWrite,
+} from './file-catalog.js';
 import { FILE_OPTIONS } from './options.js';
 import type {
   AppendOptions,
@@ -103,7 +109,7 @@ export class RemoteFiles implements Files, ClientService {
 
   get(path: string, rawOptions?: TransferOptions & { readonly version?: number }): FileStream {
     const options = checkOptions(FILE_OPTIONS.get.check(rawOptions));
-    const resolved = this.#check(path, options);
+    const resolved = this.#checkPathAndOptions(path, options);
     const version = checkVersion(options.version ?? 0);
     const { onProgress } = options;
     return new ChunkStream(async (signal) => {
@@ -124,7 +130,7 @@ export class RemoteFiles implements Files, ClientService {
 
   async stat(path: string, rawOptions?: CallOptions & { readonly version?: number }): Promise<FileInfo | undefined> {
     const options = checkOptions(FILE_OPTIONS.stat.check(rawOptions));
-    this.#check(path, options);
+    this.#checkPathAndOptions(path, options);
     const found = await this.#catalog.findWithDescription(path, checkVersion(options.version ?? 0), options);
     return found && toFileInfo(path, ...found);
   }
@@ -159,19 +165,19 @@ export class RemoteFiles implements Files, ClientService {
 
   async remove(path: string, rawOptions?: CallOptions & { readonly ifVersion?: number }): Promise<number> {
     const options = checkOptions(FILE_OPTIONS.remove.check(rawOptions));
-    this.#check(path, options);
+    this.#checkPathAndOptions(path, options);
     return this.#runCommand('file.remove', [path, toVersionCondition(options.ifVersion)], options);
   }
 
   async move(from: string, to: string, rawOptions?: CallOptions & { readonly ifVersion?: number }): Promise<number> {
     const options = checkOptions(FILE_OPTIONS.move.check(rawOptions));
-    this.#check(from, options);
-    this.#check(to, options);
+    this.#checkPathAndOptions(from, options);
+    this.#checkPathAndOptions(to, options);
     return this.#runCommand('file.move', [from, to, toVersionCondition(options.ifVersion)], options);
   }
 
   async versions(path: string, options?: CallOptions): Promise<readonly FileVersion[]> {
-    this.#check(path, FILE_OPTIONS.versions.check(options));
+    this.#checkPathAndOptions(path, FILE_OPTIONS.versions.check(options));
     return this.#connection.readAt(COORDINATION_DESTINATION, 'file.versions', [path], options, ({ value }) =>
       operations['file.versions'].result
         .check(value)
@@ -180,7 +186,7 @@ export class RemoteFiles implements Files, ClientService {
   }
 
   async revert(path: string, version: number, options: CallOptions = {}): Promise<FileState> {
-    this.#check(path, FILE_OPTIONS.revert.check(options));
+    this.#checkPathAndOptions(path, FILE_OPTIONS.revert.check(options));
     const newVersion = await this.#runCommand('file.revert', [path, checkVersion(version)], options);
     const row = await this.#catalog.find(path, newVersion, options);
     if (row === undefined) throw noSuchFileError(path, newVersion);
@@ -207,7 +213,7 @@ export class RemoteFiles implements Files, ClientService {
     return this.#cachedChunkClient;
   }
 
-  #check(path: string, options: CallOptions | undefined): ResolvedOptions {
+  #checkPathAndOptions(path: string, options: CallOptions | undefined): ResolvedOptions {
     if (typeof path !== 'string') throwInvalid(`the file path must be a string, got ${describeValue(path)}`);
     const problem = findPathProblem(path);
     if (problem !== undefined) throw new ConcordError('BAD_PATH', `${describeValue(path)} ${problem}`);
@@ -220,7 +226,7 @@ export class RemoteFiles implements Files, ClientService {
       throwInvalid(`\`copies\` must be "quorum" or "all", got ${describeValue(copies)}`);
     toVersionCondition(options.ifVersion);
     const description = mergeDescription(options);
-    return { path, copies, options, resolved: this.#check(path, options), total, description };
+    return { path, copies, options, resolved: this.#checkPathAndOptions(path, options), total, description };
   }
 
   #runCommand<N extends 'file.remove' | 'file.move' | 'file.revert'>(
@@ -245,11 +251,11 @@ async function* withProgress<T extends { readonly bytes: Buffer }>(
   }
 }
 
-function toFileState(path: string, [version, , size, sha256, , age_ms, on, missingNodes]: FileRow): FileState {
+function toFileState(path: string, [version, , size, sha256, , age_ms, on, missingNodes]: CatalogFileRow): FileState {
   return { path, version, size, sha256: sha256.toString('hex'), on, missing: missingNodes, age_ms };
 }
 
-function toFileInfo(path: string, row: FileRow, [contentType, metadata]: FileDescription): FileInfo {
+function toFileInfo(path: string, row: CatalogFileRow, [contentType, metadata]: FileTypeAndMetadata): FileInfo {
   return { ...toFileState(path, row), contentType, metadata: Object.fromEntries(metadata) };
 }
 
@@ -259,12 +265,12 @@ function toFileInfo(path: string, row: FileRow, [contentType, metadata]: FileDes
  */
 function mergeDescription(
   { contentType, metadata }: PutOptions,
-  [previousType, previousEntries]: FileDescription = ['', []],
-): FileDescription | undefined {
+  [previousType, previousEntries]: FileTypeAndMetadata = ['', []],
+): FileTypeAndMetadata | undefined {
   if ((contentType ?? metadata ?? undefined) === undefined) return undefined;
   const entries = metadataEntries(metadata ?? {});
   const description = [contentType ?? previousType, (metadata ?? undefined) === undefined ? previousEntries : entries];
-  checkLengths(contentType, entries);
+  checkDescriptionLengths(contentType, entries);
   try {
     return FILE_DESCRIPTION.check(description);
   } catch (error) {
@@ -285,7 +291,7 @@ function metadataEntries(metadata: unknown): [string, unknown][] {
 }
 
 /** Throws TOO_BIG for an overlong string. `FILE_DESCRIPTION` must report it as INVALID, for committed log entries. */
-function checkLengths(contentType: unknown, entries: readonly [string, unknown][]): void {
+function checkDescriptionLengths(contentType: unknown, entries: readonly [string, unknown][]): void {
   const check = (label: string, text: unknown, max: number) => {
     if (typeof text === 'string' && text.length > max)
       throw new ConcordError('TOO_BIG', `${label} has ${text.length} characters; the maximum is ${max}`);

@@ -29,15 +29,15 @@ const ROUND_CONSTANTS = Int32Array.from(
 
 export class ResumableSha256 {
   readonly #state = new Int32Array(STATE_WORDS);
-  readonly #schedule = new Int32Array(ROUND_CONSTANTS.length);
+  readonly #messageSchedule = new Int32Array(ROUND_CONSTANTS.length);
   /** The number of bytes that the state covers. `#tail` holds the input after them, which is less than one block. */
-  #length: number;
+  #hashedBytes: number;
   #tail: Buffer = Buffer.alloc(0);
 
   /** Resumes from a saved `state` that covers the first `length` bytes of the input. */
   constructor(state: Buffer = INITIAL_STATE, length = 0) {
     for (let i = 0; i < STATE_WORDS; i++) this.#state[i] = state.readInt32BE(4 * i);
-    this.#length = length;
+    this.#hashedBytes = length;
   }
 
   /** The hash state after the last full block, in the format for saving. */
@@ -48,7 +48,7 @@ export class ResumableSha256 {
   }
 
   copy(): ResumableSha256 {
-    const copy = new ResumableSha256(this.state, this.#length);
+    const copy = new ResumableSha256(this.state, this.#hashedBytes);
     copy.#tail = this.#tail;
     return copy;
   }
@@ -57,15 +57,15 @@ export class ResumableSha256 {
     const input = this.#tail.length === 0 ? bytes : Buffer.concat([this.#tail, bytes]);
     let offset = 0;
     for (; offset + BLOCK_BYTES <= input.length; offset += BLOCK_BYTES) this.#compressBlock(input, offset);
-    this.#length += offset;
+    this.#hashedBytes += offset;
     this.#tail = Buffer.from(input.subarray(offset));
   }
 
   /** Returns the hash of all bytes so far. More bytes can be added afterwards. */
   digest(): Buffer {
-    const final = new ResumableSha256(this.state, this.#length);
+    const final = new ResumableSha256(this.state, this.#hashedBytes);
     const tail = this.#tail;
-    const length = this.#length + tail.length;
+    const length = this.#hashedBytes + tail.length;
     // SHA-256 padding: a 1 bit, then zeros, and the input length in bits at the end of the last block.
     const padded = Buffer.alloc(Math.ceil((tail.length + 9) / BLOCK_BYTES) * BLOCK_BYTES);
     tail.copy(padded);
@@ -76,7 +76,7 @@ export class ResumableSha256 {
   }
 
   #compressBlock(bytes: Buffer, offset: number): void {
-    const w = this.#schedule;
+    const w = this.#messageSchedule;
     const state = this.#state;
     for (let i = 0; i < 16; i++) {
       const from = offset + 4 * i;

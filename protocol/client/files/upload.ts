@@ -4,7 +4,7 @@ import { ConcordError, type ErrorCode } from '../../errors.js';
 import { FILE_SERVICE } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import type { ChunkClient, ChunkOptions } from './chunk-client.js';
-import { CHUNK_BYTES, computeRoot, hashChunk, splitIntoChunks, untilAborted } from './chunks.js';
+import { CHUNK_BYTES, computeRootHash, hashChunk, splitIntoChunks, untilAborted } from './chunks.js';
 import { ResumableSha256 } from './resumable-sha256.js';
 
 const CHUNKS_IN_FLIGHT_MAX = 8;
@@ -47,7 +47,7 @@ export function createResumableHasher(hash = new ResumableSha256()): FileHasher 
 }
 
 /** A file whose chunks are on the nodes, but which is not committed under a path yet. */
-export interface StagedFile {
+export interface UploadedFile {
   readonly root: Buffer;
   readonly hashes: readonly Buffer[];
   readonly size: number;
@@ -57,7 +57,7 @@ export interface StagedFile {
 }
 
 export class FileUpload {
-  readonly #nodes: ChunkClient;
+  readonly #chunkClient: ChunkClient;
   readonly #options: ChunkOptions;
   readonly #hasher: FileHasher;
   readonly #hashes: Buffer[];
@@ -74,7 +74,7 @@ export class FileUpload {
     existingHashes: readonly Buffer[],
     onProgress: (bytes: number) => void,
   ) {
-    this.#nodes = nodes;
+    this.#chunkClient = nodes;
     this.#options = options;
     this.#hasher = hasher;
     this.#hashes = [...existingHashes];
@@ -82,7 +82,7 @@ export class FileUpload {
   }
 
   /** @throws ConcordError, or the error of the source */
-  async send(pieces: AsyncIterable<unknown>): Promise<StagedFile> {
+  async send(pieces: AsyncIterable<unknown>): Promise<UploadedFile> {
     const { signal } = this.#options;
     const inFlight = new Set<Promise<void>>();
     const failures: unknown[] = [];
@@ -101,7 +101,7 @@ export class FileUpload {
     const cancel = () => fail(cancelledError('the upload was cancelled before the file was stored'));
     const unlisten = onAbort(signal, cancel);
     if (signal?.aborted === true) cancel();
-    const release = this.#nodes.retain(this.#hashes, this.#abortController.signal);
+    const release = this.#chunkClient.retain(this.#hashes, this.#abortController.signal);
     let size = this.#hashes.length * CHUNK_BYTES;
     try {
       for await (const chunk of splitIntoChunks(untilAborted(this.#abortController.signal, pieces))) {
@@ -115,7 +115,7 @@ export class FileUpload {
           this.#onProgress(this.#bytesSent);
         });
       }
-      const { root, index } = computeRoot(this.#hashes);
+      const { root, index } = computeRootHash(this.#hashes);
       // The chunk index is not file content, so it does not count as progress.
       if (index !== null) await send(root, index, () => {});
       await Promise.all(inFlight);
@@ -141,12 +141,12 @@ export class FileUpload {
 
   async #storeWithRetry(hash: Buffer, data: Buffer): Promise<void> {
     const options = { ...this.#options, signal: this.#abortController.signal };
-    await this.#nodes.withRetry(options, () => this.#storeChunk(hash, data, options));
+    await this.#chunkClient.withRetry(options, () => this.#storeOnTwoNodes(hash, data, options));
   }
 
   /** Stores a chunk on any two nodes. */
-  async #storeChunk(hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
-    const nodes = this.#nodes;
+  async #storeOnTwoNodes(hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
+    const nodes = this.#chunkClient;
     for (let skipProbe = data.length < PROBE_BYTES_MIN; ; skipProbe = false) {
       if (!skipProbe && (await nodes.isReplicated(hash, options.signal))) return;
       const node = nodes.pickNode(options.node, this.#rejectionsByNode);

@@ -51,7 +51,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
   interface Renewal {
     session: KeepaliveSession;
     /** Consecutive keepalives without a response. */
-    missedResponses: number;
+    consecutiveMisses: number;
     /** The route of the last successful keepalive, or initially the first route. */
     bestRoute: KeepaliveRoute | undefined;
     timer: Timer | undefined;
@@ -71,7 +71,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
   /** Sends a keepalive to the most likely leader, or to all members if the previous keepalive got no response. */
   function sendKeepalives(renewal: Renewal): void {
     const { bestRoute, session } = renewal;
-    const routes = renewal.missedResponses++ === 0 && bestRoute !== undefined ? [bestRoute] : session.ways;
+    const routes = renewal.consecutiveMisses++ === 0 && bestRoute !== undefined ? [bestRoute] : session.ways;
     for (const route of routes) sendKeepalive(renewal, route);
   }
 
@@ -103,7 +103,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
           if (!received.subarray(0, end).equals(yes)) continue;
           const sent_us = BigInt(Math.floor(sent_ms * 1000));
           if (sent_us > Atomics.load(renewed, 1)) Atomics.store(renewed, 1, sent_us);
-          renewal.missedResponses = 0;
+          renewal.consecutiveMisses = 0;
           renewal.bestRoute = route;
           socket.destroy();
           return;
@@ -122,7 +122,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
     renewals.get(clientNumber)?.timer?.cancel();
     renewals.delete(clientNumber);
     if (session === null) return;
-    const renewal: Renewal = { session, missedResponses: 0, bestRoute: session.ways[0], timer: undefined };
+    const renewal: Renewal = { session, consecutiveMisses: 0, bestRoute: session.ways[0], timer: undefined };
     renewals.set(clientNumber, renewal);
     checkRenewal(renewal);
   };

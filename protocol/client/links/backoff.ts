@@ -16,7 +16,7 @@ export class Backoff {
   }
 
   /** Returns the next delay, in ms. */
-  next(): number {
+  nextDelayMs(): number {
     const ceiling_ms = this.#ceiling_ms;
     this.#ceiling_ms = Math.min(ceiling_ms * 2, this.#max_ms);
     return ceiling_ms * (0.5 + this.#random.uint32() / 2 ** 33);

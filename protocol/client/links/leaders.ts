@@ -11,16 +11,16 @@ interface KnownLeader {
 }
 
 export class LeaderTable {
-  readonly #groups = new Map<string, KnownLeader>();
+  readonly #leaderByGroup = new Map<string, KnownLeader>();
 
   /** Returns the node id of the Raft group's leader, or '' if none is known. */
   leaderOf(group: string): string {
-    return this.#groups.get(group)?.node ?? '';
+    return this.#leaderByGroup.get(group)?.node ?? '';
   }
 
   /** Returns a counter that changes when another node becomes leader, or the same node is elected in a later term. */
   epoch(group: string): number {
-    return this.#groups.get(group)?.epoch ?? 0;
+    return this.#leaderByGroup.get(group)?.epoch ?? 0;
   }
 
   /**
@@ -29,7 +29,7 @@ export class LeaderTable {
    * because another node may just have lost contact with it.
    */
   recordLeader(group: string, term: number, node: string, reporter: string): boolean {
-    const known = this.#groups.get(group);
+    const known = this.#leaderByGroup.get(group);
     if (node === '') {
       if (known === undefined || known.node !== reporter || term < known.term) return false;
       known.node = '';
@@ -37,7 +37,7 @@ export class LeaderTable {
       return true;
     }
     if (known === undefined) {
-      this.#groups.set(group, { term, node, isHint: false, epoch: 1 });
+      this.#leaderByGroup.set(group, { term, node, isHint: false, epoch: 1 });
       return true;
     }
     // If no leader is known, accept a report from an older term too: at worst, that node rejects the request.
@@ -53,10 +53,10 @@ export class LeaderTable {
 
   /** Records that `sender` is not the leader and suggests `hint` ('' for none). Keeps any other known leader. */
   recordRedirect(group: string, sender: string, hint: string): void {
-    const known = this.#groups.get(group);
+    const known = this.#leaderByGroup.get(group);
     const node = hint === sender ? '' : hint;
     if (known === undefined) {
-      if (node !== '') this.#groups.set(group, { term: 0, node, isHint: true, epoch: 1 });
+      if (node !== '') this.#leaderByGroup.set(group, { term: 0, node, isHint: true, epoch: 1 });
       return;
     }
     if (known.node === node || (known.node !== sender && known.node !== '')) return;

@@ -5,7 +5,7 @@ import { LIMITS } from '../../limits.js';
 import type { Env, Timer } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
-import type { Message, MessageOf } from '../../wire/messages.js';
+import type { MessageOf, WireMessage } from '../../wire/messages.js';
 import { Backoff } from './backoff.js';
 import { RequestTable } from './request-table.js';
 
@@ -36,7 +36,7 @@ const PROCESS_PAUSE_MS = 500;
 const SEND_BUFFER_BYTES_MAX = LIMITS.outgoing_bytes_pause;
 
 /** Requests that earlier releases do not support, and the feature that a node must list in its welcome for each. */
-const REQUIRED_FEATURES: { readonly [K in Message['kind']]?: 'life' | 'appends' } = {
+const FEATURE_BY_REQUEST_KIND: { readonly [K in WireMessage['kind']]?: 'life' | 'appends' } = {
   cache_read: 'life',
   cache_write: 'life',
   chunks_have: 'life',
@@ -105,7 +105,10 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly #backoff: Backoff;
   readonly #redialTimer = new CallbackTimer(() => this.connect());
   readonly #idleTimer = new CallbackTimer(() => this.#checkIdle());
-  readonly #directTimer = new CallbackTimer(() => this.drop(`no response within ${DIRECT_TIMEOUT_MS / 1000} s`), false);
+  readonly #directTimeoutTimer = new CallbackTimer(
+    () => this.drop(`no response within ${DIRECT_TIMEOUT_MS / 1000} s`),
+    false,
+  );
   readonly #hedgeTimer = new CallbackTimer(() => this.#startHedge());
   readonly #requests = new RequestTable<LinkRequest>();
   /** Callbacks to call, in order, when the link can accept requests again. */
@@ -116,7 +119,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #wasRelayed = false;
   #dialed_ms = 0;
   /** Set while a connection attempt waits for the application's async function to return the secret. */
-  #secretWait: Timer | undefined;
+  #secretRefresh: Timer | undefined;
   #isUp = false;
   #isClosed = false;
   /** Why the direct connection failed. Set only while the link goes through a relay. */
@@ -169,7 +172,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** Connects immediately, unless the link is already connected or connecting. */
   connect(): void {
-    if (this.#isClosed || this.#connection !== undefined || this.#secretWait !== undefined) return;
+    if (this.#isClosed || this.#connection !== undefined || this.#secretRefresh !== undefined) return;
     this.#timers.clear(this.#redialTimer);
     const source = this.#env.network.identity?.source;
     if (source === undefined) {
@@ -179,11 +182,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     let isDone = false;
     const wait = source.refresh((error) => {
       isDone = true;
-      this.#secretWait = undefined;
+      this.#secretRefresh = undefined;
       if (error === null) this.#dial();
-      else this.#timers.set(this.#redialTimer, this.#backoff.next());
+      else this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs());
     });
-    if (!isDone) this.#secretWait = wait;
+    if (!isDone) this.#secretRefresh = wait;
   }
 
   #dial(): void {
@@ -192,7 +195,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#stalledAt_ms = this.#dialed_ms + CONNECT_STALLED_MS;
     this.#hedgeCount = 0;
     this.#openConnection(this.#address, '');
-    if (this.#owner.relayAddress(this, 0) !== '') this.#timers.set(this.#directTimer, DIRECT_TIMEOUT_MS);
+    if (this.#owner.relayAddress(this, 0) !== '') this.#timers.set(this.#directTimeoutTimer, DIRECT_TIMEOUT_MS);
   }
 
   /**
@@ -267,7 +270,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     const attempt = this.#connection;
     this.#connection = undefined;
     this.#stopHedging();
-    this.#timers.clear(this.#directTimer);
+    this.#timers.clear(this.#directTimeoutTimer);
     attempt?.destroy();
     this.connect();
   }
@@ -298,8 +301,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   }
 
   /** Queues a message for the next flush. Does nothing if the link is not up. */
-  send(message: Message): void {
-    const feature = REQUIRED_FEATURES[message.kind];
+  send(message: WireMessage): void {
+    const feature = FEATURE_BY_REQUEST_KIND[message.kind];
     const isSupported = feature === undefined || this.hasFeature(feature);
     if ('correlation' in message && !isSupported) this.#failUnsupported(message);
     else this.#connection?.send(message);
@@ -334,7 +337,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** Flushes queued messages and closes the link permanently. Requests in flight are reported as lost. */
   stop(): void {
     this.#isClosed = true;
-    this.#secretWait?.cancel();
+    this.#secretRefresh?.cancel();
     const connection = this.#connection;
     // Flush first, so that queued requests count as sent and are not also retried on another node.
     connection?.flush();
@@ -357,7 +360,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       connection.refuse(rejection.code, rejection.message);
       return;
     }
-    this.#timers.clear(this.#directTimer);
+    this.#timers.clear(this.#directTimeoutTimer);
     this.cluster = welcome.cluster;
     this.incarnation = welcome.incarnation;
     this.isOutdated = false;
@@ -377,7 +380,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.stop();
   }
 
-  onMessage(connection: Connection, message: Message): void {
+  onMessage(connection: Connection, message: WireMessage): void {
     if (connection !== this.#connection) return;
     this.#hasNewMessage = true;
     switch (message.kind) {
@@ -411,7 +414,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#drainCallbacks.clear();
     const wasUp = this.#isUp;
     this.#connection = undefined;
-    this.#timers.clear(this.#directTimer);
+    this.#timers.clear(this.#directTimeoutTimer);
     this.#stopHedging();
     if (!wasUp && this.#tryRelay(reason)) return;
     this.#isUp = false;
@@ -419,7 +422,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#timers.clear(this.#idleTimer);
     if (wasUp && this.#timers.now() - this.#upSince_ms >= STABLE_CONNECTION_MS) this.#backoff.reset();
     const elapsed_ms = wasUp ? 0 : this.#timers.now() - this.#dialed_ms;
-    if (!this.#isClosed) this.#timers.set(this.#redialTimer, this.#backoff.next() - elapsed_ms);
+    if (!this.#isClosed) this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs() - elapsed_ms);
     for (const request of this.#requests.clear()) request.onLost(this, connection.writeCount);
     this.#owner.onLinkDown(this, wasUp, this.failure);
   }

@@ -12,7 +12,7 @@ import type { Member } from './member.js';
 
 /** In the worst case, a client knows two addresses for each member. */
 const LINKS_MAX = 2 * LIMITS.members_max;
-const NONE_TRIED: ReadonlySet<Link> = new Set();
+const NO_LINKS: ReadonlySet<Link> = new Set();
 const NO_GROUPS: readonly string[] = [];
 const NO_SECRET = Buffer.alloc(0);
 
@@ -55,7 +55,7 @@ export class LinkPool implements LinkOwner {
    * load balancer, tunnel or DNS name can lead to a different node each time.
    */
   #seeds: readonly string[] = [];
-  readonly #members = new Map<string, string>();
+  readonly #addressByMember = new Map<string, string>();
   /** The log index of the newest cluster map that a node has reported, or 0. The member list comes from that map. */
   #mapIndex = 0;
   #isClosed = false;
@@ -84,8 +84,8 @@ export class LinkPool implements LinkOwner {
   }
 
   /** Adds a link to each member without one. If no link is up, also dials the seeds, as the members may have moved. */
-  #dialMissing(): void {
-    for (const [id, address] of this.#members)
+  #dialMissingMembers(): void {
+    for (const [id, address] of this.#addressByMember)
       if (!this.#links.some(({ node }) => node === id)) this.#addLink(address, { node: id, isSeed: false });
     if (this.firstAvailable() === undefined) this.#dialSeeds();
   }
@@ -105,22 +105,26 @@ export class LinkPool implements LinkOwner {
   }
 
   get members(): readonly Member[] {
-    return [...this.#members].map(([id, address]) => ({ id, address, connected: this.get(id) !== undefined }));
+    return [...this.#addressByMember].map(([id, address]) => ({
+      id,
+      address,
+      connected: this.connectedLink(id) !== undefined,
+    }));
   }
 
   isMember(node: string): boolean {
-    return this.#members.has(node);
+    return this.#addressByMember.has(node);
   }
 
   /** Returns the link to `node` if that link is up. */
-  get(node: string): Link | undefined {
+  connectedLink(node: string): Link | undefined {
     return this.#links.find((link) => link.isUp && link.node === node);
   }
 
   /** Returns the link to the Raft group's leader, if the leader is known and its link is up. */
   leaderLink(group: string): Link | undefined {
     const node = this.#leaders.leaderOf(group);
-    return node === '' ? undefined : this.get(node);
+    return node === '' ? undefined : this.connectedLink(node);
   }
 
   /** Returns the leader's link if some node lacks a replica of `group`. If undefined, a read can use any link. */
@@ -134,12 +138,12 @@ export class LinkPool implements LinkOwner {
   }
 
   /** If this value changes, the commands that were sent to the leader of `group` must be resent. */
-  epoch(group: string): number {
+  leaderEpoch(group: string): number {
     return this.#leaders.epoch(group);
   }
 
   /** Returns the first link that is up and not in `tried`. A node that is shutting down is the last choice. */
-  firstAvailable(tried: ReadonlySet<Link> = NONE_TRIED): Link | undefined {
+  firstAvailable(tried: ReadonlySet<Link> = NO_LINKS): Link | undefined {
     const isUsable = (link: Link) => link.isUp && !tried.has(link);
     return this.#links.find((link) => isUsable(link) && !link.isStopping) ?? this.#links.find(isUsable);
   }
@@ -187,7 +191,7 @@ export class LinkPool implements LinkOwner {
     const leader = this.leaderOf(group);
     const details = { group, leader };
     if (leader === '') return { code: 'NO_LEADER', message: `Raft group ${group} has no leader`, details };
-    if (this.get(leader) !== undefined) return undefined;
+    if (this.connectedLink(leader) !== undefined) return undefined;
     const problem = this.identity?.source?.problem;
     const cause = problem === undefined ? '' : `: ${problem}`;
     return {
@@ -215,7 +219,7 @@ export class LinkPool implements LinkOwner {
   recordRedirect(group: string, link: Link, { code, details }: ConcordError): void {
     if (code === 'MOVED') this.#partlyHostedGroups.add(group);
     const { leader, address } = parseLeaderHint(details);
-    if (leader !== '' && address !== '' && !this.#members.has(leader)) this.#addMember(leader, address);
+    if (leader !== '' && address !== '' && !this.#addressByMember.has(leader)) this.#addMember(leader, address);
     this.#leaders.recordRedirect(group, link.node, leader);
   }
 
@@ -227,7 +231,7 @@ export class LinkPool implements LinkOwner {
 
   relayAddress(link: Link, attempt: number): string {
     if (link.node === '') return '';
-    const memberAddresses = new Set(this.#members.values());
+    const memberAddresses = new Set(this.#addressByMember.values());
     const direct = this.#links
       .filter((other) => other !== link && other.isUp && !other.isRelayed)
       .map(({ dialRoute }) => dialRoute.address);
@@ -282,13 +286,13 @@ export class LinkPool implements LinkOwner {
     const duplicate = this.#links.find((other) => other !== link && other.isUp && other.node === link.node);
     if (duplicate !== undefined) {
       this.#links.splice(this.#links.indexOf(link), 1);
-      this.#dialMissing();
+      this.#dialMissingMembers();
       return false;
     }
     // The full name includes a digest, so from now on the client refuses other clusters with the same short name.
     if (!isBootstrapped(this.#cluster)) this.#cluster = welcome.cluster;
-    if (!this.#members.has(welcome.id)) this.#addMember(welcome.id, welcome.address || link.address);
-    this.#dialMissing();
+    if (!this.#addressByMember.has(welcome.id)) this.#addMember(welcome.id, welcome.address || link.address);
+    this.#dialMissingMembers();
     for (const watcher of this.#watchers) watcher.onLinkUp?.(link);
     this.#notifyLinksChanged();
     return true;
@@ -299,7 +303,7 @@ export class LinkPool implements LinkOwner {
     // The client dropped the connection itself to get a new welcome. Watchers are notified if the reconnect fails.
     if (link.isOutdated) link.isOutdated = false;
     else for (const watcher of this.#watchers) watcher.onLinkDown?.(link, wasUp, reason);
-    if (wasUp) this.#dialMissing();
+    if (wasUp) this.#dialMissingMembers();
     if (wasUp) this.#notifyLinksChanged();
   }
 
@@ -339,25 +343,25 @@ export class LinkPool implements LinkOwner {
     if (mapIndex === this.#mapIndex) return;
     this.#mapIndex = mapIndex;
     const ids = new Set(members.map(([id]) => id));
-    for (const id of [...this.#members.keys()]) if (!ids.has(id)) this.#removeMember(id);
+    for (const id of [...this.#addressByMember.keys()]) if (!ids.has(id)) this.#removeMember(id);
   }
 
   #removeMember(id: string): void {
-    this.#members.delete(id);
+    this.#addressByMember.delete(id);
     for (const link of this.#links.filter(({ node }) => node === id)) {
       this.#links.splice(this.#links.indexOf(link), 1);
       link.stop();
     }
-    this.#dialMissing();
+    this.#dialMissingMembers();
     for (const watcher of this.#watchers) watcher.onMemberRemoved?.(id);
     // Wake the queries to the removed node, so that they look for another route.
     this.#notifyLinksChanged();
   }
 
   #addMember(id: string, address: string): void {
-    if (!this.#members.has(id) && this.#members.size >= LIMITS.members_max) return;
-    const previous = this.#members.get(id);
-    this.#members.set(id, address);
+    if (!this.#addressByMember.has(id) && this.#addressByMember.size >= LIMITS.members_max) return;
+    const previous = this.#addressByMember.get(id);
+    this.#addressByMember.set(id, address);
     const link =
       this.#links.find((candidate) => candidate.node === id) ??
       this.#links.find((candidate) => candidate.address === address);

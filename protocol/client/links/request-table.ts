@@ -4,7 +4,7 @@
  */
 
 /** Keeps correlation ids within V8's small-integer range. */
-const ID_MAX = 2 ** 30 - 1;
+const CORRELATION_ID_MAX = 2 ** 30 - 1;
 /** Must be a power of 2. */
 const SLOTS_MIN = 64;
 
@@ -23,7 +23,7 @@ export class RequestTable<T> {
   /** Stores `value` and returns an unused id from 1 to 2^30 - 1. */
   add(value: T): number {
     if (2 * this.#size >= this.#values.length) this.#grow();
-    do this.#lastId = this.#lastId === ID_MAX ? 1 : this.#lastId + 1;
+    do this.#lastId = this.#lastId === CORRELATION_ID_MAX ? 1 : this.#lastId + 1;
     while (this.#values[this.#slotOf(this.#lastId)] !== undefined);
     this.#put(this.#lastId, value);
     this.#size++;

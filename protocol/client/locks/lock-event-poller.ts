@@ -10,7 +10,7 @@ const POLL_WAIT_MS = 60_000;
 const POLL_TIMEOUT_MS = 2 ** 31 - 1;
 const RETRY_DELAY_MS = 1000;
 
-const EVENT_KINDS: ReadonlyMap<number, keyof typeof LOCK_EVENT_KINDS> = new Map(
+const EVENT_KIND_BY_CODE: ReadonlyMap<number, keyof typeof LOCK_EVENT_KINDS> = new Map(
   Object.entries(LOCK_EVENT_KINDS).map(([kind, code]) => [code, kind as keyof typeof LOCK_EVENT_KINDS]),
 );
 
@@ -22,7 +22,7 @@ export class LockEventPoller {
   readonly #retryTimer = new CallbackTimer(() => this.start());
   #isPolling = false;
   /** The sequence number of the latest lock event in this session. */
-  #lastSeq = 0;
+  #lastEventSequence = 0;
 
   constructor(
     connection: ClusterConnection,
@@ -55,12 +55,12 @@ export class LockEventPoller {
 
   /** Called when the session ends, because the next session numbers its events from 1 again. */
   reset(): void {
-    this.#lastSeq = 0;
+    this.#lastEventSequence = 0;
     this.#connection.timers.clear(this.#retryTimer);
   }
 
   #poll(): Promise<void> {
-    const argument: [number, number] = [this.#lastSeq, POLL_WAIT_MS];
+    const argument: [number, number] = [this.#lastEventSequence, POLL_WAIT_MS];
     // Process the events synchronously, because later responses may carry new grants that the events do not apply to.
     const onResponse = (response: CallResponse) => this.#dispatchEvents(response.value);
     return this.#connection.run('lock.news', argument, { timeout_ms: POLL_TIMEOUT_MS }, onResponse, { mustRun: true });
@@ -69,10 +69,10 @@ export class LockEventPoller {
   #dispatchEvents(rows: unknown): void {
     for (const row of Array.isArray(rows) ? rows : []) {
       const [seq, code, owner, lock, token, ms] = row as [number, number, number, string, number, number];
-      if (seq <= this.#lastSeq) continue;
-      this.#lastSeq = seq;
+      if (seq <= this.#lastEventSequence) continue;
+      this.#lastEventSequence = seq;
       if (code === PERMISSION_LOST_EVENT) this.#onForbidden(owner, lock, token);
-      const kind = EVENT_KINDS.get(code);
+      const kind = EVENT_KIND_BY_CODE.get(code);
       if (kind !== undefined) this.#onEvent({ kind, lock, token, owner, ms });
     }
   }

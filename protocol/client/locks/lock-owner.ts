@@ -36,13 +36,13 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   readonly #sessionHolds: SessionHolds;
   /** The owners that hold or are requesting a lock, by owner id. Only these can be affected by lock events. */
   readonly #activeOwners: Map<number, ClientLockOwner>;
-  readonly #holds = new Map<string, LockHold>();
+  readonly #holdByLock = new Map<string, LockHold>();
   readonly #handles = new Set<LockHandle>();
   #requestsInFlight = 0;
   /** By lock, the token of a hold that ended during a request. The end of a grant can be reported before the grant. */
-  #revokedTokens: Map<string, number> | undefined;
+  #revokedTokenByLock: Map<string, number> | undefined;
   /** The owner's age from the last DEADLOCK error, or 0. Reset once a later acquire succeeds and all is released. */
-  #birth = 0;
+  #deadlockAge = 0;
   /** True from a DEADLOCK error until the next successful acquire. */
   #isDeadlockRetry = false;
 
@@ -68,7 +68,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const delay_ms = checkDuration('delay_ms', options.delay_ms, DURATION_MS_MAX);
     const note = options.note ?? '';
     const buildArgument = (): ArgumentOf<'lock.acquire'> => {
-      return [this.owner, requested, wait_ms, hold_ms, delay_ms, this.#birth, note];
+      return [this.owner, requested, wait_ms, hold_ms, delay_ms, this.#deadlockAge, note];
     };
     const handles = await this.#trackRequest(() =>
       this.#sessionHolds.acquire('lock.acquire', buildArgument(), options, wait_ms, {
@@ -96,7 +96,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const previousMode = hold.mode;
     const wait_ms = checkWait(options.wait_ms, WAIT_MS);
     const buildArgument = (): ArgumentOf<'lock.convert'> => {
-      return [this.owner, hold.name, encodeMode(mode), wait_ms, this.#birth];
+      return [this.owner, hold.name, encodeMode(mode), wait_ms, this.#deadlockAge];
     };
     const onConverted = (response: CallResponse) => updateHold(hold, decodeGrant(response.value));
     try {
@@ -134,8 +134,8 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   }
 
   register(handle: LockHandle): void {
-    const existing = this.#holds.get(handle.name);
-    if (existing === undefined) this.#holds.set(handle.name, handle.hold);
+    const existing = this.#holdByLock.get(handle.name);
+    if (existing === undefined) this.#holdByLock.set(handle.name, handle.hold);
     else handle.hold = existing;
     handle.hold.handles.push(handle);
     this.#handles.add(handle);
@@ -148,7 +148,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const { hold } = handle;
     const index = hold.handles.indexOf(handle);
     if (index >= 0) hold.handles.splice(index, 1);
-    if (hold.handles.length === 0 && this.#holds.get(hold.name) === hold) this.#holds.delete(hold.name);
+    if (hold.handles.length === 0 && this.#holdByLock.get(hold.name) === hold) this.#holdByLock.delete(hold.name);
     this.#deactivateIfIdle();
   }
 
@@ -159,10 +159,10 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   /** Handles the cluster's report that it has ended the hold with this token. */
   onHoldEnded(name: string, token: number, reason: string): void {
     if (this.#requestsInFlight > 0) {
-      this.#revokedTokens ??= new Map();
-      this.#revokedTokens.set(name, Math.max(token, this.#revokedTokens.get(name) ?? 0));
+      this.#revokedTokenByLock ??= new Map();
+      this.#revokedTokenByLock.set(name, Math.max(token, this.#revokedTokenByLock.get(name) ?? 0));
     }
-    const hold = this.#holds.get(name);
+    const hold = this.#holdByLock.get(name);
     if (hold === undefined) return;
     // A later grant has a higher token and stays valid. A conversion raises the token of all handles of a hold.
     const lostHandles = hold.handles.filter((handle) => token >= hold.token || token >= handle.grantedToken);
@@ -187,19 +187,19 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
       throw error;
     } finally {
       this.#requestsInFlight--;
-      if (this.#requestsInFlight === 0) this.#revokedTokens = undefined;
+      if (this.#requestsInFlight === 0) this.#revokedTokenByLock = undefined;
       this.#deactivateIfIdle();
     }
   }
 
   #recordDeadlock(birth: unknown): void {
     if (typeof birth !== 'number') return;
-    this.#birth = birth;
+    this.#deadlockAge = birth;
     this.#isDeadlockRetry = true;
   }
 
   #acceptGrants(grants: readonly LockGrant[]): Lock[] {
-    const revoked = grants.filter(({ name, token }) => token <= (this.#revokedTokens?.get(name) ?? 0));
+    const revoked = grants.filter(({ name, token }) => token <= (this.#revokedTokenByLock?.get(name) ?? 0));
     if (revoked.length === 0) return grants.map((grant) => this.#addHandle(grant));
     for (const grant of grants) {
       if (revoked.includes(grant)) this.#releaseToken(grant.name, grant.token);
@@ -212,7 +212,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   }
 
   #addHandle(grant: LockGrant): Lock {
-    let hold = this.#holds.get(grant.name);
+    let hold = this.#holdByLock.get(grant.name);
     if (hold !== undefined && grant.token > hold.token && LOCK_MODES[grant.mode] <= LOCK_MODES[hold.mode]) {
       // The higher token is not from a conversion, so the earlier hold has ended and its event has not arrived yet.
       this.#sessionHolds.markLost(
@@ -235,7 +235,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
 
   #releaseUnused(grant: LockGrant): void {
     this.#sessionHolds.sendInBackground('lock.release', [this.owner, grant.name, 0, 1]);
-    const hold = this.#holds.get(grant.name);
+    const hold = this.#holdByLock.get(grant.name);
     if (hold !== undefined) this.#revertUpgrade(hold, grant);
   }
 
@@ -244,7 +244,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
    * the stronger mode, because one of them may rely on it.
    */
   #revertUpgrade(hold: LockHold, { mode, token }: LockGrant): void {
-    if (this.#holds.get(hold.name) !== hold || LOCK_MODES[mode] <= LOCK_MODES[hold.mode]) return;
+    if (this.#holdByLock.get(hold.name) !== hold || LOCK_MODES[mode] <= LOCK_MODES[hold.mode]) return;
     const grant = { name: hold.name, mode: this.#requestsInFlight === 0 ? hold.mode : mode, token };
     updateHold(hold, grant);
     if (grant.mode === mode) return;
@@ -257,7 +257,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   #deactivateIfIdle(): void {
     if (this.#requestsInFlight > 0 || this.#handles.size > 0) return;
     this.#activeOwners.delete(this.owner);
-    if (!this.#isDeadlockRetry) this.#birth = 0;
+    if (!this.#isDeadlockRetry) this.#deadlockAge = 0;
   }
 }
 

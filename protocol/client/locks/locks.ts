@@ -38,7 +38,7 @@ export class LockService implements ClientService {
       connection,
       () => this.#activeOwners.size > 0 || this.#permitsByOwner.size > 0,
       (event) => this.#onEvent(event),
-      (owner, name, token) => this.#onForbidden(owner, name, token),
+      (owner, name, token) => this.#onPermissionRevoked(owner, name, token),
     );
   }
 
@@ -124,7 +124,7 @@ export class LockService implements ClientService {
   }
 
   /** Handles a lock or permits that the cluster revoked because the user lost the permission. */
-  #onForbidden(owner: number, name: string, token: number): void {
+  #onPermissionRevoked(owner: number, name: string, token: number): void {
     const permits = this.#permitsByOwner.get(owner);
     if (permits !== undefined) this.#sessionHolds.markLost([permits], PERMISSION_LOST_REASON);
     else this.#activeOwners.get(owner)?.onHoldEnded(name, token, PERMISSION_LOST_REASON);

@@ -2,7 +2,7 @@
 
 import type { FieldValue } from '../../encoding/fields.js';
 import { ConcordError } from '../../errors.js';
-import type { Destination } from '../../schema/routing.js';
+import type { RequestDestination } from '../../schema/routing.js';
 import { ACK_STATUS, QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { ACK_POLICY } from '../session/call.js';
 import { responseValue } from '../session/results.js';
@@ -21,7 +21,7 @@ const ACKS_PER_COMMAND_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value
 
 export class AckBatcher {
   readonly #inFlight: InFlightMessages;
-  readonly #target: Destination;
+  readonly #target: RequestDestination;
   /** Sets how long callers wait (undefined: the default timeout). The command is retried until it has a response. */
   readonly #options: CallOptions | undefined;
   #pending: PendingAck[] = [];
@@ -33,7 +33,7 @@ export class AckBatcher {
    * If `isOrdered` is true, later commands to the queue cannot overtake an ack. The application's own acks need that. A
    * worker's acks are unordered, because each of its fetches would otherwise flush the batch.
    */
-  constructor(inFlight: InFlightMessages, target: Destination, isOrdered: boolean, options?: CallOptions) {
+  constructor(inFlight: InFlightMessages, target: RequestDestination, isOrdered: boolean, options?: CallOptions) {
     this.#isOrdered = isOrdered;
     this.#inFlight = inFlight;
     this.#target = target;
@@ -44,7 +44,7 @@ export class AckBatcher {
   add(key: DeliveryKey, resolve: PendingAck['resolve'], reject: PendingAck['reject']): void {
     this.#pending.push({ key, resolve, reject });
     if (this.#pending.length > 1) return;
-    this.#inFlight.unsentAcks.add(this);
+    this.#inFlight.unflushedAckBatchers.add(this);
     if (this.#isOrdered) {
       const { group, name } = this.#target;
       this.#cancelReservation = this.#inFlight.connection.lane(group).beforeNextCommand(name, () => this.flush());
@@ -55,7 +55,7 @@ export class AckBatcher {
 
   /** Sends the queued acks now, so that they precede any later command. */
   flush(): void {
-    this.#inFlight.unsentAcks.delete(this);
+    this.#inFlight.unflushedAckBatchers.delete(this);
     this.#cancelReservation?.();
     this.#cancelReservation = undefined;
     while (this.#pending.length > 0) void this.#send(this.#pending.splice(0, ACKS_PER_COMMAND_MAX));

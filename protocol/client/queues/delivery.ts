@@ -6,7 +6,7 @@ import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { formatReceipt } from '../../schema/receipt.js';
-import type { Destination } from '../../schema/routing.js';
+import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { checkDuration, checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
 import { ACK_POLICY, type CommandPolicy } from '../session/call.js';
@@ -33,7 +33,7 @@ export type WireMessage = FieldValue<QueueOperations['queue.consume']['result']>
 export interface QueueContext {
   readonly connection: ClusterConnection;
   readonly inFlight: InFlightMessages;
-  readonly target: Destination;
+  readonly target: RequestDestination;
   readonly acks: AckBatcher;
   readonly retention: RetentionCheck;
 }
@@ -55,7 +55,7 @@ export class Delivery<Job> implements Message<Job> {
    */
   settling: Promise<unknown> | undefined;
   readonly #context: QueueContext;
-  readonly #key: DeliveryKey;
+  readonly #deliveryKey: DeliveryKey;
   #hasWarned = false;
 
   constructor(context: QueueContext, [id, body, delivery, failures]: WireMessage) {
@@ -64,11 +64,11 @@ export class Delivery<Job> implements Message<Job> {
     this.body = decodeBody(body) as Job;
     this.deliveries = delivery;
     this.failures = failures;
-    this.#key = [id, delivery];
-    context.inFlight.add(this.#key, context.target);
+    this.#deliveryKey = [id, delivery];
+    context.inFlight.add(this.#deliveryKey, context.target);
   }
 
-  get target(): Destination {
+  get target(): RequestDestination {
     return this.#context.target;
   }
 
@@ -88,7 +88,7 @@ export class Delivery<Job> implements Message<Job> {
       }
       // The cluster can reject the follow-up messages. The application must then settle the message again.
       const policy = followUps.length === 0 ? ACK_POLICY : {};
-      return this.#run('queue.ack', [[[...this.#key]], followUps], options, policy, (value) =>
+      return this.#runCommand('queue.ack', [[[...this.#deliveryKey]], followUps], options, policy, (value) =>
         this.#checkAckResult((value as AckResults)[0]),
       );
     });
@@ -104,11 +104,17 @@ export class Delivery<Job> implements Message<Job> {
         return this.outcome;
       };
       const nack = () =>
-        this.#run('queue.nack', [this.id, this.deliveries, delay, release === true], options, ACK_POLICY, decode);
+        this.#runCommand(
+          'queue.nack',
+          [this.id, this.deliveries, delay, release === true],
+          options,
+          ACK_POLICY,
+          decode,
+        );
       if (error === undefined || error === null || release === true) return await nack();
       const argument: ArgumentOf<'queue.fail'> = [this.id, this.deliveries, delay, ...describeError(error)];
       // Release 0.1.0 stores no failure reason.
-      return await withFallback(this.#run('queue.fail', argument, options, ACK_POLICY, decode), nack);
+      return await withFallback(this.#runCommand('queue.fail', argument, options, ACK_POLICY, decode), nack);
     });
   }
 
@@ -126,7 +132,7 @@ export class Delivery<Job> implements Message<Job> {
         this.deliveries,
         clipText(String(reason), REASON_LENGTH_MAX),
       ];
-      return this.#run('queue.reject', argument, QUEUE_OPTIONS.reject.check(options), ACK_POLICY, () => {
+      return this.#runCommand('queue.reject', argument, QUEUE_OPTIONS.reject.check(options), ACK_POLICY, () => {
         this.outcome = { state: 'dead', again_ms: 0 };
       });
     });
@@ -134,7 +140,7 @@ export class Delivery<Job> implements Message<Job> {
 
   protected extendVisibility(visibility_ms: number | undefined, options: CallOptions | undefined): Promise<number> {
     return this.#runTracked(() =>
-      this.#run('queue.extend', [this.id, this.deliveries, checkVisibility(visibility_ms)], options, {}, Number),
+      this.#runCommand('queue.extend', [this.id, this.deliveries, checkVisibility(visibility_ms)], options, {}, Number),
     );
   }
 
@@ -143,7 +149,7 @@ export class Delivery<Job> implements Message<Job> {
   }
 
   /** Called just before an acknowledgement, nack or rejection is submitted. */
-  protected beforeDecision(): void {}
+  protected beforeSettling(): void {}
 
   /** Wraps the promise that `method` returns, so that ignored failures cause one process warning per message. */
   protected warnIfIgnored<T>(method: string, call: Promise<T>, onIgnored?: () => void): Promise<T> {
@@ -164,10 +170,10 @@ export class Delivery<Job> implements Message<Job> {
     done: (result: { readonly late: boolean }) => void,
     failed: (error: unknown) => void,
   ): void {
-    this.beforeDecision();
+    this.beforeSettling();
     this.#markDecided();
     acks.add(
-      this.#key,
+      this.#deliveryKey,
       (result) => {
         this.#markEnded('done');
         done(result);
@@ -180,7 +186,7 @@ export class Delivery<Job> implements Message<Job> {
   }
 
   #checkAckResult(result: AckResults[number] | undefined): { readonly late: boolean } {
-    const failure = toAckError(this.target.name, this.#key, result);
+    const failure = toAckError(this.target.name, this.#deliveryKey, result);
     if (failure !== undefined) throw failure;
     return { late: isLateAck(result) };
   }
@@ -200,8 +206,8 @@ export class Delivery<Job> implements Message<Job> {
   }
 
   #sendResult(result: Buffer, options: CallOptions): Promise<{ readonly late: boolean }> {
-    const argument: ArgumentOf<'queue.finish'> = [...this.#key, result];
-    return this.#run('queue.finish', argument, options, ACK_POLICY, (value) =>
+    const argument: ArgumentOf<'queue.finish'> = [...this.#deliveryKey, result];
+    return this.#runCommand('queue.finish', argument, options, ACK_POLICY, (value) =>
       this.#checkAckResult(value as AckResults[number]),
     );
   }
@@ -239,16 +245,19 @@ export class Delivery<Job> implements Message<Job> {
     if (error.code === 'STALE_RECEIPT' || error.code === 'NOT_FOUND') this.#markEnded('lost');
     else if (this.isDecided) {
       this.isDecided = false;
-      this.#context.inFlight.add(this.#key, this.target);
+      this.#context.inFlight.add(this.#deliveryKey, this.target);
     }
   }
 
   #markEnded(state: 'done' | 'back' | 'lost'): void {
     this.finalState ??= state;
-    this.#context.inFlight.delete(this.#key);
+    this.#context.inFlight.delete(this.#deliveryKey);
   }
 
-  #run<T, N extends 'queue.ack' | 'queue.finish' | 'queue.nack' | 'queue.fail' | 'queue.extend' | 'queue.reject'>(
+  #runCommand<
+    T,
+    N extends 'queue.ack' | 'queue.finish' | 'queue.nack' | 'queue.fail' | 'queue.extend' | 'queue.reject',
+  >(
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
@@ -256,7 +265,7 @@ export class Delivery<Job> implements Message<Job> {
     decode: (value: unknown) => T,
   ): Promise<T> {
     const { connection, target } = this.#context;
-    if (name !== 'queue.extend') this.beforeDecision();
+    if (name !== 'queue.extend') this.beforeSettling();
     const response = connection.runAt(
       target,
       name,
@@ -271,7 +280,7 @@ export class Delivery<Job> implements Message<Job> {
 
   #markDecided(): void {
     this.isDecided = true;
-    this.#context.inFlight.delete(this.#key);
+    this.#context.inFlight.delete(this.#deliveryKey);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Sends the `enqueue` calls of one tick as one command, which is much cheaper. Each call keeps its own result. */
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
-import type { Destination } from '../../schema/routing.js';
+import type { RequestDestination } from '../../schema/routing.js';
 import { PRIORITY, QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { createRejecter } from '../session/async-stack.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -20,7 +20,7 @@ interface PendingEnqueue {
 }
 
 interface EnqueueBatch {
-  readonly target: Destination;
+  readonly target: RequestDestination;
   readonly pending: PendingEnqueue[];
   bytes: number;
 }
@@ -28,7 +28,7 @@ interface EnqueueBatch {
 export class EnqueueBatcher {
   readonly #connection: ClusterConnection;
   /** The unsent batch of each queue, by queue name. */
-  readonly #batches = new Map<string, EnqueueBatch>();
+  readonly #unsentBatchByQueue = new Map<string, EnqueueBatch>();
   /** Until this monotonic time, each message is sent in its own command. */
   #unbatchedUntil_ms = 0;
 
@@ -37,7 +37,7 @@ export class EnqueueBatcher {
   }
 
   /** Enqueues a message and resolves with its ID. A call with options is not batched. @throws ConcordError */
-  add(target: Destination, body: Buffer, options: CallOptions | undefined): Promise<number> {
+  add(target: RequestDestination, body: Buffer, options: CallOptions | undefined): Promise<number> {
     const { timers } = this.#connection;
     if (options !== undefined || body.length > BATCH_BYTES_MAX || timers.now() < this.#unbatchedUntil_ms)
       return this.#sendSingle(target, body, options);
@@ -47,12 +47,12 @@ export class EnqueueBatcher {
     return new Promise((resolve) => batch.pending.push({ body, resolve }));
   }
 
-  #sendSingle(target: Destination, body: Buffer, options: CallOptions | undefined): Promise<number> {
+  #sendSingle(target: RequestDestination, body: Buffer, options: CallOptions | undefined): Promise<number> {
     return this.#connection.runAt(target, 'queue.enqueue', [body], options, responseNumber);
   }
 
-  #batchFor(target: Destination, bytes: number): EnqueueBatch {
-    const current = this.#batches.get(target.name);
+  #batchFor(target: RequestDestination, bytes: number): EnqueueBatch {
+    const current = this.#unsentBatchByQueue.get(target.name);
     if (
       current !== undefined &&
       current.pending.length < BATCH_MESSAGES_MAX &&
@@ -61,13 +61,13 @@ export class EnqueueBatcher {
       return current;
     const batch: EnqueueBatch = { target, pending: [], bytes: 0 };
     this.#connection.lane(target.group).startBatch(target.name, () => this.#send(batch));
-    this.#batches.set(target.name, batch);
+    this.#unsentBatchByQueue.set(target.name, batch);
     return batch;
   }
 
   #send(batch: EnqueueBatch): void {
     const { target, pending } = batch;
-    if (this.#batches.get(target.name) === batch) this.#batches.delete(target.name);
+    if (this.#unsentBatchByQueue.get(target.name) === batch) this.#unsentBatchByQueue.delete(target.name);
     const [first, second] = pending;
     if (first !== undefined && second === undefined) {
       this.#sendSingle(target, first.body, undefined).then(first.resolve, createRejecter(first.resolve));

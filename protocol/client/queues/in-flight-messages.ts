@@ -3,7 +3,7 @@
 import { encode } from '../../encoding/codec.js';
 import type { ConcordError } from '../../errors.js';
 import { OPERATIONS } from '../../schema/operations.js';
-import type { Destination } from '../../schema/routing.js';
+import type { RequestDestination } from '../../schema/routing.js';
 import { type ClientService, type ClusterConnection, DRAIN_TIMEOUT_MS } from '../session/connection.js';
 import { fullResponse } from '../session/results.js';
 
@@ -15,7 +15,7 @@ const TRACKED_MESSAGES_MAX = 10_000;
 /** The methods through which a client notifies its workers. */
 export interface WorkerHooks {
   /** Called when the session has ended or may have ended. */
-  sessionLost(): void;
+  onSessionLost(): void;
   /** Aborts the running handlers, because the cluster has revoked their messages. */
   abortHandlers(error: ConcordError): void;
   /** Called when the client closes. The worker requeues its messages in flight. */
@@ -26,23 +26,23 @@ export class InFlightMessages implements ClientService {
   readonly connection: ClusterConnection;
   readonly workers = new Set<WorkerHooks>();
   /** Ack batchers that have acks waiting to be sent. */
-  readonly unsentAcks = new Set<{ flush(): void }>();
-  readonly #messages = new Map<DeliveryKey, Destination>();
+  readonly unflushedAckBatchers = new Set<{ flush(): void }>();
+  readonly #queueByDelivery = new Map<DeliveryKey, RequestDestination>();
 
   constructor(connection: ClusterConnection) {
     this.connection = connection;
     connection.watch(this);
   }
 
-  add(key: DeliveryKey, target: Destination): void {
-    this.#messages.set(key, target);
-    if (this.#messages.size <= TRACKED_MESSAGES_MAX) return;
-    const [oldest] = this.#messages.keys();
-    if (oldest !== undefined) this.#messages.delete(oldest);
+  add(key: DeliveryKey, target: RequestDestination): void {
+    this.#queueByDelivery.set(key, target);
+    if (this.#queueByDelivery.size <= TRACKED_MESSAGES_MAX) return;
+    const [oldest] = this.#queueByDelivery.keys();
+    if (oldest !== undefined) this.#queueByDelivery.delete(oldest);
   }
 
   delete(key: DeliveryKey): void {
-    this.#messages.delete(key);
+    this.#queueByDelivery.delete(key);
   }
 
   onSessionSuspended(): void {
@@ -54,7 +54,7 @@ export class InFlightMessages implements ClientService {
   }
 
   onSessionLost(): void {
-    for (const worker of this.workers) worker.sessionLost();
+    for (const worker of this.workers) worker.onSessionLost();
   }
 
   onClosing(): void {
@@ -63,13 +63,13 @@ export class InFlightMessages implements ClientService {
 
   /** Requeues the unsettled messages before the session ends, because its end would count as a failure of each. */
   onDraining(): void {
-    for (const acks of this.unsentAcks) acks.flush();
+    for (const acks of this.unflushedAckBatchers) acks.flush();
     if (!this.connection.session.isOpen) return;
-    for (const [[id, delivery], { group, name }] of this.#messages) {
+    for (const [[id, delivery], { group, name }] of this.#queueByDelivery) {
       const body = encode([id, delivery, null, true]);
       const task = { operation: OPERATIONS['queue.nack'].number, name, body, fence: '', toResult: fullResponse };
       this.connection.lane(group).submitInternal(task, DRAIN_TIMEOUT_MS, () => {});
     }
-    this.#messages.clear();
+    this.#queueByDelivery.clear();
   }
 }

@@ -5,7 +5,7 @@ import { ConcordError, type ErrorCode } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { decodeIdBitmap, hasIdBitmap } from '../../schema/job-ids.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
-import type { Destination } from '../../schema/routing.js';
+import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
@@ -31,9 +31,9 @@ interface JobLookup {
 
 /** Used in place of a job ID for a listener that receives the events of all jobs. */
 const ALL_JOBS = -1;
-const FINAL_KINDS: ReadonlySet<JobEvent['kind']> = new Set(['completed', 'dead', 'removed', 'purged', 'expired']);
+const FINAL_EVENT_KINDS: ReadonlySet<JobEvent['kind']> = new Set(['completed', 'dead', 'removed', 'purged', 'expired']);
 /** Fixed `reason` texts, for applications that log the reason of every job that did not complete. */
-const REASONS = {
+const REASON_BY_EVENT_KIND = {
   removed: 'the job was removed',
   purged: 'the job was purged',
   expired: 'the job expired before a worker took it',
@@ -48,10 +48,10 @@ const PERMANENT_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED
 
 export class JobEventSubscription {
   readonly #connection: ClusterConnection;
-  readonly #target: Destination;
+  readonly #target: RequestDestination;
   readonly #onIdle: () => void;
   /** Indexed by job ID, so that purging many jobs does not call every waiting `result()` once per job. */
-  readonly #listeners = new Map<number, Set<JobListener>>();
+  readonly #listenersByJob = new Map<number, Set<JobListener>>();
   /** The sequence number of the last event received. Undefined while there are no listeners. */
   #lastSequence: number | undefined;
   /** Resolves once the subscription is active, after which no event can be missed. */
@@ -59,7 +59,7 @@ export class JobEventSubscription {
   #pollAbort = new AbortController();
 
   /** `onIdle` is called when the last listener is removed or the subscription ends. */
-  constructor(connection: ClusterConnection, target: Destination, onIdle: () => void) {
+  constructor(connection: ClusterConnection, target: RequestDestination, onIdle: () => void) {
     this.#connection = connection;
     this.#target = target;
     this.#onIdle = onIdle;
@@ -70,12 +70,12 @@ export class JobEventSubscription {
     checkFunction('the listener', listener);
     // Wrap the listener, so that the same function can be registered twice.
     const wrapper = (event: JobEvent) => listener(event);
-    const listeners = this.#listeners.get(id) ?? new Set();
-    this.#listeners.set(id, listeners.add(wrapper));
+    const listeners = this.#listenersByJob.get(id) ?? new Set();
+    this.#listenersByJob.set(id, listeners.add(wrapper));
     const unsubscribe = () => {
       if (!listeners.delete(wrapper) || listeners.size > 0) return;
-      this.#listeners.delete(id);
-      if (this.#listeners.size === 0) this.#close();
+      this.#listenersByJob.delete(id);
+      if (this.#listenersByJob.size === 0) this.#close();
     };
     try {
       this.#subscribed ??= this.#subscribe();
@@ -187,7 +187,7 @@ export class JobEventSubscription {
           this.#close();
           return;
         }
-        await new Promise<void>((resolve) => timers.set(new CallbackTimer(resolve), backoff.next()));
+        await new Promise<void>((resolve) => timers.set(new CallbackTimer(resolve), backoff.nextDelayMs()));
       }
   }
 
@@ -207,8 +207,9 @@ export class JobEventSubscription {
   /** Calls the listeners in microtasks, because they run application code. */
   #emit(event: JobEvent): void {
     const name = `queue ${this.#target.name}: a listener`;
-    for (const id of 'id' in event ? [ALL_JOBS, event.id] : this.#listeners.keys())
-      for (const listener of this.#listeners.get(id) ?? []) queueMicrotask(() => callListener(name, listener, event));
+    for (const id of 'id' in event ? [ALL_JOBS, event.id] : this.#listenersByJob.keys())
+      for (const listener of this.#listenersByJob.get(id) ?? [])
+        queueMicrotask(() => callListener(name, listener, event));
   }
 }
 
@@ -218,9 +219,9 @@ function decodeJobStatus([id, kind, ago_ms, value]: WireEvent): JobStatus {
   if (kind === 'progress') return { kind, id, ago_ms, value: decoded };
   if (kind === 'failed' || kind === 'dead')
     return { kind, id, ago_ms, reason: typeof decoded === 'string' ? decoded : '' };
-  return { kind, id, ago_ms, reason: REASONS[kind] };
+  return { kind, id, ago_ms, reason: REASON_BY_EVENT_KIND[kind] };
 }
 
 function isFinalStatus(event: JobStatus | undefined): boolean {
-  return event !== undefined && FINAL_KINDS.has(event.kind);
+  return event !== undefined && FINAL_EVENT_KINDS.has(event.kind);
 }

@@ -3,7 +3,7 @@
 import { decodeBody } from '../../encoding/body-value.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
-import type { Destination } from '../../schema/routing.js';
+import type { RequestDestination } from '../../schema/routing.js';
 import {
   fromPositional,
   isSettingDisabled,
@@ -34,15 +34,15 @@ type BulkResult = ResultOf<'queue.purge'>;
 const DEFAULT_PEEK_COUNT = 20;
 const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** The log entry format version of release 0.2.0, which is the last version without `queue.configure`. */
-const LEGACY_VERSION = 3;
+const LEGACY_ENTRY_VERSION = 3;
 const U32_MAX = 2 ** 32 - 1;
 
 export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
   readonly #connection: Pick<ClusterConnection, 'runAt' | 'readAt'>;
-  readonly #target: () => Destination;
+  readonly #target: () => RequestDestination;
 
   /** `target` returns the queue's shard and name, or throws INVALID if the name is invalid. */
-  constructor(connection: Pick<ClusterConnection, 'runAt' | 'readAt'>, target: () => Destination) {
+  constructor(connection: Pick<ClusterConnection, 'runAt' | 'readAt'>, target: () => RequestDestination) {
     this.#connection = connection;
     this.#target = target;
   }
@@ -68,7 +68,12 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     const limit = n === undefined || n === null ? Number.POSITIVE_INFINITY : checkInteger('`n`', n, 1, U32_MAX);
     for (let count = 0; ; ) {
       const batchLimit = limit === Number.POSITIVE_INFINITY ? 0 : limit - count;
-      const [moved, remaining] = await this.#run('queue.redrive', [batchLimit], options, responseValue<BulkResult>);
+      const [moved, remaining] = await this.#runCommand(
+        'queue.redrive',
+        [batchLimit],
+        options,
+        responseValue<BulkResult>,
+      );
       count += moved;
       if (moved === 0 || remaining === 0 || count >= limit) return count;
     }
@@ -81,25 +86,27 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     if (key !== undefined && !state) throwInvalid(`queue.purge has no option ${describeValue(key)}: use state`);
     QUEUE_OPTIONS.purge.check(rawOptions);
     const checkedState = checkState(state);
-    return await withFallback(this.#clear(checkedState, options), () => this.#purgeLegacy(checkedState, options));
+    return await withFallback(this.#purgeInBatches(checkedState, options), () =>
+      this.#purgeLegacy(checkedState, options),
+    );
   };
 
   readonly remove = async (id: number, options?: CallOptions): Promise<MessageState> =>
     await withFallback(
-      this.#run(
+      this.#runCommand(
         'queue.discard',
         [checkMessageId(id)],
         QUEUE_OPTIONS.remove.check(options),
         responseValue<MessageState>,
       ),
-      () => this.#run('queue.remove', [id], options, responseValue<MessageState>),
+      () => this.#runCommand('queue.remove', [id], options, responseValue<MessageState>),
     );
 
   readonly pause = async (options?: CallOptions): Promise<void> =>
-    await this.#run('queue.set', toPositional({ paused: true }), QUEUE_OPTIONS.pause.check(options), () => {});
+    await this.#runCommand('queue.set', toPositional({ paused: true }), QUEUE_OPTIONS.pause.check(options), () => {});
 
   readonly resume = async (options?: CallOptions): Promise<void> =>
-    await this.#run('queue.set', toPositional({ paused: false }), QUEUE_OPTIONS.resume.check(options), () => {});
+    await this.#runCommand('queue.set', toPositional({ paused: false }), QUEUE_OPTIONS.resume.check(options), () => {});
 
   readonly settings = async (rawOptions?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {
     const requested = checkOptions(QUEUE_OPTIONS.settingsChange.check(rawOptions));
@@ -111,9 +118,9 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     const request =
       changes.length === 0
         ? this.#connection.readAt(this.#target(), 'queue.settings', [], options, responseValue<NamedSettings>)
-        : this.#run('queue.configure', [changes], options, responseValue<NamedSettings>);
+        : this.#runCommand('queue.configure', [changes], options, responseValue<NamedSettings>);
     const stored = await withFallback<QueueSettingsChange>(request.then(Object.fromEntries), () =>
-      this.#settingsLegacy(Object.fromEntries(changes), options),
+      this.#applySettingsLegacy(Object.fromEntries(changes), options),
     );
     return mapSettings((setting, name) => {
       const value = stored[name] ?? setting.default;
@@ -122,20 +129,23 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
   };
 
   /** Changes and reads settings on releases up to 0.2.0, which need up to three commands. */
-  async #settingsLegacy(change: QueueSettingsChange, options: CallOptions | undefined): Promise<QueueSettingsChange> {
+  async #applySettingsLegacy(
+    change: QueueSettingsChange,
+    options: CallOptions | undefined,
+  ): Promise<QueueSettingsChange> {
     for (const [name, setting] of SETTING_ENTRIES)
-      if (setting.since > LEGACY_VERSION && (change[name] ?? setting.default) !== setting.default)
+      if (setting.since > LEGACY_ENTRY_VERSION && (change[name] ?? setting.default) !== setting.default)
         throw new ConcordError('UNKNOWN_COMMAND', `cannot set \`${name}\` until all nodes are upgraded`);
     if (change.keep_ms !== undefined) await this.#setIfSupported('queue.keep', change.keep_ms, options);
     if (change.rate !== undefined) await this.#setIfSupported('queue.rate', change.rate, options);
     const argument = toPositional(change);
-    if (argument.some((value) => value !== null)) await this.#run('queue.set', argument, options, () => {});
+    if (argument.some((value) => value !== null)) await this.#runCommand('queue.set', argument, options, () => {});
     return decodeSummary(await this.#fetchSummary(options)).settings;
   }
 
-  async #clear(state: MessageState | '', options: CallOptions): Promise<number> {
+  async #purgeInBatches(state: MessageState | '', options: CallOptions): Promise<number> {
     for (let count = 0, below = 0; ; ) {
-      const [removed, next] = await this.#run('queue.clear', [state, below], options, responseValue<BulkResult>);
+      const [removed, next] = await this.#runCommand('queue.clear', [state, below], options, responseValue<BulkResult>);
       count += removed;
       if (next === 0) return count;
       below = next;
@@ -146,7 +156,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
   async #purgeLegacy(state: MessageState | '', options: CallOptions): Promise<number> {
     if (state === 'blocked') return 0;
     for (let count = 0; ; ) {
-      const [moved, remaining] = await this.#run('queue.purge', [state], options, responseValue<BulkResult>);
+      const [moved, remaining] = await this.#runCommand('queue.purge', [state], options, responseValue<BulkResult>);
       count += moved;
       if (moved === 0 || remaining === 0) return count;
     }
@@ -158,12 +168,12 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     value: number,
     options: CallOptions | undefined,
   ): Promise<void> {
-    await this.#run(name, [value], options, () => {}).catch((error: unknown) => {
+    await this.#runCommand(name, [value], options, () => {}).catch((error: unknown) => {
       if (value > 0 || !isUnknownCommand(error)) throw error;
     });
   }
 
-  #run<T, N extends OperationName>(
+  #runCommand<T, N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,

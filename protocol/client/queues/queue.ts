@@ -4,7 +4,7 @@ import { decodeBody } from '../../encoding/body-value.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../schema/operations.js';
-import { type Destination, routeQueue } from '../../schema/routing.js';
+import { type RequestDestination, routeQueue } from '../../schema/routing.js';
 import {
   checkDuration,
   checkFunction,
@@ -51,25 +51,27 @@ const TAKE_RETRY_MS = 10_000;
 export class QueueService {
   readonly connection: ClusterConnection;
   readonly inFlight: InFlightMessages;
-  readonly enqueues: EnqueueBatcher;
-  readonly #events = new Map<string, JobEventSubscription>();
+  readonly enqueueBatcher: EnqueueBatcher;
+  readonly #subscriptionByQueue = new Map<string, JobEventSubscription>();
   /** Until this monotonic time, `dequeue` avoids `queue.take`, because a node runs a release that lacks it. */
-  #legacyUntil_ms = 0;
+  #avoidTakeUntil_ms = 0;
   /** The handle of the queue `ensureDefaultQueue`, cached because most applications request it repeatedly. */
-  #defaultQueue: { readonly target: Destination; readonly queue: Queue } | undefined;
+  #defaultQueue: { readonly target: RequestDestination; readonly queue: Queue } | undefined;
 
   constructor(connection: ClusterConnection) {
     this.connection = connection;
     this.inFlight = new InFlightMessages(connection);
-    this.enqueues = new EnqueueBatcher(connection);
+    this.enqueueBatcher = new EnqueueBatcher(connection);
   }
 
   /** Returns the job event subscription that all listeners of a queue share. */
-  eventsOf(target: Destination): JobEventSubscription {
-    const existing = this.#events.get(target.name);
+  subscriptionFor(target: RequestDestination): JobEventSubscription {
+    const existing = this.#subscriptionByQueue.get(target.name);
     if (existing !== undefined) return existing;
-    const created = new JobEventSubscription(this.connection, target, () => this.#events.delete(target.name));
-    this.#events.set(target.name, created);
+    const created = new JobEventSubscription(this.connection, target, () =>
+      this.#subscriptionByQueue.delete(target.name),
+    );
+    this.#subscriptionByQueue.set(target.name, created);
     return created;
   }
 
@@ -82,33 +84,33 @@ export class QueueService {
   }
 
   /** Returns the shard and name of a queue. '' selects the queue `ensureDefaultQueue`. @throws ConcordError INVALID */
-  targetOf(name: string): Destination {
+  targetOf(name: string): RequestDestination {
     if (name === DEFAULT_QUEUE || name === '') return this.#ensureDefaultQueue().target;
     return routeQueue(checkName('the queue name', name), this.connection.links.shards);
   }
 
   /** Dequeues a message, which stays reserved until this client confirms receipt. Earlier releases just remove it. */
   async dequeue<T>(
-    target: Destination,
+    target: RequestDestination,
     argument: ArgumentOf<'queue.dequeue'>,
     options: CallOptions | undefined,
     decode: (response: CallResponse) => T,
   ): Promise<T> {
     const { timers, settings } = this.connection;
     const start_ms = timers.now();
-    if (start_ms < this.#legacyUntil_ms)
+    if (start_ms < this.#avoidTakeUntil_ms)
       return await this.connection.runAt(target, 'queue.dequeue', argument, options, decode);
     try {
       return await this.connection.runAt(target, 'queue.take', argument, options, decode);
     } catch (error) {
       if (!isUnknownCommand(error)) throw error;
-      this.#legacyUntil_ms = timers.now() + TAKE_RETRY_MS;
+      this.#avoidTakeUntil_ms = timers.now() + TAKE_RETRY_MS;
       const timeout_ms = Math.max(1, (options?.timeout_ms ?? settings.timeout_ms) - (timers.now() - start_ms));
       return await this.connection.runAt(target, 'queue.dequeue', argument, { ...options, timeout_ms }, decode);
     }
   }
 
-  #ensureDefaultQueue(): { readonly target: Destination; readonly queue: Queue } {
+  #ensureDefaultQueue(): { readonly target: RequestDestination; readonly queue: Queue } {
     if (this.#defaultQueue === undefined) {
       const target = routeQueue(DEFAULT_QUEUE, this.connection.links.shards);
       this.#defaultQueue = { target, queue: new QueueHandle(() => target, this) };
@@ -119,12 +121,12 @@ export class QueueService {
 
 /** A queue handle. Its methods are bound, so they can be destructured: `const { enqueue } = cluster.queue()`. */
 class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
-  readonly #target: () => Destination;
+  readonly #target: () => RequestDestination;
   readonly #queues: QueueService;
   readonly #connection: ClusterConnection;
   #cachedContext: QueueContext | undefined;
 
-  constructor(target: () => Destination, queues: QueueService) {
+  constructor(target: () => RequestDestination, queues: QueueService) {
     super(queues.connection, target);
     this.#target = target;
     this.#queues = queues;
@@ -132,7 +134,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   }
 
   readonly enqueue = (value: Job, options?: CallOptions): Promise<number> =>
-    tryAsync(() => this.#queues.enqueues.add(this.#target(), encodeValue(value), QUEUE_OPTIONS.enqueue.check(options)));
+    tryAsync(() =>
+      this.#queues.enqueueBatcher.add(this.#target(), encodeValue(value), QUEUE_OPTIONS.enqueue.check(options)),
+    );
 
   readonly dequeue = (
     rawOptions?: CallOptions & { readonly wait_ms?: number },
@@ -213,14 +217,14 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   readonly listen = async (listener: (event: JobEvent) => void, unused?: unknown): Promise<() => void> => {
     QUEUE_OPTIONS.listen.checkUnused(unused);
-    return await this.#queues.eventsOf(this.#target()).listen(listener);
+    return await this.#queues.subscriptionFor(this.#target()).listen(listener);
   };
 
   readonly result = async (
     id: number,
     options?: CallOptions & { readonly wait_ms?: number },
   ): Promise<JobStatus | undefined> =>
-    await this.#queues.eventsOf(this.#target()).result(checkMessageId(id), QUEUE_OPTIONS.result.check(options));
+    await this.#queues.subscriptionFor(this.#target()).result(checkMessageId(id), QUEUE_OPTIONS.result.check(options));
 
   #context(): QueueContext {
     if (this.#cachedContext !== undefined) return this.#cachedContext;

@@ -21,7 +21,7 @@ export class RemovalPoller<Job> {
   readonly #running: ReadonlySet<WorkerTask<Job>>;
   readonly #timer = new CallbackTimer(() => void this.#poll());
   /** The tasks that were running when the timer was set. */
-  #candidates: WorkerTask<Job>[] = [];
+  #tasksAtIntervalStart: WorkerTask<Job>[] = [];
   #isPolling = false;
   #isStopped = false;
 
@@ -34,7 +34,7 @@ export class RemovalPoller<Job> {
   /** Must be called after handlers have started. Polling then continues until no handler is running. */
   watch(interval_ms = POLL_INTERVAL_MS): void {
     if (this.#timer.slot !== UNSET_SLOT || this.#isPolling || this.#isStopped || this.#running.size === 0) return;
-    this.#candidates = [...this.#running];
+    this.#tasksAtIntervalStart = [...this.#running];
     this.#context.connection.timers.set(this.#timer, interval_ms);
   }
 
@@ -44,7 +44,7 @@ export class RemovalPoller<Job> {
   }
 
   async #poll(): Promise<void> {
-    const tasks = this.#candidates.splice(0).filter((task) => this.#isActive(task));
+    const tasks = this.#tasksAtIntervalStart.splice(0).filter((task) => this.#isActive(task));
     let interval_ms = POLL_INTERVAL_MS;
     this.#isPolling = true;
     try {

@@ -1,7 +1,7 @@
 /** Caches whether a queue retains job results and events. Workers check only if they have a result or progress. */
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
-import type { Destination } from '../../schema/routing.js';
+import type { RequestDestination } from '../../schema/routing.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
 import { decodeSummary } from './queue-admin.js';
@@ -11,11 +11,11 @@ const CACHE_TTL_MS = { on: 30_000, off: 1000 };
 
 export class RetentionCheck {
   readonly #connection: ClusterConnection;
-  readonly #target: Destination;
+  readonly #target: RequestDestination;
   #cached: Promise<boolean> = Promise.resolve(false);
   #cachedUntil_ms = Number.NEGATIVE_INFINITY;
 
-  constructor(connection: ClusterConnection, target: Destination) {
+  constructor(connection: ClusterConnection, target: RequestDestination) {
     this.#connection = connection;
     this.#target = target;
   }

@@ -2,7 +2,7 @@
 import { decodeBody } from '../../encoding/body-value.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import type { ResultOf } from '../../schema/operations.js';
-import type { Destination } from '../../schema/routing.js';
+import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { checkDuration, checkName, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -19,7 +19,7 @@ const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** Creates a schedule, or replaces the one with the same name. @throws ConcordError INVALID */
 export async function setSchedule(
   connection: ScheduleConnection,
-  target: Destination,
+  target: RequestDestination,
   name: string,
   body: unknown,
   rawOptions: ScheduleOptions,
@@ -53,7 +53,7 @@ export async function setSchedule(
 /** Returns all schedules of a queue, ordered by name. */
 export async function listSchedules<Job>(
   connection: ScheduleConnection,
-  target: Destination,
+  target: RequestDestination,
   options: CallOptions | undefined,
 ): Promise<Schedule<Job>[]> {
   const schedules: Schedule<Job>[] = [];

@@ -6,8 +6,8 @@ import { constants } from 'node:os';
 import timers from 'node:timers';
 import { afterDuplicateSignals } from '../../platform/signal-debounce.js';
 
-const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
-type Signal = (typeof SIGNALS)[number];
+const SHUTDOWN_SIGNALS = ['SIGTERM', 'SIGINT'] as const;
+type Signal = (typeof SHUTDOWN_SIGNALS)[number];
 
 /** How long the application has to exit on its own after all workers have finished. */
 const EXIT_GRACE_MS = 5000;
@@ -32,7 +32,7 @@ export class ShutdownSignals {
   readonly #exitGrace_ms: number;
   readonly #listeners = new Set<() => void>();
   /** Set when the first signal arrives. */
-  #request: ShutdownRequest | undefined;
+  #shutdownRequest: ShutdownRequest | undefined;
 
   constructor(process: SignalProcess, exitGrace_ms = EXIT_GRACE_MS) {
     this.#process = process;
@@ -44,51 +44,51 @@ export class ShutdownSignals {
    * must call when its work has finished.
    */
   listen(onShutdown: () => void): () => void {
-    if (this.#request !== undefined) {
+    if (this.#shutdownRequest !== undefined) {
       // A late listener has nothing to finish, so the exit does not wait for it. Notify it from the event loop, because
       // an application may start a new worker whenever one ends.
       const immediate = timers.setImmediate(onShutdown);
       return () => timers.clearImmediate(immediate);
     }
     const wrapper = () => onShutdown();
-    if (this.#listeners.size === 0) for (const signal of SIGNALS) this.#process.on(signal, this.#onSignal);
+    if (this.#listeners.size === 0) for (const signal of SHUTDOWN_SIGNALS) this.#process.on(signal, this.#onSignal);
     this.#listeners.add(wrapper);
     return () => {
       if (!this.#listeners.delete(wrapper) || this.#listeners.size > 0) return;
-      if (this.#request === undefined) this.#removeHandlers();
-      else this.#scheduleExit(this.#request);
+      if (this.#shutdownRequest === undefined) this.#removeHandlers();
+      else this.#scheduleExit(this.#shutdownRequest);
     };
   }
 
   readonly #onSignal = (signal: Signal): void => {
-    if (this.#request !== undefined) {
-      if (!this.#request.ignoresDuplicates) this.#terminate(signal);
+    if (this.#shutdownRequest !== undefined) {
+      if (!this.#shutdownRequest.ignoresDuplicates) this.#terminate(signal);
       return;
     }
     const request = { signal, ignoresDuplicates: true };
-    this.#request = request;
+    this.#shutdownRequest = request;
     afterDuplicateSignals(() => {
       request.ignoresDuplicates = false;
       // Let the OS handle the next signal, except as PID 1 of a container, for which signals have no default action.
-      if (this.#request === request && this.#process.pid !== 1) this.#removeHandlers();
+      if (this.#shutdownRequest === request && this.#process.pid !== 1) this.#removeHandlers();
     });
     for (const listener of [...this.#listeners]) listener();
   };
 
   #removeHandlers(): void {
-    for (const signal of SIGNALS) this.#process.off(signal, this.#onSignal);
+    for (const signal of SHUTDOWN_SIGNALS) this.#process.off(signal, this.#onSignal);
   }
 
   /** Ends the process after a delay if it has not exited on its own, for example because of open connections. */
   #scheduleExit(request: ShutdownRequest): void {
     const onTimeout = () => {
-      if (this.#request === request) this.#terminate(request.signal);
+      if (this.#shutdownRequest === request) this.#terminate(request.signal);
     };
     timers.setTimeout(onTimeout, this.#exitGrace_ms).unref();
   }
 
   #terminate(signal: Signal): void {
-    this.#request = undefined;
+    this.#shutdownRequest = undefined;
     this.#removeHandlers();
     // If the application has its own signal listeners, let the process continue. New workers can then start again.
     if (this.#process.listenerCount(signal) > 0) return;

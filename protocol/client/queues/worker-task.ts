@@ -43,12 +43,12 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   #abortReason: { readonly error: unknown } | undefined;
   readonly #timer = new CallbackTimer(() => void this.#onTimer());
   /** The monotonic time of the job timeout, or Infinity if there is none. */
-  #deadline_ms: number;
+  #jobDeadline_ms: number;
   /** The monotonic time until which the message cannot be redelivered to another worker. */
   #reservedUntil_ms: number;
   #rejectOnTimeout: ((error: ConcordError) => void) | undefined;
   /** Created lazily, because most handlers report no progress. */
-  #reporter: ProgressReporter | undefined;
+  #progressReporter: ProgressReporter | undefined;
   #lastReport: { readonly sent: Promise<void>; readonly returned: Promise<void> } | undefined;
 
   /** `limit_ms` is the job timeout (0: none), and `now_ms` is the time at which the message arrived. */
@@ -57,7 +57,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     this.#context = context;
     this.#acks = acks;
     this.#limit_ms = limit_ms;
-    this.#deadline_ms = limit_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + limit_ms;
+    this.#jobDeadline_ms = limit_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + limit_ms;
     this.#reservedUntil_ms = now_ms + visibilityFor(limit_ms);
   }
 
@@ -112,18 +112,18 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
 
   progress(value: unknown, options?: CallOptions): Promise<void> {
     if (this.#isSettled) return Promise.resolve();
-    this.#reporter ??= new ProgressReporter(this.#context.retention, (bytes, sendOptions) =>
+    this.#progressReporter ??= new ProgressReporter(this.#context.retention, (bytes, sendOptions) =>
       this.#sendProgress(bytes, sendOptions),
     );
-    const reporter = this.#reporter;
+    const reporter = this.#progressReporter;
     const sent = tryAsync(() => reporter.report(encodeValue(value), QUEUE_OPTIONS.progress.check(options)));
     // Coalesced reports share one promise, so that a handler cannot accumulate promises while the cluster is slow.
     if (this.#lastReport?.sent !== sent) this.#lastReport = { sent, returned: this.warnIfIgnored('progress', sent) };
     return this.#lastReport.returned;
   }
 
-  protected override beforeDecision(): void {
-    void this.#reporter?.flush();
+  protected override beforeSettling(): void {
+    void this.#progressReporter?.flush();
   }
 
   async #sendProgress(value: Buffer, options: CallOptions | undefined): Promise<void> {
@@ -152,14 +152,14 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   ): Promise<number> {
     const start_ms = this.#context.connection.timers.now();
     const requested_ms = checkVisibility(visibility_ms) || this.#limit_ms || VISIBILITY_MS_MAX;
-    const limit_ms = Math.max(requested_ms, Math.min(this.#deadline_ms, this.#reservedUntil_ms) - start_ms);
+    const limit_ms = Math.max(requested_ms, Math.min(this.#jobDeadline_ms, this.#reservedUntil_ms) - start_ms);
     const extension_ms = Math.min(
       this.#limit_ms === 0 ? Math.ceil(limit_ms) : visibilityFor(limit_ms),
       VISIBILITY_MS_MAX,
     );
     await super.extendVisibility(extension_ms, options);
     this.#reservedUntil_ms = Math.max(this.#reservedUntil_ms, start_ms + extension_ms);
-    if (this.#limit_ms > 0) this.#deadline_ms = Math.max(this.#deadline_ms, start_ms + limit_ms);
+    if (this.#limit_ms > 0) this.#jobDeadline_ms = Math.max(this.#jobDeadline_ms, start_ms + limit_ms);
     this.scheduleExtension();
     return Math.ceil(limit_ms);
   }
@@ -181,12 +181,12 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   /** Sets the timer for the next visibility extension or the job timeout. Does nothing if the message is settled. */
   scheduleExtension(): void {
     if (!this.#shouldExtend) return;
-    const left_ms = this.#deadline_ms - this.#context.connection.timers.now();
+    const left_ms = this.#jobDeadline_ms - this.#context.connection.timers.now();
     this.#setTimer(Math.min(left_ms, VISIBILITY_MS_MAX * EXTEND_FRACTION));
   }
 
   /** Checks with the cluster immediately, because the message may have been redelivered if the session has ended. */
-  sessionLost(): void {
+  onSessionLost(): void {
     if (!this.#shouldExtend) return;
     this.#reservedUntil_ms = Math.min(
       this.#reservedUntil_ms,
@@ -211,7 +211,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   async #onTimer(): Promise<void> {
     if (!this.#shouldExtend) return;
     const now_ms = this.#context.connection.timers.now();
-    if (now_ms >= this.#deadline_ms) {
+    if (now_ms >= this.#jobDeadline_ms) {
       const error = new ConcordError(
         'TIMEOUT',
         `the handler of message ${this.id} did not finish within ${this.#limit_ms} ms (\`limit_ms\`)`,
@@ -222,7 +222,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     }
     try {
       // Try even after the visibility timeout: that succeeds unless the message was redelivered. The job timeout stays.
-      const left_ms = this.#limit_ms === 0 ? VISIBILITY_MS_MAX : Math.ceil(this.#deadline_ms - now_ms);
+      const left_ms = this.#limit_ms === 0 ? VISIBILITY_MS_MAX : Math.ceil(this.#jobDeadline_ms - now_ms);
       await this.extendVisibility(left_ms, { timeout_ms: Math.max(this.#reservedUntil_ms - now_ms, EXTEND_RETRY_MS) });
     } catch (error) {
       if (this.finalState === 'lost') this.abort(error);

@@ -29,9 +29,9 @@ const { queueMicrotask } = globalThis;
 
 const LONG_POLL_MS = 30_000;
 /** Backoff after a failure to fetch messages. */
-const BACKOFF_MS = { first: 100, last: 5000 };
+const FETCH_BACKOFF_MS = { first: 100, last: 5000 };
 const DEFAULT_DRAIN_MS = 25_000;
-const LIMIT_MS_MIN = 1000;
+const JOB_TIMEOUT_MS_MIN = 1000;
 /** The longest delay that a timer supports, so that an ack effectively never times out. */
 const ACK_TIMEOUT_MS = 2 ** 31 - 1;
 /** Confirm receipt of messages before a handler gets them, because the handler may then block the event loop. */
@@ -57,14 +57,14 @@ export class QueueWorker<Job> {
   /** Aborted when the worker must stop fetching messages. */
   readonly #fetchAbort = new AbortController();
   readonly #backoff: Backoff;
-  readonly #removals: RemovalPoller<Job>;
-  readonly #backoffTimer = new CallbackTimer(() => this.#advance());
+  readonly #removalPoller: RemovalPoller<Job>;
+  readonly #backoffTimer = new CallbackTimer(() => this.#fetchOrEnd());
   readonly #drainTimer = new CallbackTimer(() => this.#onDrainTimeout());
   /** The permanent error with which the cluster rejected a fetch. */
-  #fatalError: ConcordError | undefined;
+  #fatalFetchError: ConcordError | undefined;
   #resolveRun: (() => void) | undefined;
   #isFetching = false;
-  #isAdvanceScheduled = false;
+  #isFetchScheduled = false;
   #doneCount = 0;
   #failedCount = 0;
   #cleanups: (() => void)[] = [];
@@ -78,9 +78,9 @@ export class QueueWorker<Job> {
     this.#handler = handler;
     this.#concurrency = checkMessageCount('`concurrency`', options.concurrency);
     this.#limit_ms = checkDuration('limit_ms', options.limit_ms, QUEUE_SERVICE.limits.visibility_ms_max.value);
-    if (this.#limit_ms > 0 && this.#limit_ms < LIMIT_MS_MIN)
+    if (this.#limit_ms > 0 && this.#limit_ms < JOB_TIMEOUT_MS_MIN)
       throwInvalid(
-        `\`limit_ms\` must be 0 (no limit) or at least ${LIMIT_MS_MIN}, got ${describeValue(options.limit_ms)}`,
+        `\`limit_ms\` must be 0 (no limit) or at least ${JOB_TIMEOUT_MS_MIN}, got ${describeValue(options.limit_ms)}`,
       );
     this.#acks = new AckBatcher(context.inFlight, context.target, false, { timeout_ms: ACK_TIMEOUT_MS });
     this.#drain_ms = checkDuration('drain_ms', options.drain_ms ?? DEFAULT_DRAIN_MS);
@@ -89,8 +89,8 @@ export class QueueWorker<Job> {
     this.#handlesSignals = options.signals ?? true;
     this.#onProgress = options.onProgress ?? undefined;
     this.#onFailure = options.onFailure ?? ((failure) => warnOfFailure(context.target.name, failure));
-    this.#removals = new RemovalPoller(context, this.#running);
-    this.#backoff = new Backoff(context.connection.random, BACKOFF_MS.first, BACKOFF_MS.last);
+    this.#removalPoller = new RemovalPoller(context, this.#running);
+    this.#backoff = new Backoff(context.connection.random, FETCH_BACKOFF_MS.first, FETCH_BACKOFF_MS.last);
     const { signal } = resolveOptions(options.signal === undefined ? {} : { signal: options.signal }, 1);
     this.#cleanups.push(onAbort(signal, () => this.stop()));
     if (signal?.aborted) this.stop();
@@ -104,9 +104,9 @@ export class QueueWorker<Job> {
     if (this.#handlesSignals) this.#cleanups.push(shutdownSignals.listen(() => this.stop()));
     await new Promise<void>((resolve) => {
       this.#resolveRun = resolve;
-      this.#advance();
+      this.#fetchOrEnd();
     });
-    if (this.#fatalError !== undefined) throw this.#fatalError;
+    if (this.#fatalFetchError !== undefined) throw this.#fatalFetchError;
     return this.#progress;
   }
 
@@ -116,15 +116,15 @@ export class QueueWorker<Job> {
     this.#fetchAbort.abort();
     this.#context.connection.timers.clear(this.#backoffTimer);
     this.#context.connection.timers.set(this.#drainTimer, this.#drain_ms);
-    this.#advance();
+    this.#fetchOrEnd();
   }
 
   abortHandlers(error: ConcordError): void {
     for (const task of this.#running) task.abort(error);
   }
 
-  sessionLost(): void {
-    for (const task of this.#tasks) task.sessionLost();
+  onSessionLost(): void {
+    for (const task of this.#tasks) task.onSessionLost();
   }
 
   /** The closing client requeues the messages of running handlers. The worker ends once the others are acked. */
@@ -137,7 +137,7 @@ export class QueueWorker<Job> {
       task.abort(new ConcordError('CLOSED'));
     }
     this.#removeListeners();
-    this.#advance();
+    this.#fetchOrEnd();
   }
 
   get #progress(): WorkProgress {
@@ -145,7 +145,7 @@ export class QueueWorker<Job> {
   }
 
   /** Fetches messages if the worker has free capacity, or ends a stopped worker once it is idle. */
-  #advance(): void {
+  #fetchOrEnd(): void {
     if (this.#fetchAbort.signal.aborted) {
       if (this.#tasks.size === 0 && !this.#isFetching) this.#end();
       return;
@@ -158,12 +158,12 @@ export class QueueWorker<Job> {
   }
 
   /** Defers `advance` to the end of the loop iteration, so that one fetch serves all handlers that end in it. */
-  #scheduleAdvance(): void {
-    if (this.#isAdvanceScheduled) return;
-    this.#isAdvanceScheduled = true;
+  #scheduleFetch(): void {
+    if (this.#isFetchScheduled) return;
+    this.#isFetchScheduled = true;
     this.#context.connection.timers.defer(() => {
-      this.#isAdvanceScheduled = false;
-      this.#advance();
+      this.#isFetchScheduled = false;
+      this.#fetchOrEnd();
     });
   }
 
@@ -186,32 +186,32 @@ export class QueueWorker<Job> {
       this.#backoff.reset();
       if (this.#fetchAbort.signal.aborted) await Promise.all(tasks.map((task) => this.#requeue(task)));
       else {
-        for (const task of tasks) void this.#handle(task);
+        for (const task of tasks) void this.#runHandler(task);
         // Defer the timers, because many handlers finish immediately and their messages then need no extension.
         timers.defer(() => {
           for (const task of tasks) task.scheduleExtension();
-          this.#removals.watch();
+          this.#removalPoller.watch();
         });
       }
     } catch (error) {
       this.#onFetchError(error);
     }
     this.#isFetching = false;
-    this.#scheduleAdvance();
+    this.#scheduleFetch();
   }
 
   #onFetchError(error: unknown): void {
     if (this.#fetchAbort.signal.aborted) return;
     if (error instanceof ConcordError && PERMANENT_CODES.has(error.code)) {
-      this.#fatalError = error;
+      this.#fatalFetchError = error;
       this.stop();
       return;
     }
-    this.#context.connection.timers.set(this.#backoffTimer, this.#backoff.next());
+    this.#context.connection.timers.set(this.#backoffTimer, this.#backoff.nextDelayMs());
     this.#reportFailure({ error });
   }
 
-  async #handle(task: WorkerTask<Job>): Promise<void> {
+  async #runHandler(task: WorkerTask<Job>): Promise<void> {
     this.#tasks.add(task);
     this.#running.add(task);
     try {
@@ -230,7 +230,7 @@ export class QueueWorker<Job> {
       void this.#fail(task, error).then(() => this.#removeTask(task));
     }
     this.#running.delete(task);
-    this.#scheduleAdvance();
+    this.#scheduleFetch();
   }
 
   /** Acks a message with its handler's result, if the queue retains results. */
@@ -277,7 +277,7 @@ export class QueueWorker<Job> {
     task.stopExtending();
     this.#tasks.delete(task);
     if (this.#onProgress !== undefined) this.#notify('onProgress', this.#onProgress, this.#progress);
-    this.#scheduleAdvance();
+    this.#scheduleFetch();
   }
 
   /** Nacks a failed job, unless the handler has already settled it, and reports the failure. */
@@ -303,7 +303,7 @@ export class QueueWorker<Job> {
   }
 
   #end(): void {
-    this.#removals.stop();
+    this.#removalPoller.stop();
     this.#context.connection.timers.clear(this.#drainTimer);
     this.#context.connection.timers.clear(this.#backoffTimer);
     this.#removeListeners();

@@ -8,7 +8,7 @@ import { ConcordError, type ErrorCode } from '../../errors.js';
 import type { Env, Random } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../schema/operations.js';
-import { COORDINATION_DESTINATION, COORDINATION_GROUP, type Destination } from '../../schema/routing.js';
+import { COORDINATION_DESTINATION, COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
 import type { CloseReason } from '../../wire/connection.js';
 import type { KeepaliveThread } from '../keepalive/renewer.js';
 import type { Link, PushMessage } from '../links/link.js';
@@ -75,7 +75,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly random: Random;
   readonly links: LinkPool;
   readonly session: Session;
-  readonly #lanes = new Map<string, Lane>();
+  readonly #laneByGroup = new Map<string, Lane>();
   readonly #services: ClientService[] = [];
   readonly #defaultOptions: ResolvedOptions;
   #connecting: { resolve(): void; reject(error: ConcordError): void } | undefined;
@@ -134,7 +134,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   /** Runs an operation in the lane of its Raft group: a command, or a read that must go through the Raft log. */
   runAt<T, N extends OperationName>(
-    destination: Destination,
+    destination: RequestDestination,
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
@@ -165,7 +165,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   readAt<T, N extends OperationName>(
-    destination: Destination,
+    destination: RequestDestination,
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
@@ -220,10 +220,10 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   lane(group: string): Lane {
-    let lane = this.#lanes.get(group);
+    let lane = this.#laneByGroup.get(group);
     if (lane === undefined) {
       lane = new Lane(group, this.session);
-      this.#lanes.set(group, lane);
+      this.#laneByGroup.set(group, lane);
       if (this.session.isOpen) lane.beginSession(this.session.info.id);
     }
     return lane;
@@ -247,29 +247,29 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   /** Fails all calls and queries with CLOSED. */
   abandonAll(message: string): void {
-    for (const lane of this.#lanes.values()) lane.failAll('CLOSED', message);
+    for (const lane of this.#laneByGroup.values()) lane.failAll('CLOSED', message);
     this.queries.abandonAll();
   }
 
   needsSession(): boolean {
-    for (const lane of this.#lanes.values()) if (lane.unsentCount > 0) return true;
+    for (const lane of this.#laneByGroup.values()) if (lane.unsentCount > 0) return true;
     return false;
   }
 
   onSessionOpened(session: number): void {
-    for (const lane of this.#lanes.values()) lane.beginSession(session);
+    for (const lane of this.#laneByGroup.values()) lane.beginSession(session);
   }
 
   onSessionRejected(error: ConcordError): void {
-    for (const lane of this.#lanes.values()) lane.rejectUnsent(error);
+    for (const lane of this.#laneByGroup.values()) lane.rejectUnsent(error);
   }
 
   onSessionReady(): void {
-    for (const lane of this.#lanes.values()) lane.wake();
+    for (const lane of this.#laneByGroup.values()) lane.wake();
   }
 
   onSessionLost(session: number): void {
-    for (const lane of this.#lanes.values()) lane.endSession(`session ${session} has ended`);
+    for (const lane of this.#laneByGroup.values()) lane.endSession(`session ${session} has ended`);
   }
 
   onLinkDown(_link: Link, _wasUp: boolean, reason: CloseReason): void {
@@ -285,22 +285,22 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   onPush(link: Link, push: PushMessage): void {
-    if (push.kind === 'outcome') this.#lanes.get(push.group)?.onOutcome(push, link);
+    if (push.kind === 'outcome') this.#laneByGroup.get(push.group)?.onOutcome(push, link);
     else if (push.kind === 'leaders' && this.links.shards > 0) this.#connecting?.resolve();
   }
 
   onLinksChanged(): void {
-    for (const lane of this.#lanes.values()) lane.wake();
+    for (const lane of this.#laneByGroup.values()) lane.wake();
   }
 
   onLeaderChanged(group: string): void {
     for (const query of [...this.queries.inFlight]) if (query.dependsOnGroup(group)) query.wake();
-    this.#lanes.get(group)?.wake();
+    this.#laneByGroup.get(group)?.wake();
   }
 
   async #close(): Promise<void> {
     const serviceShutdowns = this.#services.map((service) => service.onClosing?.());
-    for (const lane of this.#lanes.values()) lane.abandonAcquisitions('CLOSED');
+    for (const lane of this.#laneByGroup.values()) lane.abandonAcquisitions('CLOSED');
     for (const query of [...this.queries.inFlight]) if (query.isPlainRead) query.abandon('CLOSED');
     for (const service of this.#services) service.onDraining?.();
     await this.#drain();
@@ -328,7 +328,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         });
         pollTimer.fire();
       });
-      void Promise.all([queriesDone, ...[...this.#lanes.values()].map((lane) => lane.drain())]).then(() => {
+      void Promise.all([queriesDone, ...[...this.#laneByGroup.values()].map((lane) => lane.drain())]).then(() => {
         this.timers.clear(timeoutTimer);
         resolve();
       });

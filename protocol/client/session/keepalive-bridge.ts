@@ -3,7 +3,7 @@ import type { Timer } from '../../platform/env.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { FrameWriter } from '../../wire/frame.js';
 import { addMessage } from '../../wire/message-codec.js';
-import type { Message } from '../../wire/messages.js';
+import type { WireMessage } from '../../wire/messages.js';
 import type { KeepaliveRoute, KeepaliveSession, KeepaliveThread } from '../keepalive/renewer.js';
 import type { Queries } from './query.js';
 
@@ -113,7 +113,7 @@ export class KeepaliveBridge {
 }
 
 /** Encodes `message` into its own buffer, because posting a view to a thread copies the whole underlying buffer. */
-function encodeFrame(message: Message): Uint8Array {
+function encodeFrame(message: WireMessage): Uint8Array {
   const writer = new FrameWriter();
   addMessage(writer, message);
   return Uint8Array.from(writer.take() ?? []);

@@ -16,7 +16,7 @@ import { type AbandonReason, Call, type CallOwner, type CommandSpec } from './ca
 import { abandonedCallError, formatCallError, withheldDetails } from './call-errors.js';
 import type { HopTracer } from './hop-tracer.js';
 import { CommandPipeline } from './pipeline.js';
-import { decodeReply, errorFromFailure, isPermanent, isSequenceUnused, retryActionFor } from './retry-policy.js';
+import { decodeReply, errorFromFailure, isPermanentError, isSequenceUnused, retryActionFor } from './retry-policy.js';
 import type { Session } from './session.js';
 import type { CallResponse } from './types.js';
 import { UnconfirmedOutcomes } from './unconfirmed-outcomes.js';
@@ -31,7 +31,7 @@ export class Lane implements CallOwner {
   readonly #links: LinkPool;
   readonly #timers: TimerHeap;
   readonly #pipeline: CommandPipeline;
-  readonly #outcomes: UnconfirmedOutcomes;
+  readonly #unconfirmedOutcomes: UnconfirmedOutcomes;
   /** The Raft group has received confirmation of the responses to all sequence numbers up to this one. */
   #confirmedUpTo = 0;
   #submitBatch: (() => void) | undefined;
@@ -39,7 +39,7 @@ export class Lane implements CallOwner {
   /** The listeners of `beforeNextCommand`, by the part of their queue's name that selects the shard. */
   readonly #nextCommandListeners = new Map<string, Set<() => void>>();
   /** Calls whose message is held back, because the session may have expired and the message been redelivered. */
-  readonly #withheld = new Map<Call, () => void>();
+  readonly #withheldDeliveries = new Map<Call, () => void>();
 
   constructor(group: string, session: Session) {
     this.group = group;
@@ -47,7 +47,7 @@ export class Lane implements CallOwner {
     this.#links = session.queries.links;
     this.#timers = session.queries.timers;
     this.#pipeline = new CommandPipeline(group, session, (call, error) => this.#rejectCall(call, error));
-    this.#outcomes = new UnconfirmedOutcomes(this.#timers, {
+    this.#unconfirmedOutcomes = new UnconfirmedOutcomes(this.#timers, {
       submit: (spec, onDone) => this.submitInternal(spec, Number.POSITIVE_INFINITY, onDone),
       confirmationOf: (sequence) =>
         sequence <= this.#confirmedUpTo ? 'yes' : this.#pipeline.window.isEmpty ? 'no' : 'soon',
@@ -153,7 +153,7 @@ export class Lane implements CallOwner {
     const carriedOver = new Set(
       [...numbered, ...waiting].filter((call) => call.spansSessions || (!isAnyInDoubt && call.canChangeSession)),
     );
-    this.#fail(
+    this.#failAndReset(
       [...numbered, ...waiting].filter((call) => !carriedOver.has(call)),
       'SESSION_EXPIRED',
       message,
@@ -166,15 +166,15 @@ export class Lane implements CallOwner {
 
   /** Fails every call because no session follows. An error is definite if its command certainly did not run. */
   failAll(code: ErrorCode, message: string): void {
-    this.#fail([...this.#pipeline.sendQueue.clear(), ...this.#pipeline.window.clear()], code, message);
+    this.#failAndReset([...this.#pipeline.sendQueue.clear(), ...this.#pipeline.window.clear()], code, message);
   }
 
   /** Fails the given calls and all pending calls, and resets the lane. */
-  #fail(failed: readonly Call[], code: ErrorCode, message: string): void {
+  #failAndReset(failed: readonly Call[], code: ErrorCode, message: string): void {
     const calls = [...failed, ...this.#pipeline.pending.values()];
     this.#pipeline.reset();
-    this.#outcomes.clear();
-    this.#withheld.clear();
+    this.#unconfirmedOutcomes.clear();
+    this.#withheldDeliveries.clear();
     this.#confirmedUpTo = 0;
     for (const call of calls) {
       call.reject(
@@ -216,8 +216,8 @@ export class Lane implements CallOwner {
 
   /** Resumes sending after a leader, a link or the session may have changed. */
   wake(): void {
-    if (this.#withheld.size > 0 && this.#session.hasValidLease())
-      for (const deliver of [...this.#withheld.values()]) deliver();
+    if (this.#withheldDeliveries.size > 0 && this.#session.hasValidLease())
+      for (const deliver of [...this.#withheldDeliveries.values()]) deliver();
     this.#pipeline.wake();
   }
 
@@ -226,7 +226,7 @@ export class Lane implements CallOwner {
     if (outcome.session !== this.#pipeline.sessionId) return;
     const call = this.#pipeline.pending.get(outcome.lane) ?? this.#pipeline.window.at(outcome.lane);
     if (call === undefined) {
-      if (outcome.lane < this.#pipeline.window.next) this.#outcomes.add(outcome.lane);
+      if (outcome.lane < this.#pipeline.window.next) this.#unconfirmedOutcomes.add(outcome.lane);
       return;
     }
     // The `lane.void` command in flight will requeue the message.
@@ -245,7 +245,9 @@ export class Lane implements CallOwner {
     const isReachable = hasCalls
       ? this.#links.firstAvailable() !== undefined
       : sessionId > 0 && route.leader !== undefined;
-    return isReachable ? new Promise((resolve) => this.#outcomes.flush(hasCalls, resolve)) : Promise.resolve();
+    return isReachable
+      ? new Promise((resolve) => this.#unconfirmedOutcomes.flush(hasCalls, resolve))
+      : Promise.resolve();
   }
 
   onResponse(call: Call, response: NodeResponse, link: Link): void {
@@ -282,7 +284,7 @@ export class Lane implements CallOwner {
 
   abandon(call: Call, reason: AbandonReason): void {
     this.#timers.clear(call);
-    this.#withheld.delete(call);
+    this.#withheldDeliveries.delete(call);
     if (!call.isSettled) {
       // While no session is open, every call is waiting for the coordination group, which opens sessions.
       const blocker = this.#links.sendBlockerFor(this.#pipeline.sessionId === 0 ? COORDINATION_GROUP : this.group);
@@ -374,14 +376,14 @@ export class Lane implements CallOwner {
     }
     call.isInDoubt = true;
     call.withheldMessage ??= call.peekResult(response);
-    this.#withheld.set(call, () => this.#deliver(call, response));
+    this.#withheldDeliveries.set(call, () => this.#deliver(call, response));
     // As a side effect, this asks the cluster whether the session is still alive.
     this.#session.canSend();
   }
 
   /** Resolves the call with its message. If the caller does not get the message, it is requeued. */
   #deliver(call: Call, response: CallResponse): void {
-    this.#withheld.delete(call);
+    this.#withheldDeliveries.delete(call);
     const { stage } = call;
     // The application may close the client when it receives the message, so the call must already count as done.
     call.stage = 'done';
@@ -395,9 +397,12 @@ export class Lane implements CallOwner {
     const hasWaited = stage === 'pending' || call.isInDoubt;
     this.#complete(call);
     if (call.confirmsEagerly) {
-      this.#outcomes.confirmNow(call.sequence, !hasWaited && call.sequence <= this.#pipeline.window.confirmedUpTo);
+      this.#unconfirmedOutcomes.confirmNow(
+        call.sequence,
+        !hasWaited && call.sequence <= this.#pipeline.window.confirmedUpTo,
+      );
       this.#pipeline.route.leader?.flush();
-    } else this.#outcomes.addDelivery(call.sequence);
+    } else this.#unconfirmedOutcomes.addDelivery(call.sequence);
     call.finish();
   }
 
@@ -456,7 +461,7 @@ export class Lane implements CallOwner {
    */
   #rejectCall(call: Call, error: ConcordError): void {
     this.#pipeline.scheduleResend(call);
-    if (call.isVoided || (call.mustRun && !isPermanent(error.code, call.operation))) {
+    if (call.isVoided || (call.mustRun && !isPermanentError(error.code, call.operation))) {
       this.#pipeline.route.backOff();
       return;
     }
@@ -476,7 +481,8 @@ export class Lane implements CallOwner {
     if (call.stage === 'pending') this.#pipeline.pending.delete(call.sequence);
     else this.#pipeline.window.remove(call);
     // If a lost response was PENDING, this response was the outcome, which the Raft group keeps until confirmed.
-    if ((call.stage === 'pending' || call.isInDoubt) && !call.confirmsEagerly) this.#outcomes.add(call.sequence);
+    if ((call.stage === 'pending' || call.isInDoubt) && !call.confirmsEagerly)
+      this.#unconfirmedOutcomes.add(call.sequence);
     call.stage = 'done';
     this.#timers.clear(call);
   }

@@ -49,7 +49,7 @@ export class LeaderRoute {
   /** Returns true if the leader has changed. The backoff then ends, and the caller must resend its commands. */
   refreshLeader(): boolean {
     const leader = this.#links.leaderLink(this.#group);
-    const epoch = this.#links.epoch(this.#group);
+    const epoch = this.#links.leaderEpoch(this.#group);
     const hasChanged = leader !== undefined && (leader !== this.#leader || epoch !== this.#epoch);
     this.#leader = leader;
     if (!hasChanged) return false;
@@ -62,7 +62,11 @@ export class LeaderRoute {
   chooseLink(call: Call): Link | undefined {
     if (!call.isLibraryOwned) {
       const chosen =
-        call.node !== '' ? this.#links.get(call.node) : this.#follow ? undefined : this.#links.firstAvailable();
+        call.node !== ''
+          ? this.#links.connectedLink(call.node)
+          : this.#follow
+            ? undefined
+            : this.#links.firstAvailable();
       if (chosen !== undefined || !this.#follow) return chosen;
     }
     if (this.#leader !== undefined || !this.#canProbe) return this.#leader;
@@ -94,7 +98,7 @@ export class LeaderRoute {
   }
 
   backOff(): void {
-    if (!this.isBackingOff) this.#timers.set(this.#backoffTimer, this.#backoff.next());
+    if (!this.isBackingOff) this.#timers.set(this.#backoffTimer, this.#backoff.nextDelayMs());
   }
 
   /** Cancels the backoff without calling `onBackoffEnd`. */

@@ -35,7 +35,7 @@ export class NodeObservers implements ClientService {
   readonly #connection: ClusterConnection;
   readonly #listeners = new Set<NodeListener>();
   /** The latest known state of each member, by node id. */
-  readonly #nodes = new Map<string, ObservedNode>();
+  readonly #observedByNode = new Map<string, ObservedNode>();
   /** The update interval that was requested from the nodes, or 0 if there are no listeners. */
   #interval_ms = 0;
 
@@ -75,7 +75,7 @@ export class NodeObservers implements ClientService {
   }
 
   onMemberRemoved(node: string): void {
-    if (this.#nodes.delete(node)) this.#emit({ kind: 'gone', node });
+    if (this.#observedByNode.delete(node)) this.#emit({ kind: 'gone', node });
   }
 
   onPush(link: Link, push: PushMessage): void {
@@ -128,7 +128,7 @@ export class NodeObservers implements ClientService {
 
   #replayCachedState(listener: NodeListener): void {
     listener.isStarted = true;
-    for (const [node, { address, downReason, state }] of this.#nodes) {
+    for (const [node, { address, downReason, state }] of this.#observedByNode) {
       if (!this.#listeners.has(listener)) return;
       this.#emitTo(
         listener,
@@ -154,10 +154,10 @@ export class NodeObservers implements ClientService {
   }
 
   #getOrAddNode(link: Link): ObservedNode {
-    let observed = this.#nodes.get(link.node);
+    let observed = this.#observedByNode.get(link.node);
     if (observed === undefined) {
       observed = { address: link.address, downReason: '', state: undefined };
-      this.#nodes.set(link.node, observed);
+      this.#observedByNode.set(link.node, observed);
     }
     observed.address = link.address;
     return observed;

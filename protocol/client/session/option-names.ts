@@ -32,7 +32,7 @@ export class OptionNames {
   readonly #callName: string;
   readonly #keys: ReadonlySet<string>;
   /** The option to suggest for a name that other libraries use, by normalized name. */
-  readonly #aliases = new Map<string, string>();
+  readonly #suggestionByAlias = new Map<string, string>();
   readonly #warnedKeys = new Set<string>();
 
   /** `aliases` maps other libraries' option names to this call's option, or to advice such as `settings({ rate })`. */
@@ -42,7 +42,7 @@ export class OptionNames {
     for (const key of this.#keys) keysOfAllCalls.add(key);
     const commonAliases = Object.entries(CALL_ALIASES).filter(([, key]) => this.#keys.has(key));
     for (const [alias, intended] of [...commonAliases, ...Object.entries(aliases)])
-      this.#aliases.set(normalizeKey(alias), intended);
+      this.#suggestionByAlias.set(normalizeKey(alias), intended);
   }
 
   /** Returns `input` unchanged. @throws ConcordError INVALID if a key is a misspelt option or an alias of one */
@@ -73,7 +73,7 @@ export class OptionNames {
   #findIntendedOption(key: string): string | undefined {
     if (key.length > KEY_LENGTH_MAX) return undefined;
     const typed = normalizeKey(key);
-    const alias = this.#aliases.get(typed);
+    const alias = this.#suggestionByAlias.get(typed);
     if (alias !== undefined || keysOfAllCalls.has(key)) return alias;
     const keys = [...this.#keys];
     return keys.find((name) => normalizeKey(name) === typed) ?? keys.find((name) => isTypo(typed, normalizeKey(name)));

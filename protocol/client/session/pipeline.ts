@@ -29,7 +29,7 @@ export class CommandPipeline {
   /** Calls to resend out of order: pending calls, and the `lane.void` of abandoned calls that may hold a message. */
   readonly #resends = new Set<Call>();
   /** The next sequence number to send. All lower numbers are in flight or have a response. */
-  #cursor = 1;
+  #nextSequenceToSend = 1;
   /** A call that was sent to a node that may not be the leader. Nothing else is sent until its response arrives. */
   #barrier: Call | undefined;
   readonly #barrierTimer = new CallbackTimer(() => this.#onBarrierTimeout());
@@ -47,7 +47,7 @@ export class CommandPipeline {
   /** Resumes sending after a backoff, or after a leader or link may have changed. A new leader gets all calls again. */
   wake(): void {
     if (this.route.refreshLeader()) {
-      this.#cursor = this.window.first;
+      this.#nextSequenceToSend = this.window.first;
       for (const call of this.pending.values()) this.#resends.add(call);
       this.#barrier = undefined;
     }
@@ -96,7 +96,7 @@ export class CommandPipeline {
 
   scheduleResend(call: Call): void {
     if (call.stage === 'pending') this.#resends.add(call);
-    else if (call.stage === 'numbered') this.#cursor = Math.min(this.#cursor, call.sequence);
+    else if (call.stage === 'numbered') this.#nextSequenceToSend = Math.min(this.#nextSequenceToSend, call.sequence);
   }
 
   /** Replaces an abandoned call with a `lane.void` command. */
@@ -124,7 +124,7 @@ export class CommandPipeline {
     this.#resends.clear();
     this.route.cancelBackoff();
     this.sessionId = 0;
-    this.#cursor = 1;
+    this.#nextSequenceToSend = 1;
     this.#barrier = undefined;
   }
 
@@ -147,11 +147,12 @@ export class CommandPipeline {
   /** Returns the next call to send: out-of-order resends first, then numbered calls in order, then new calls. */
   #nextCall(): Call | undefined {
     for (const call of this.#resends) {
-      if (call.stage === 'pending' || (call.stage === 'numbered' && call.sequence < this.#cursor)) return call;
+      if (call.stage === 'pending' || (call.stage === 'numbered' && call.sequence < this.#nextSequenceToSend))
+        return call;
       this.#resends.delete(call);
     }
-    for (; this.#cursor < this.window.next; this.#cursor++) {
-      const call = this.window.at(this.#cursor);
+    for (; this.#nextSequenceToSend < this.window.next; this.#nextSequenceToSend++) {
+      const call = this.window.at(this.#nextSequenceToSend);
       if (call !== undefined) return call;
     }
     const call = this.sendQueue.peek();
@@ -162,10 +163,10 @@ export class CommandPipeline {
 
   #send(call: Call, link: Link, now_ms: number): void {
     if (call.stage === 'waiting') {
-      this.sendQueue.shift();
+      this.sendQueue.removePeeked();
       this.window.add(call);
     }
-    if (!this.#resends.delete(call)) this.#cursor = call.sequence + 1;
+    if (!this.#resends.delete(call)) this.#nextSequenceToSend = call.sequence + 1;
     this.abandonAttempt(call);
     call.confirmedUpTo = this.window.confirmedUpTo;
     const user = this.#clientSession.queries.links.identity?.user ?? '';

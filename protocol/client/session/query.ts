@@ -7,7 +7,7 @@ import { ConcordError } from '../../errors.js';
 import type { Env, Random } from '../../platform/env.js';
 import { CallbackTimer, type HeapTimer, TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 import type { TraceHop } from '../../schema/trace-data.js';
-import type { Message, MessageOf } from '../../wire/messages.js';
+import type { MessageOf, WireMessage } from '../../wire/messages.js';
 import { Backoff } from '../links/backoff.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { LinkPool } from '../links/links.js';
@@ -40,7 +40,7 @@ export interface QuerySpec {
   readonly hasEffect: boolean;
   /** If true, an attempt without a response is retried only on the same node process, which can deduplicate it. */
   readonly atMostOnce?: boolean;
-  buildMessage(correlation: number, deadline_ms: number): Message;
+  buildMessage(correlation: number, deadline_ms: number): WireMessage;
   readonly tracer?: HopTracer | undefined;
   /** `sent_ms` is the send time of the attempt that got the response. */
   onResponse(response: MessageOf<'reply'> | MessageOf<'answer'>, link: Link, sent_ms: number): void;
@@ -101,11 +101,11 @@ export class Query implements HeapTimer, LinkRequest {
   };
   readonly #started_ms: number;
   /** Links that were tried since the last backoff. */
-  readonly #tried = new Set<Link>();
+  readonly #triedLinks = new Set<Link>();
   /** True right after a backoff, when a query that needs an unknown leader can try any node. */
   #canProbe = false;
   #leaderHint = '';
-  #link: Link | undefined;
+  #lastLink: Link | undefined;
   /** The instance ID of the node process that received the last attempt. */
   #instanceId = '';
   #correlation = 0;
@@ -150,10 +150,10 @@ export class Query implements HeapTimer, LinkRequest {
     }
     if (!this.#spec.needsLeader) return;
     const leader = this.#queries.links.leaderLink(group);
-    if (leader === undefined || leader === this.#link) return;
+    if (leader === undefined || leader === this.#lastLink) return;
     // The node that received the query is no longer the leader, and may never respond.
     this.#abandonAttempt();
-    this.#tried.clear();
+    this.#triedLinks.clear();
     this.#trySend();
   }
 
@@ -261,20 +261,20 @@ export class Query implements HeapTimer, LinkRequest {
     }
     const link = this.#chooseLink();
     if (link === undefined) {
-      this.#tried.clear();
+      this.#triedLinks.clear();
       const blocker = this.#spec.follow ? undefined : this.#routingError();
       if (blocker !== undefined) {
         this.#fail(blocker);
         return;
       }
-      if (this.#backoffTimer.slot === UNSET_SLOT) timers.set(this.#backoffTimer, this.#backoff.next());
+      if (this.#backoffTimer.slot === UNSET_SLOT) timers.set(this.#backoffTimer, this.#backoff.nextDelayMs());
       return;
     }
     timers.clear(this.#backoffTimer);
     if (!link.hasCapacity(this.#onDrain)) return;
     const { group, needsLeader } = this.#spec;
-    this.#tried.add(link);
-    this.#link = link;
+    this.#triedLinks.add(link);
+    this.#lastLink = link;
     this.#instanceId = link.instanceId;
     this.#sent_ms = timers.now();
     if (!this.#isInDoubt) this.#inDoubtSince_ms = this.#sent_ms;
@@ -292,10 +292,11 @@ export class Query implements HeapTimer, LinkRequest {
 
   /** Returns why the query's outcome can no longer be learned, or '' if its node can still report the outcome. */
   #outcomeLostReason(): string {
-    const node = this.#link?.node ?? '';
-    if (this.#link?.isUp && this.#link.instanceId !== this.#instanceId)
+    const node = this.#lastLink?.node ?? '';
+    if (this.#lastLink?.isUp && this.#lastLink.instanceId !== this.#instanceId)
       return `node ${node} restarted before it responded`;
-    if (this.#link?.failure?.isPortClosed) return `lost the connection to ${node}, which no longer accepts connections`;
+    if (this.#lastLink?.failure?.isPortClosed)
+      return `lost the connection to ${node}, which no longer accepts connections`;
     const isExpired = this.#queries.timers.now() - this.#inDoubtSince_ms >= AT_MOST_ONCE_RETRY_MS;
     return isExpired ? `no response from ${node} within ${AT_MOST_ONCE_RETRY_MS / 1000} s` : '';
   }
@@ -303,15 +304,16 @@ export class Query implements HeapTimer, LinkRequest {
   #chooseLink(): Link | undefined {
     const { links } = this.#queries;
     const { node, group } = this.#spec;
-    const ifUntried = (link: Link | undefined) => (link !== undefined && !this.#tried.has(link) ? link : undefined);
-    if (this.#isBoundToInstance()) return ifUntried(this.#link?.isUp ? this.#link : undefined);
-    if (node !== '') return ifUntried(links.get(node));
+    const ifUntried = (link: Link | undefined) =>
+      link !== undefined && !this.#triedLinks.has(link) ? link : undefined;
+    if (this.#isBoundToInstance()) return ifUntried(this.#lastLink?.isUp ? this.#lastLink : undefined);
+    if (node !== '') return ifUntried(links.connectedLink(node));
     if (!this.#spec.needsLeader) {
-      const preferred = ifUntried(links.get(this.#leaderHint)) ?? ifUntried(links.readLink(group));
-      return preferred ?? links.firstAvailable(this.#tried);
+      const preferred = ifUntried(links.connectedLink(this.#leaderHint)) ?? ifUntried(links.readLink(group));
+      return preferred ?? links.firstAvailable(this.#triedLinks);
     }
     const leader = links.leaderLink(group);
-    return leader === undefined && this.#canProbe ? links.nextAfter(this.#link) : ifUntried(leader);
+    return leader === undefined && this.#canProbe ? links.nextAfter(this.#lastLink) : ifUntried(leader);
   }
 
   /** Returns the error that explains why no eligible node is reachable, or undefined if one is. */
@@ -322,7 +324,7 @@ export class Query implements HeapTimer, LinkRequest {
       const blocker = links.sendBlockerFor(group);
       return blocker && new ConcordError(blocker.code, blocker.message, { details: blocker.details });
     }
-    if (node !== '' && links.get(node) === undefined)
+    if (node !== '' && links.connectedLink(node) === undefined)
       return new ConcordError('UNREACHABLE', `no connection to ${node}`);
     if (links.firstAvailable() !== undefined) return undefined;
     const { text, details } = links.unreachableReason;
@@ -331,7 +333,7 @@ export class Query implements HeapTimer, LinkRequest {
 
   #abandonAttempt(): void {
     if (this.#correlation === 0) return;
-    this.#link?.forget(this.#correlation);
+    this.#lastLink?.forget(this.#correlation);
     this.#correlation = 0;
     this.#isInDoubt = true;
   }
@@ -345,7 +347,7 @@ export class Query implements HeapTimer, LinkRequest {
 }
 
 /** Returns the subject of a query for error messages, such as `queue jobs`, or '' if it has none. */
-function subjectOfQuery(message: Message): string {
+function subjectOfQuery(message: WireMessage): string {
   if (message.kind === 'read') return subjectOf(message);
   return message.kind === 'cache_read' || message.kind === 'cache_write' ? `key ${message.key}` : '';
 }

@@ -22,7 +22,7 @@ export function encodeRequestBody(name: OperationName, form: 'command' | 'read',
     const code = requestCodeOf(error) === 'TOO_BIG' ? 'TOO_BIG' : 'INVALID';
     throw new ConcordError(code, `${name}: ${(error as Error).message}`);
   }
-  const body = isSingleBuffer(argument) ? encodeSingleBuffer(argument[0]) : encode(argument);
+  const body = isSingleBuffer(argument) ? encodeSingleBufferFast(argument[0]) : encode(argument);
   checkLength(name, body.length);
   return body;
 }
@@ -41,6 +41,6 @@ function isSingleBuffer(argument: unknown): argument is readonly [Buffer] {
 }
 
 /** A faster equivalent of `encode([bytes])`. */
-function encodeSingleBuffer(bytes: Buffer): Buffer {
+function encodeSingleBufferFast(bytes: Buffer): Buffer {
   return new MsgpackWriter(Buffer.allocUnsafe(1 + bytesSize(bytes))).array(1).bytes(bytes).view();
 }

@@ -38,7 +38,7 @@ const PERMANENT_CODES: ReadonlySet<ErrorCode> = new Set(['FORBIDDEN', 'INVALID',
 const HOLD_OPERATIONS_VERSION = 2;
 
 /** True if even a `mustRun` command must fail with `code`, because retrying it would block its lane. */
-export function isPermanent(code: ErrorCode, operation: number): boolean {
+export function isPermanentError(code: ErrorCode, operation: number): boolean {
   if (code === 'UNKNOWN_COMMAND') return (findOperation(operation)?.operation.since ?? 1) > HOLD_OPERATIONS_VERSION;
   return PERMANENT_CODES.has(code);
 }

@@ -36,7 +36,7 @@ export class SendQueue {
   }
 
   /** Removes the call that `peek` returned. */
-  shift(): void {
+  removePeeked(): void {
     const call = this.#calls[this.#head];
     if (call === undefined) return;
     this.#head++;

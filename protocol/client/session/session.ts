@@ -62,7 +62,7 @@ export class Session {
   #leaseEnd_ms = 0;
   #state: SessionInfo['state'] = 'none';
   /** Progress of the check whether a suspended session has ended. */
-  #expiryCheck: 'none' | 'asked' | 'unanswered' = 'none';
+  #expiryCheckState: 'none' | 'asked' | 'unanswered' = 'none';
 
   constructor(queries: Queries, settings: SessionSettings, keepaliveThread?: KeepaliveThread) {
     this.queries = queries;
@@ -106,13 +106,13 @@ export class Session {
    * that check is impossible, commands are sent anyway, because queues need no leader of the coordination group.
    */
   canSend(now_ms?: number): boolean {
-    if (this.hasValidLease(now_ms) || this.#expiryCheck === 'unanswered') return true;
-    if (this.#expiryCheck === 'asked') return false;
+    if (this.hasValidLease(now_ms) || this.#expiryCheckState === 'unanswered') return true;
+    if (this.#expiryCheckState === 'asked') return false;
     if (this.queries.links.leaderLink(COORDINATION_GROUP) === undefined) return true;
-    this.#expiryCheck = 'asked';
+    this.#expiryCheckState = 'asked';
     this.#sendKeepalive(EXPIRY_CHECK_TIMEOUT_MS, () => {
-      if (this.#expiryCheck !== 'asked') return;
-      this.#expiryCheck = 'unanswered';
+      if (this.#expiryCheckState !== 'asked') return;
+      this.#expiryCheckState = 'unanswered';
       for (const watcher of this.#watchers) watcher.onSessionReady?.();
     });
     return false;
@@ -202,7 +202,7 @@ export class Session {
     this.#id = session;
     this.#leaseEnd_ms = 0;
     this.#state = 'suspended';
-    this.#expiryCheck = 'none';
+    this.#expiryCheckState = 'none';
     this.keepaliveBridge.beginSession(session, sent_ms);
     this.#extendLease(sent_ms);
     this.#timers.set(this.#keepaliveTimer, this.#settings.ttl_ms / KEEPALIVES_PER_TTL);
@@ -267,7 +267,7 @@ export class Session {
     this.#state = 'open';
     this.#setLeaseTimer(now_ms);
     if (!wasSuspended) return;
-    this.#expiryCheck = 'none';
+    this.#expiryCheckState = 'none';
     for (const watcher of this.#watchers) watcher.onSessionRenewed?.();
     for (const watcher of this.#watchers) watcher.onSessionReady?.();
   }
@@ -287,7 +287,7 @@ export class Session {
 
   #suspend(): void {
     this.#state = 'suspended';
-    this.#expiryCheck = 'none';
+    this.#expiryCheckState = 'none';
     this.#leaseTimer?.cancel();
     for (const watcher of this.#watchers) watcher.onSessionSuspended?.();
   }

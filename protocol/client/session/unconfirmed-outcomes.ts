@@ -9,7 +9,7 @@ import type { CommandSpec } from './call.js';
 const CONFIRM_DELAY_MS = 20;
 
 /** Outcomes beyond this limit are never confirmed, so the Raft group keeps them until the session ends. */
-const UNCONFIRMED_MAX = 65_536;
+const UNCONFIRMED_OUTCOMES_MAX = 65_536;
 
 /** Whether a later command has implicitly confirmed a response. `soon`: a command in flight may confirm it. */
 export type ImplicitConfirmation = 'yes' | 'soon' | 'no';
@@ -22,9 +22,9 @@ export interface ConfirmingLane {
 export class UnconfirmedOutcomes {
   readonly #timers: TimerHeap;
   readonly #lane: ConfirmingLane;
-  readonly #sequences = new Set<number>();
+  readonly #outcomeSequences = new Set<number>();
   /** Sequence numbers of commands that got messages without waiting. The next command confirms them implicitly. */
-  readonly #deliveries = new Set<number>();
+  readonly #deliverySequences = new Set<number>();
   readonly #confirmTimer = new CallbackTimer(() => this.#onConfirmTimer());
   /** The sequence numbers in the `lane.confirm` command in flight. At most one such command is in flight at a time. */
   #inFlight: readonly number[] | undefined;
@@ -36,13 +36,13 @@ export class UnconfirmedOutcomes {
 
   /** Records a received outcome, which needs an explicit `lane.confirm`. */
   add(sequence: number): void {
-    if (this.#sequences.size < UNCONFIRMED_MAX) this.#sequences.add(sequence);
+    if (this.#outcomeSequences.size < UNCONFIRMED_OUTCOMES_MAX) this.#outcomeSequences.add(sequence);
     this.#scheduleConfirm();
   }
 
   /** Records a response with messages. The next command confirms it implicitly, or `lane.confirm` if none follows. */
   addDelivery(sequence: number): void {
-    this.#deliveries.add(sequence);
+    this.#deliverySequences.add(sequence);
     this.#scheduleConfirm();
   }
 
@@ -55,8 +55,8 @@ export class UnconfirmedOutcomes {
   }
 
   clear(): void {
-    this.#sequences.clear();
-    this.#deliveries.clear();
+    this.#outcomeSequences.clear();
+    this.#deliverySequences.clear();
     this.#inFlight = undefined;
     this.#timers.clear(this.#confirmTimer);
   }
@@ -66,7 +66,7 @@ export class UnconfirmedOutcomes {
    * `force` is true, sends a command even if there is nothing to confirm.
    */
   flush(force: boolean, done: () => void): void {
-    const sequences = [...new Set([...(this.#inFlight ?? []), ...this.#sequences, ...this.#deliveries])];
+    const sequences = [...new Set([...(this.#inFlight ?? []), ...this.#outcomeSequences, ...this.#deliverySequences])];
     this.clear();
     const submitFrom = (offset: number): void => {
       const isDone = offset >= sequences.length && !(force && offset === 0);
@@ -83,24 +83,24 @@ export class UnconfirmedOutcomes {
   }
 
   #onConfirmTimer(): void {
-    for (const sequence of this.#deliveries) {
+    for (const sequence of this.#deliverySequences) {
       const confirmation = this.#lane.confirmationOf(sequence);
-      if (confirmation === 'no') this.#sequences.add(sequence);
-      if (confirmation !== 'soon') this.#deliveries.delete(sequence);
+      if (confirmation === 'no') this.#outcomeSequences.add(sequence);
+      if (confirmation !== 'soon') this.#deliverySequences.delete(sequence);
     }
-    if (this.#sequences.size > 0) this.#confirmBatch();
-    else if (this.#deliveries.size > 0) this.#scheduleConfirm();
+    if (this.#outcomeSequences.size > 0) this.#confirmBatch();
+    else if (this.#deliverySequences.size > 0) this.#scheduleConfirm();
   }
 
   #confirmBatch(): void {
-    const sequences = [...this.#sequences].slice(0, LIMITS.window_max);
-    for (const sequence of sequences) this.#sequences.delete(sequence);
+    const sequences = [...this.#outcomeSequences].slice(0, LIMITS.window_max);
+    for (const sequence of sequences) this.#outcomeSequences.delete(sequence);
     this.#inFlight = sequences;
     this.#submit(sequences, (executed) => {
       if (this.#inFlight !== sequences) return;
       this.#inFlight = undefined;
-      if (!executed) for (const sequence of sequences) this.#sequences.add(sequence);
-      if (this.#sequences.size + this.#deliveries.size > 0) this.#scheduleConfirm();
+      if (!executed) for (const sequence of sequences) this.#outcomeSequences.add(sequence);
+      if (this.#outcomeSequences.size + this.#deliverySequences.size > 0) this.#scheduleConfirm();
     });
   }
 

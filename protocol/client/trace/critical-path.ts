@@ -4,9 +4,9 @@
  */
 
 import {
-  breakDownEntry,
+  breakDownLatency,
   breakDownReplication,
-  type MemberDiskTime,
+  type DiskTimeLookup,
   TRACE_CLIENT,
   type WaitInterval,
   workInterval,
@@ -17,7 +17,7 @@ import type { EntryTimings, TraceHop } from '../../schema/trace-data.js';
 export interface TracedEntry {
   readonly leader: string;
   readonly times: EntryTimings;
-  readonly memberDuration: MemberDiskTime;
+  readonly memberDuration: DiskTimeLookup;
   /** For an entry that ended another command's wait: the sending client and its command. Otherwise ''. */
   readonly sender: string;
 }
@@ -123,7 +123,7 @@ class PathBuilder {
   ): PathSegment[] {
     if (entry !== undefined)
       return [
-        ...breakDownEntry(node, arrived, answered, entry.times, entry.memberDuration),
+        ...breakDownLatency(node, arrived, answered, entry.times, entry.memberDuration),
         ...concurrentWrites(entry),
       ];
     const { by = '', stored = false, hops = [] } = told ?? {};
@@ -153,7 +153,7 @@ class PathBuilder {
       { what: 'line', where: group, who, from, to: granted_ms },
       ...clampSegments(
         shiftSegments(
-          breakDownEntry(entry.leader, appended, committed, entry.times, entry.memberDuration),
+          breakDownLatency(entry.leader, appended, committed, entry.times, entry.memberDuration),
           clockOffset_ms,
         ),
         granted_ms,

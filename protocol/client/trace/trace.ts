@@ -17,7 +17,7 @@ const LOG_ROWS_MAX = 100;
 
 const UNKNOWN_TIMES: EntryTimings = { appended: null, saved: null, committed: null, members: [] };
 
-interface LogRow {
+interface TracedLogRow {
   readonly index: number;
   readonly session: number | null;
   readonly command: string;
@@ -100,7 +100,8 @@ export class CallTrace extends HopTracer implements Trace {
    */
   async #describeSender(leader: string, group: string, index: number, waiterIndex: number): Promise<string> {
     const from = Math.max(waiterIndex + 1, index - LOG_ROWS_MAX + 1);
-    const rows = (await this.#queryAdmin<LogRow[]>(leader, 'log', { group, from, count: index - from + 1 })) ?? [];
+    const rows =
+      (await this.#queryAdmin<TracedLogRow[]>(leader, 'log', { group, from, count: index - from + 1 })) ?? [];
     const grantRow = rows.find((row) => row.index === index);
     if (grantRow === undefined || grantRow.session === null) return '';
     const summary = summarizeCommand(grantRow.command);

@@ -66,7 +66,7 @@ export interface FileQuorum {
 }
 
 /** A majority of the members, but at least two if the cluster has two or more. */
-export function fileMajority(members: number): number {
+export function fileMajoritySize(members: number): number {
   return Math.min(members, Math.max(2, majorityOf(members)));
 }
 
@@ -77,7 +77,7 @@ export function fileMajority(members: number): number {
 export function fileQuorumOf(members: readonly string[], zoneOf: ZoneLookup, replicas: number): FileQuorum {
   const sizes = domainSizes(members, zoneOf);
   const failures = domainFailureTolerance(spreadEvenly(sizes, replicas));
-  return { nodes: Math.min(fileMajority(members.length), sum(sizes.slice(failures))), domains: failures + 1 };
+  return { nodes: Math.min(fileMajoritySize(members.length), sum(sizes.slice(failures))), domains: failures + 1 };
 }
 
 export function isFileQuorum(holders: readonly string[], zoneOf: ZoneLookup, { nodes, domains }: FileQuorum): boolean {

@@ -9,7 +9,7 @@ import { isPrintable } from '../../util/printable.js';
 import { clamped, identifier, opaque, quantity, ranged } from '../primitives/bounds.js';
 import { counter, gauge, limited } from '../primitives/metric.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
-import { formatEncoded, formatMsFlag } from './command-format.js';
+import { formatMsFlag, formatMsgpack } from './command-format.js';
 import { scopedListing } from './scoped.js';
 import { command, limit, type NamingRule, read } from './service.js';
 
@@ -41,14 +41,14 @@ const limits = {
 };
 
 /** Joiners within emoji (👨‍👩‍👧) or Persian text. Elsewhere they would only make identical-looking keys differ. */
-const JOINERS = /(?<=[^\p{ASCII}\p{Cf}])[\u200c\u200d](?=[^\p{ASCII}\p{Cf}])/gu;
+const ALLOWED_JOINERS = /(?<=[^\p{ASCII}\p{Cf}])[\u200c\u200d](?=[^\p{ASCII}\p{Cf}])/gu;
 
 /**
  * The naming rule for keys. Queue and lock names are stricter: joiners in them have been rejected since the first
  * release, and replicas that apply the same log must agree.
  */
 export const KEY_NAMING: NamingRule = {
-  isValid: (name) => name !== '' && isPrintable(name.replace(JOINERS, '')),
+  isValid: (name) => name !== '' && isPrintable(name.replace(ALLOWED_JOINERS, '')),
   rule: 'a key must have 1 to 255 characters, and no control or invisible characters',
 };
 
@@ -107,7 +107,7 @@ export const READ_FLAGS = {
  * As the only item in a record's list: the value keeps the expiry with which the cache line was granted, so the shard
  * keeps its stored expiry time. Shards of release 0.2.0 ignore the item, and use the record's remaining TTL.
  */
-export const SAME_EXPIRY = [0, 0, 0] as const;
+export const KEEP_EXPIRY_MARKER = [0, 0, 0] as const;
 
 const session = identifier('session', u53);
 const key = text(LIMITS.name_length_max);
@@ -122,16 +122,16 @@ const pageSize = clamped('limit', u32, lines_per_command_max.value);
  * [value or null, version, remaining TTL in ms or 0 for none, list]. The list was meant for the last writes of clients.
  * Shards store it unchanged, and caches send it empty or with `SAME_EXPIRY`.
  */
-const RECORD = tuple(
+const CACHE_RECORD = tuple(
   value,
   ranged('version', u53, 0, limits.key_version_max.value),
   expire_ms,
   list(tuple(session, identifier('number', u53), version), limits.writers_max.value),
 );
-const record = named('record', RECORD);
+const record = named('record', CACHE_RECORD);
 
 /** The condition of a write: none, an expected version (0: the key does not exist), or an expected value. */
-const CONDITION = orNull(either(tuple(oneOf('version'), version), tuple(oneOf('value'), value)));
+const WRITE_CONDITION = orNull(either(tuple(oneOf('version'), version), tuple(oneOf('value'), value)));
 
 const LIST_LINES = read(87, {
   since: 2,
@@ -281,7 +281,7 @@ export const CACHE_SERVICE = {
       needs: { fromName: (name) => writeAccess('key', name) },
       grows: writesValue,
       about: KEY_NAMING,
-      argument: tuple(value, expire_ms, CONDITION),
+      argument: tuple(value, expire_ms, WRITE_CONDITION),
       takes: 'invalid argument for line.write: expected [value, expire_ms, condition]',
       result: tuple(u53),
       meaning:
@@ -290,7 +290,7 @@ export const CACHE_SERVICE = {
         const [kind, expected] = condition ?? [];
         const versionFlag = kind === 'version' ? ` --if-version ${expected}` : '';
         const from = kind === 'value' ? ` ${formatExpected(expected)}` : '';
-        const to = newValue === null ? '' : ` ${formatEncoded(newValue)}`;
+        const to = newValue === null ? '' : ` ${formatMsgpack(newValue)}`;
         const verb = kind === 'value' ? 'cas' : newValue === null ? 'del' : 'write';
         return `${verb} ${name}${from}${to}${versionFlag}${formatMsFlag('expire', expire_ms)}`;
       },
@@ -305,7 +305,7 @@ export const CACHE_SERVICE = {
       result: tuple(u53),
       meaning:
         'Replaces the value of a cache key if the key has the expected version, and keeps its expiry. Argument: `[value, expected version]`, where version 0 means that the key does not exist. Result: `[new version]`. For any other version, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.',
-      text: ([newValue, version], name) => `update ${name} ${formatEncoded(newValue)} --if-version ${version}`,
+      text: ([newValue, version], name) => `update ${name} ${formatMsgpack(newValue)} --if-version ${version}`,
     }),
     'line.read': command(84, {
       lasting: ['wait'],
@@ -363,5 +363,5 @@ function letterOf(letters: Readonly<Record<string, number>>, number: number | un
 }
 
 function formatExpected(expected: Buffer | null): string {
-  return expected === null ? 'null' : formatEncoded(expected);
+  return expected === null ? 'null' : formatMsgpack(expected);
 }

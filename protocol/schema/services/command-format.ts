@@ -5,7 +5,7 @@ const DECODED_BYTES_MAX = 1024;
 const HEX_BYTES_MAX = 32;
 
 /** Formats a MessagePack value as a user would type it. A large value is shown only as its size. */
-export function formatEncoded(bytes: Buffer): string {
+export function formatMsgpack(bytes: Buffer): string {
   if (bytes.length > DECODED_BYTES_MAX) return `${bytes.length} bytes`;
   const value = decodePlainBody(bytes);
   const isUndecoded = Buffer.isBuffer(value) && value.length === bytes.length;

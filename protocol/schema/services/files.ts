@@ -27,7 +27,7 @@ import { clamped, identifier, ranged } from '../primitives/bounds.js';
 import { counter, gauge, limited } from '../primitives/metric.js';
 import { OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { scopedListing } from './scoped.js';
-import { command, limit, read, type StagedFile } from './service.js';
+import { command, limit, read, type StagedFileRef } from './service.js';
 
 const limits = {
   file_bytes_max: limit(4 * 2 ** 30, 'Size of a file.'),
@@ -106,7 +106,7 @@ const description = named('description', FILE_DESCRIPTION);
 const PUT_ARGUMENT = tuple(path, hash, size, orNull(hash), hashState, identifier('staged_at', u53), nodes, condition);
 const FIND_RESULT = tuple(version, hash, size, hash, hashState, age_ms, nodes, nodes);
 
-const toStagedFile = ([path, root, size, , , , nodes]: FieldValue<typeof PUT_ARGUMENT>): StagedFile => ({
+const toStagedFile = ([path, root, size, , , , nodes]: FieldValue<typeof PUT_ARGUMENT>): StagedFileRef => ({
   path,
   root,
   size,

@@ -8,7 +8,7 @@ import { NO_PERMISSION } from '../primitives/permissions.js';
 import { command, limit } from './service.js';
 
 /** The maximum number of sequence numbers that the log view shows for a `lane.confirm`. */
-const SHOWN_NUMBERS_MAX = 16;
+const SHOWN_SEQUENCE_NUMBERS_MAX = 16;
 
 export const LANE_SERVICE = {
   home: 'any',
@@ -53,7 +53,7 @@ export const LANE_SERVICE = {
       result: named('nil', any),
       meaning:
         'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take` or `queue.consume`. Argument: `[[sequence number of a command...]]`. Result: nil.',
-      text: ([numbers]) => `confirm ${numbers.slice(0, SHOWN_NUMBERS_MAX).join(' ')}`,
+      text: ([numbers]) => `confirm ${numbers.slice(0, SHOWN_SEQUENCE_NUMBERS_MAX).join(' ')}`,
     }),
   },
 } as const;

@@ -144,16 +144,24 @@ function anyOf<T>(items: readonly Field<T>[]): Field<T> {
 }
 
 /** The settings that `queue.set`, `queue.list`, `queue.find` and stored rows identify by position. Never add one. */
-export const POSITIONAL_NAMES = ['concurrency', 'max_deliver', 'visibility_ms', 'dedup_window_ms', 'paused'] as const;
+export const POSITIONAL_SETTING_NAMES = [
+  'concurrency',
+  'max_deliver',
+  'visibility_ms',
+  'dedup_window_ms',
+  'paused',
+] as const;
 export const POSITIONAL_SETTINGS = tuple(u32, u32, u32, u32, flag);
 type PositionalSettings = readonly [number | null, number | null, number | null, number | null, boolean | null];
 
 /** Lists settings in the order of `POSITIONAL_NAMES`, with null for an absent setting. */
 export function toPositional(settings: QueueSettingsChange): PositionalSettings {
-  return POSITIONAL_NAMES.map((name) => settings[name] ?? null) as unknown as PositionalSettings;
+  return POSITIONAL_SETTING_NAMES.map((name) => settings[name] ?? null) as unknown as PositionalSettings;
 }
 
 /** Converts positional settings to an object, omitting those that are null. */
 export function fromPositional(values: PositionalSettings): QueueSettingsChange {
-  return Object.fromEntries(POSITIONAL_NAMES.flatMap((name, i) => (values[i] === null ? [] : [[name, values[i]]])));
+  return Object.fromEntries(
+    POSITIONAL_SETTING_NAMES.flatMap((name, i) => (values[i] === null ? [] : [[name, values[i]]])),
+  );
 }

@@ -22,7 +22,7 @@ import { isPrintable } from '../../util/printable.js';
 import { clamped, encoded, identifier, opaque, quantity, ranged } from '../primitives/bounds.js';
 import { counter, gauge, histogram, limited } from '../primitives/metric.js';
 import { READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
-import { formatEncoded, formatExactMs, formatMsFlag } from './command-format.js';
+import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
 import {
   cliNameOf,
   formatSetting,
@@ -49,8 +49,8 @@ export const QUEUE_NAMING: NamingRule = {
 
 /** Envelopes use '' for the default queue. */
 const queueOrDefault = (name: string) => (name === '' ? DEFAULT_QUEUE : name);
-const READ_QUEUE = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
-const WRITE_QUEUE = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
+const QUEUE_READ_ACCESS = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
+const QUEUE_WRITE_ACCESS = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
 
 const limits = {
   queue_messages_max: limit(
@@ -112,10 +112,10 @@ const limits = {
 export const PRIORITY = { lowest: 0, normal: 4, highest: 9 } as const;
 
 /** The message states of release 0.2.0. In its operations, `delayed` includes blocked messages. */
-export const BASIC_STATES = ['ready', 'delayed', 'taken', 'dead'] as const;
-export type BasicState = (typeof BASIC_STATES)[number];
+export const LEGACY_STATES = ['ready', 'delayed', 'taken', 'dead'] as const;
+export type LegacyMessageState = (typeof LEGACY_STATES)[number];
 
-export const MESSAGE_STATES = [...BASIC_STATES, 'blocked'] as const;
+export const MESSAGE_STATES = [...LEGACY_STATES, 'blocked'] as const;
 
 /**
  * A message's state. `ready`: can be delivered. `delayed`: waits for its delay or retry backoff to end. `taken`: in
@@ -124,11 +124,11 @@ export const MESSAGE_STATES = [...BASIC_STATES, 'blocked'] as const;
 export type MessageState = (typeof MESSAGE_STATES)[number];
 
 /** The job events of release 0.2.0. The operations of that release return no other events. */
-export const BASIC_EVENTS = ['progress', 'completed', 'failed', 'dead'] as const;
+export const LEGACY_EVENTS = ['progress', 'completed', 'failed', 'dead'] as const;
 
 /** The kinds of job events. Stored rows contain the index, so new kinds must be appended. */
-export const JOB_EVENTS = [...BASIC_EVENTS, 'removed', 'purged', 'expired', 'redriven', 'released'] as const;
-export type JobEvent = (typeof JOB_EVENTS)[number];
+export const JOB_EVENTS = [...LEGACY_EVENTS, 'removed', 'purged', 'expired', 'redriven', 'released'] as const;
+export type JobEventKind = (typeof JOB_EVENTS)[number];
 
 /**
  * The status of an acknowledgement. `late`: the message was requeued but not yet redelivered, or is already gone.
@@ -144,8 +144,8 @@ const stack = text(stack_length_max.value);
 const jobValue = orNull(opaque('result', limits.job_value_bytes_max.value));
 // A node decodes a progress value that is short enough to be a number, to report it as a percentage in its status.
 const progress = orNull(encoded('progress', limits.job_value_bytes_max.value, 9));
-const event = named('event', oneOf(...BASIC_EVENTS));
-const anyEvent: Field<JobEvent> = named('event', oneOf(...JOB_EVENTS));
+const event = named('event', oneOf(...LEGACY_EVENTS));
+const anyEvent: Field<JobEventKind> = named('event', oneOf(...JOB_EVENTS));
 const id = named('id', identifier('id', u53));
 const delivery = named('delivery', identifier('delivery', u32));
 const priority = ranged('priority', u32, PRIORITY.lowest, PRIORITY.highest);
@@ -156,8 +156,8 @@ const every_ms = quantity('every_ms', u53);
 const SCHEDULE_ROW = [name, body, u32, name, name, u53, flag, orNull(u53)] as const;
 /** A visibility timeout of 0 selects the queue's setting. */
 const visibility_ms = ranged('visibility_ms', u32, 0, limits.visibility_ms_max.value);
-const state: Field<BasicState> = named('state', oneOf(...BASIC_STATES));
-const stateOrAll = named("state or ''", oneOf('', ...BASIC_STATES));
+const state: Field<LegacyMessageState> = named('state', oneOf(...LEGACY_STATES));
+const stateOrAll = named("state or ''", oneOf('', ...LEGACY_STATES));
 const anyState: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
 const anyStateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
 const bulkResult = tuple(u53, u53);
@@ -166,7 +166,7 @@ const NEW_MESSAGES = list(tuple(body, delay_ms, priority, name, quantity('expire
 
 /** A queue's summary: [ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]. */
 const SUMMARY_FIELDS = [u32, u32, u32, u32, u53, u32, POSITIONAL_SETTINGS] as const;
-const BLOCKED_NOTE =
+const BLOCKED_COUNT_NOTE =
   'Once all members run 0.3.0, one more number follows: how many of the delayed messages are blocked by their message group.';
 
 const SETTINGS_REFERENCE = SETTING_ENTRIES.map(([name, setting]) => {
@@ -181,7 +181,7 @@ const LIST_QUEUES = read(31, {
   needs: READ_ALL_ACCESS,
   argument: tuple(name, name, maxCount),
   result: list(either(tuple(name, ...SUMMARY_FIELDS), tuple(name, ...SUMMARY_FIELDS, u32)), batchLimit.value),
-  meaning: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_NOTE}`,
+  meaning: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_COUNT_NOTE}`,
   text: ([glob]) => `queues ${glob}`,
 });
 
@@ -296,7 +296,7 @@ export const QUEUE_SERVICE = {
   operations: {
     'queue.enqueue': command(16, {
       since: 1,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       grows: true,
       about: QUEUE_NAMING,
       argument: tuple(body),
@@ -304,13 +304,13 @@ export const QUEUE_SERVICE = {
       result: u53,
       meaning:
         'Appends a message with priority 4 to a queue. Argument: `[body]`, where the body is any MessagePack value, encoded as bytes. Result: the message ID, which is higher than all earlier IDs in this queue.',
-      text: ([value], queue) => `${prefixOf(queue)}enqueue(${formatEncoded(value)})`,
+      text: ([value], queue) => `${queuePrefix(queue)}enqueue(${formatMsgpack(value)})`,
     }),
     'queue.dequeue': command(17, {
       lasting: ['wait'],
       since: 1,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(wait_ms),
       takes: 'invalid argument for queue.dequeue: expected [wait_ms]',
       result: orNull(tuple(id, body)),
@@ -322,7 +322,7 @@ export const QUEUE_SERVICE = {
       lasting: ['wait'],
       since: 2,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(wait_ms),
       takes: 'invalid argument for queue.take: expected [wait_ms]',
       result: orNull(tuple(id, body)),
@@ -333,16 +333,16 @@ export const QUEUE_SERVICE = {
     'queue.size': read(18, {
       since: 1,
       about: QUEUE_NAMING,
-      needs: READ_QUEUE,
+      needs: QUEUE_READ_ACCESS,
       argument: tuple(),
       takes: 'invalid argument for queue.size: expected []',
       result: u53,
       meaning: 'Counts the messages of a queue that are ready for delivery. Argument: `[]`. Result: the count.',
-      text: (_, queue) => `${prefixOf(queue)}queue.size`,
+      text: (_, queue) => `${queuePrefix(queue)}queue.size`,
     }),
     'queue.produce': command(20, {
       since: 2,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       grows: true,
       about: QUEUE_NAMING,
       argument: tuple(NEW_MESSAGES, every_ms),
@@ -351,25 +351,26 @@ export const QUEUE_SERVICE = {
         'Adds several messages to a queue atomically. Argument: `[[message...], every_ms]`, where a message is `[body, delay_ms, priority, deduplication ID or "", expire_ms]`. Result: `[id, whether it is a duplicate]` for each message. Priority 9 is delivered first; `queue.enqueue` uses 4. If a deduplication ID was used within the deduplication window of the queue, nothing is added and the result has the ID of the earlier message. A message expires if it is not taken within `expire_ms` after its delay ends (0: never). If `every_ms` is above 0, each message is delayed by that interval and recurs until its ID is removed. A recurring message replaces one with the same deduplication ID if the body, priority or interval differs.',
       text: ([messages, every_ms], queue) => {
         const [first] = messages;
-        if (first === undefined || messages.length > 1) return `${prefixOf(queue)}produce ${messages.length} messages`;
+        if (first === undefined || messages.length > 1)
+          return `${queuePrefix(queue)}produce ${messages.length} messages`;
         const [value, delay_ms, priority, dedup, expire_ms] = first;
         const priorityFlag = priority === PRIORITY.normal ? '' : ` --priority ${priority}`;
         const dedupFlag = dedup === '' ? '' : ` --dedup ${dedup}`;
         const timeFlags = `${formatMsFlag('delay', delay_ms)}${formatMsFlag('expire', expire_ms)}${formatMsFlag('every', every_ms)}`;
-        return `${prefixOf(queue)}produce ${formatEncoded(value)}${priorityFlag}${dedupFlag}${timeFlags}`;
+        return `${queuePrefix(queue)}produce ${formatMsgpack(value)}${priorityFlag}${dedupFlag}${timeFlags}`;
       },
     }),
     'queue.consume': command(21, {
       lasting: ['wait', 'hold'],
       since: 2,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(clamped('most', u32, batchLimit.value, 1), wait_ms, visibility_ms, flag),
       result: list(tuple(id, body, delivery, u32), batchLimit.value),
       meaning:
         "Delivers ready messages to a worker, which must then acknowledge them. Argument: `[most, wait_ms, visibility_ms, auto_ack]`. Result: `[id, body, delivery number, failure count]` for up to `most` messages, as many as fit one response. If no message is ready and `wait_ms` is above 0, the leader responds with `pending` and sends the result later: `[]` if `wait_ms` passes first. The worker must confirm that it has received the result, which starts the visibility timeout `visibility_ms` (0: the queue's setting). A message that is not acknowledged within that timeout counts as failed and becomes ready again. The messages are requeued without a failure if the worker cancels the command, or does not confirm it before the session ends or within `visibility_ms` (at most 30 s). If `auto_ack` is true, the confirmation itself removes the messages, as with `queue.take`.",
       text: ([maxCount, wait_ms, visibility_ms, auto_ack], queue) =>
-        `${prefixOf(queue)}consume${maxCount === 1 ? '' : ` --n ${maxCount}`}${formatMsFlag('wait', wait_ms)}${formatMsFlag('visibility', visibility_ms)}${auto_ack ? ' --auto-ack' : ''}`,
+        `${queuePrefix(queue)}consume${maxCount === 1 ? '' : ` --n ${maxCount}`}${formatMsFlag('wait', wait_ms)}${formatMsFlag('visibility', visibility_ms)}${auto_ack ? ' --auto-ack' : ''}`,
     }),
     'queue.ack': command(22, {
       since: 2,
@@ -388,77 +389,77 @@ export const QUEUE_SERVICE = {
         'Acknowledges delivered messages, and can add follow-up messages in the same atomic step. Argument: `[[receipt...], [follow-up...]]`. A receipt is `[id, delivery number]`, and a follow-up is `[queue, body, delay_ms, priority]`. Result: `[status, current delivery number]` for each receipt. Status 0: acknowledged. Status 1: acknowledged late (the message was requeued but not yet redelivered, or is already gone). Status 2: stale (the message was redelivered, and stays in the queue). Status 3: unknown delivery. If there are follow-ups, the whole command fails with `STALE_RECEIPT` for status 2, and with `NOT_FOUND` for status 3 or a message that is gone. It also fails if the queue of a follow-up is full, or is in another shard (`INVALID`).',
       text: ([receipts, followUps], queue) => {
         const subject = receipts.length === 1 ? receipts.flat().join('.') : `${receipts.length} messages`;
-        const followUpFlags = followUps.map(([to, value]) => ` --produce ${to} ${formatEncoded(value)}`).join('');
-        return `${prefixOf(queue)}ack ${subject}${followUpFlags}`;
+        const followUpFlags = followUps.map(([to, value]) => ` --produce ${to} ${formatMsgpack(value)}`).join('');
+        return `${queuePrefix(queue)}ack ${subject}${followUpFlags}`;
       },
     }),
     'queue.nack': command(23, {
       since: 2,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id, delivery, orNull(delay_ms), flag),
       result: tuple(state, u53),
       meaning:
         'Reports that a worker failed to process a message, so that the message is retried after a delay. Argument: `[id, delivery number, delay_ms or nil, release]`. Result: `[new state of the message, ms until it is ready]`. A nil delay selects exponential backoff: 1 s, doubling with each failure up to 5 minutes, reduced by a random jitter of up to 50 %. After `max_deliver` failures (a setting of the queue), the message becomes a dead letter. If `release` is true, no failure is counted, and a nil delay requeues the message immediately.',
       text: ([messageId, delivery, delay_ms, release], queue) =>
-        `${prefixOf(queue)}nack ${messageId}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`}${release ? ' --release' : ''}`,
+        `${queuePrefix(queue)}nack ${messageId}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`}${release ? ' --release' : ''}`,
     }),
     'queue.extend': command(24, {
       since: 2,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id, delivery, visibility_ms),
       result: u53,
       meaning:
         "Gives a worker more time for a message by restarting its visibility timeout. Argument: `[id, delivery number, visibility_ms]`, where a `visibility_ms` of 0 selects the queue's setting. Result: the new visibility timeout in ms. If the timeout has expired but the message was not redelivered, the worker gets the message back, unless the queue is at its concurrency limit.",
       text: ([messageId, delivery, visibility_ms], queue) =>
-        `${prefixOf(queue)}extend ${messageId}.${delivery}${visibility_ms === 0 ? '' : ` ${formatExactMs(visibility_ms)}`}`,
+        `${queuePrefix(queue)}extend ${messageId}.${delivery}${visibility_ms === 0 ? '' : ` ${formatExactMs(visibility_ms)}`}`,
     }),
     'queue.reject': command(25, {
       since: 2,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id, delivery, reason),
       result: state,
       meaning:
         'Moves a delivered message to the dead-letter queue without a retry. Argument: `[id, delivery number, reason]`. Result: the new state, `dead`.',
       text: ([messageId, delivery, reason], queue) =>
-        `${prefixOf(queue)}reject ${messageId}.${delivery}${reason === '' ? '' : ` ${JSON.stringify(reason)}`}`,
+        `${queuePrefix(queue)}reject ${messageId}.${delivery}${reason === '' ? '' : ` ${JSON.stringify(reason)}`}`,
     }),
     'queue.redrive': command(26, {
       since: 2,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(clamped('most', u32, limits.moves_per_command_max.value)),
       result: bulkResult,
       meaning:
         'Moves dead letters back into their queue, as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Argument: `[maximum number to move, or 0 for all]`. Result: `[number moved, dead letters left]`. One command moves at most 10,000 messages: repeat it for the rest.',
-      text: ([maxCount], queue) => `${prefixOf(queue)}redrive ${maxCount === 0 ? 'all' : maxCount}`,
+      text: ([maxCount], queue) => `${queuePrefix(queue)}redrive ${maxCount === 0 ? 'all' : maxCount}`,
     }),
     'queue.purge': command(27, {
       since: 2,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(stateOrAll),
       result: bulkResult,
       meaning:
         'Removes the messages of a queue that are in a given state. Argument: `[state]`, where `""` selects all messages that are not in flight. Result: `[number removed, number left]`. One command removes at most 10,000 messages: repeat it for the rest.',
-      text: ([filter], queue) => `${prefixOf(queue)}purge${filter === '' ? '' : ` ${filter}`}`,
+      text: ([filter], queue) => `${queuePrefix(queue)}purge${filter === '' ? '' : ` ${filter}`}`,
     }),
     'queue.remove': command(28, {
       since: 2,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id),
       result: state,
       meaning:
         'Removes one message from a queue. Argument: `[id]`. Result: the state that the message had. Fails with `NOT_FOUND` if the message does not exist.',
-      text: ([messageId], queue) => `${prefixOf(queue)}remove ${messageId}`,
+      text: ([messageId], queue) => `${queuePrefix(queue)}remove ${messageId}`,
     }),
     'queue.set': command(29, {
       since: 2,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(
         orNull(quantity('concurrency', u32)),
         orNull(ranged('max_deliver', u32, 0, limits.max_deliver_max.value)),
@@ -473,7 +474,7 @@ export const QUEUE_SERVICE = {
     'queue.configure': command(183, {
       since: 4,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(SETTING_CHANGES),
       takes: 'invalid argument for queue.configure: expected [[[name, value]...]], with known settings and their types',
       result: NAMED_SETTINGS,
@@ -483,59 +484,59 @@ export const QUEUE_SERVICE = {
     'queue.settings': read(184, {
       since: 4,
       about: QUEUE_NAMING,
-      needs: READ_QUEUE,
+      needs: QUEUE_READ_ACCESS,
       argument: tuple(),
       result: NAMED_SETTINGS,
       meaning:
         'Returns all settings of a queue, which `queue.configure` describes. Argument: `[]`. Result: `[[name, value]...]`. A client must ignore names that it does not know.',
-      text: (_, queue) => `${prefixOf(queue)}queue.settings`,
+      text: (_, queue) => `${queuePrefix(queue)}queue.settings`,
     }),
     'queue.look': read(30, {
       since: 2,
       about: QUEUE_NAMING,
-      needs: READ_QUEUE,
+      needs: QUEUE_READ_ACCESS,
       argument: tuple(stateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
       result: list(tuple(id, state, body, u32, u32, u53, reason, u32), batchLimit.value),
       meaning:
         'Lists the messages of a queue in delivery order, one page at a time, without taking them. Argument: `[state, priority, id, page size]`. `state` selects `ready`, `delayed`, `taken` (in flight) or `dead` messages. `priority` and `id` are those of the last message of the previous page, or 9 and 0 for the first page. Result: one row per message, `[id, state, body, delivery count, failure count, ms until it is ready or its visibility timeout expires, failure reason, priority]`. A page can be short, so continue until a page is empty.',
-      text: ([filter], queue) => `${prefixOf(queue)}peek ${filter}`,
+      text: ([filter], queue) => `${queuePrefix(queue)}peek ${filter}`,
     }),
     'queue.list': LIST_QUEUES,
     'queue.list_scoped': scopedListing(161, 'queue', 'queue.list', LIST_QUEUES),
     'queue.fail': command(96, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id, delivery, orNull(delay_ms), reason, stack),
       result: tuple(state, u53),
       meaning:
         'Reports that a worker failed to process a message, as `queue.nack` does, and adds a reason and a stack trace. Both are stored if the message becomes a dead letter. Argument: `[id, delivery number, retry delay in ms or nil, reason, stack trace]`. Result: `[new state of the message, ms until it is ready]`.',
       text: ([messageId, delivery, delay_ms, reason], queue) =>
-        `${prefixOf(queue)}nack ${messageId}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`} ${JSON.stringify(reason)}`,
+        `${queuePrefix(queue)}nack ${messageId}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`} ${JSON.stringify(reason)}`,
     }),
     'queue.stacks': read(97, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: READ_QUEUE,
+      needs: QUEUE_READ_ACCESS,
       argument: tuple(list(id, batchLimit.value)),
       result: list(stack, batchLimit.value),
       meaning:
         'Returns the stack traces that workers reported for dead letters. Argument: `[[message ID...]]`. Result: one stack trace per ID, or `""` where none is stored. Fails with `TOO_BIG` if the traces do not fit one response; those of 170 messages always fit.',
-      text: (_, queue) => `${prefixOf(queue)}queue.stacks`,
+      text: (_, queue) => `${queuePrefix(queue)}queue.stacks`,
     }),
     'queue.find': read(98, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: READ_QUEUE,
+      needs: QUEUE_READ_ACCESS,
       argument: tuple(),
       result: either(tuple(...SUMMARY_FIELDS, u53, u32), tuple(...SUMMARY_FIELDS, u53, u32, u32)),
-      meaning: `Returns the statistics and settings of one queue. Argument: \`[]\`. Result: \`[ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings, keep_ms, rate]\`. The first four numbers count the messages in each state, and \`workers\` and \`settings\` are as in \`queue.list\`. \`keep_ms\` is the retention period of job events, and \`rate\` is the rate limit. ${BLOCKED_NOTE}`,
-      text: (_, queue) => `${prefixOf(queue)}queue.find`,
+      meaning: `Returns the statistics and settings of one queue. Argument: \`[]\`. Result: \`[ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings, keep_ms, rate]\`. The first four numbers count the messages in each state, and \`workers\` and \`settings\` are as in \`queue.list\`. \`keep_ms\` is the retention period of job events, and \`rate\` is the rate limit. ${BLOCKED_COUNT_NOTE}`,
+      text: (_, queue) => `${queuePrefix(queue)}queue.find`,
     }),
     'queue.keep': command(99, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(quantity('keep_ms', u53)),
       result: u53,
       meaning:
@@ -545,63 +546,63 @@ export const QUEUE_SERVICE = {
     'queue.finish': command(100, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       // While disks are nearly full, a worker can still store the reason why a larger result was rejected.
       grows: (argument) => argument.length > 1024,
       argument: tuple(id, delivery, jobValue),
       result: tuple(u32, delivery),
       meaning:
         'Acknowledges one message and stores the result of its job. Argument: `[id, delivery number, job result]`. Result: `[status, current delivery number]`, where the status is 0 for success and otherwise as in `queue.ack`.',
-      text: ([messageId, delivery], queue) => `${prefixOf(queue)}ack ${messageId}.${delivery}`,
+      text: ([messageId, delivery], queue) => `${queuePrefix(queue)}ack ${messageId}.${delivery}`,
     }),
     'queue.progress': command(101, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       grows: true,
       argument: tuple(id, delivery, progress),
       result: flag,
       meaning:
         "Reports a worker's progress on a job. Argument: `[id, delivery number, progress value]`. Result: whether the queue retains the value.",
       text: ([messageId, delivery, value], queue) =>
-        `${prefixOf(queue)}progress ${messageId}.${delivery}${value === null ? '' : ` ${formatEncoded(value)}`}`,
+        `${queuePrefix(queue)}progress ${messageId}.${delivery}${value === null ? '' : ` ${formatMsgpack(value)}`}`,
     }),
     'queue.listen': command(102, {
       lasting: ['wait'],
       since: 3,
       about: QUEUE_NAMING,
-      needs: READ_QUEUE,
+      needs: QUEUE_READ_ACCESS,
       argument: tuple(orNull(identifier('number', u53)), maxCount, wait_ms),
       result: tuple(u53, u53, list(tuple(id, event, u53, jobValue), batchLimit.value)),
       meaning:
         'Returns the job events of a queue in order, and can wait for the next one. Argument: `[number, most, wait_ms]`, which selects up to `most` events after the event with that number. Result: `[last event number, count of missed events, [[job ID, event, ms ago, value]...]]`. The events are `progress` with its value, `completed` with the job result, and `failed` and `dead` with the reason. Missed events are those that were discarded before the request. If there are no events, the leader can respond with `pending` and send the result later. A nil `number` returns only the current event number.',
-      text: (_, queue) => `${prefixOf(queue)}listen`,
+      text: (_, queue) => `${queuePrefix(queue)}listen`,
     }),
     'queue.schedule': command(104, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       grows: true,
       argument: tuple(ranged('name', name, 1, LIMITS.name_length_max), body, priority, name, name, every_ms, flag),
       result: flag,
       meaning:
         'Creates or updates a schedule, which adds a message to a queue at recurring times. Argument: `[schedule name, body, priority, cron expression or "", time zone, every_ms, skips]`. Result: true. The schedule runs at the times of the cron expression in the time zone (`""` for UTC), or else every `every_ms`. Runs that are missed by more than a minute are made up by a single run, or skipped if `skips` is true.',
       text: ([scheduleName, value, , cron, , every_ms], queue) =>
-        `${prefixOf(queue)}schedule ${scheduleName} ${formatEncoded(value)} ${cron === '' ? formatExactMs(every_ms) : JSON.stringify(cron)}`,
+        `${queuePrefix(queue)}schedule ${scheduleName} ${formatMsgpack(value)} ${cron === '' ? formatExactMs(every_ms) : JSON.stringify(cron)}`,
     }),
     'queue.unschedule': command(105, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(name),
       result: flag,
       meaning: 'Removes a schedule from a queue. Argument: `[schedule name]`. Result: whether the schedule existed.',
-      text: ([scheduleName], queue) => `${prefixOf(queue)}unschedule ${scheduleName}`,
+      text: ([scheduleName], queue) => `${queuePrefix(queue)}unschedule ${scheduleName}`,
     }),
     'queue.schedules': read(106, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: READ_QUEUE,
+      needs: QUEUE_READ_ACCESS,
       argument: tuple(name, maxCount),
       result: list(
         either(tuple(...SCHEDULE_ROW), tuple(...SCHEDULE_ROW, text(LIMITS.message_length_max))),
@@ -609,12 +610,12 @@ export const QUEUE_SERVICE = {
       ),
       meaning:
         'Lists the schedules of a queue in name order, one page at a time. Argument: `[name after which to start, page size]`. Result: one row per schedule, `[name, body, priority, cron expression, time zone, every_ms, skips, ms until the next run or nil]`. The first seven values are those given to `queue.schedule`. If a schedule cannot run or may run at unintended times, the reason follows as a ninth value. A page can be short, so continue until a page is empty.',
-      text: (_, queue) => `${prefixOf(queue)}schedules`,
+      text: (_, queue) => `${queuePrefix(queue)}schedules`,
     }),
     'queue.rate': command(107, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(quantity('rate', between(0, limits.rate_max.value))),
       result: u32,
       meaning:
@@ -624,96 +625,96 @@ export const QUEUE_SERVICE = {
     'queue.line': command(108, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       grows: true,
       argument: tuple(name, NEW_MESSAGES),
       result: list(tuple(id, flag), batchLimit.value),
       meaning:
         'Adds messages to a message group, which delivers one message at a time, in the order added. Each message waits until the previous one is acknowledged or is a dead letter. Argument: `[message group, [[body, 0, priority, deduplication ID, expire_ms]...]]`, with the message fields of `queue.produce`. Result: `[id, whether it is a duplicate]` for each message. Waiting messages count as `delayed`, except in operations that report the state `blocked`.',
-      text: ([group, messages], queue) => `${prefixOf(queue)}produce ${messages.length} --group ${group}`,
+      text: ([group, messages], queue) => `${queuePrefix(queue)}produce ${messages.length} --group ${group}`,
     }),
     'queue.batch': command(109, {
       since: 4,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       grows: true,
       argument: tuple(list(body, batchLimit.value)),
       result: list(u53, batchLimit.value),
       meaning:
         'Appends several messages to a queue, as if by one `queue.enqueue` each, in order. Argument: `[[body...]]`. Result: the ID of each message, or 0 if the queue had no capacity for that message. If no message is accepted, the command fails with the error of the first.',
-      text: ([bodies], queue) => `${prefixOf(queue)}enqueue ${bodies.length} messages`,
+      text: ([bodies], queue) => `${queuePrefix(queue)}enqueue ${bodies.length} messages`,
     }),
     'queue.recall': read(103, {
       since: 3,
       about: QUEUE_NAMING,
-      needs: READ_QUEUE,
+      needs: QUEUE_READ_ACCESS,
       argument: tuple(id),
       result: orNull(tuple(event, u53, jobValue)),
       meaning:
         'Returns the last retained `progress`, `completed`, `failed` or `dead` event of a job. Argument: `[job ID]`. Result: `[event, ms ago, value]` as in `queue.listen`, or nil if there is no such event.',
-      text: ([messageId], queue) => `${prefixOf(queue)}recall ${messageId}`,
+      text: ([messageId], queue) => `${queuePrefix(queue)}recall ${messageId}`,
     }),
     'queue.events': command(136, {
       lasting: ['wait'],
       since: 4,
       about: QUEUE_NAMING,
-      needs: READ_QUEUE,
+      needs: QUEUE_READ_ACCESS,
       argument: tuple(orNull(identifier('number', u53)), maxCount, wait_ms),
       result: tuple(u53, u53, list(tuple(id, anyEvent, u53, jobValue), batchLimit.value)),
       meaning:
         "Returns the job events of a queue, including five kinds that `queue.listen` omits: `removed`, `purged`, `expired`, `redriven` and `released`. The argument and the result are those of `queue.listen`. A `purged` or `redriven` event that has a value covers several jobs. The value is then a bitmap, in which bit `n % 8` of byte `n / 8` represents the job whose ID is the event's job ID plus n.",
-      text: (_, queue) => `${prefixOf(queue)}listen`,
+      text: (_, queue) => `${queuePrefix(queue)}listen`,
     }),
     'queue.report': read(137, {
       since: 4,
       about: QUEUE_NAMING,
-      needs: READ_QUEUE,
+      needs: QUEUE_READ_ACCESS,
       argument: tuple(id),
       result: tuple(flag, orNull(tuple(anyEvent, u53, jobValue))),
       meaning:
         'Returns whether a job has ended, and its last retained event of any kind. Argument: `[job ID]`. Result: `[ended, [event, ms ago, value] or nil]`. `ended` is true if the job is a dead letter or is no longer in the queue.',
-      text: ([messageId], queue) => `${prefixOf(queue)}recall ${messageId}`,
+      text: ([messageId], queue) => `${queuePrefix(queue)}recall ${messageId}`,
     }),
     'queue.peek': read(138, {
       since: 4,
       about: QUEUE_NAMING,
-      needs: READ_QUEUE,
+      needs: QUEUE_READ_ACCESS,
       argument: tuple(anyStateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
       result: list(tuple(id, anyState, body, u32, u32, u53, reason, u32), batchLimit.value),
       meaning:
         'Lists the messages of a queue without taking them. The argument and the result are those of `queue.look`, except for one state: a message that waits for an earlier message of its message group is `blocked` instead of `delayed`.',
-      text: ([filter], queue) => `${prefixOf(queue)}peek ${filter}`,
+      text: ([filter], queue) => `${queuePrefix(queue)}peek ${filter}`,
     }),
     'queue.clear': command(139, {
       since: 4,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(anyStateOrAll, identifier('below', u53)),
       result: bulkResult,
       meaning:
         'Removes the messages of a queue that are in a given state, up to 10,000 per command, highest ID first. Argument: `[state, cursor]`. The state is one that `queue.peek` reports, or `""` for all messages that are not in flight. Result: `[number removed, next cursor]`. Start with the cursor 0, and repeat with each returned cursor until it is 0. Messages that are added or unblocked between the commands have higher IDs, and stay.',
-      text: ([filter], queue) => `${prefixOf(queue)}purge${filter === '' ? '' : ` ${filter}`}`,
+      text: ([filter], queue) => `${queuePrefix(queue)}purge${filter === '' ? '' : ` ${filter}`}`,
     }),
     'queue.discard': command(140, {
       since: 4,
       about: QUEUE_NAMING,
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id),
       result: anyState,
       meaning:
         'Removes one message from a queue. Argument: `[id]`. Result: the state that the message had. Unlike `queue.remove`, it returns `blocked` for a message that was waiting for an earlier message of its message group.',
-      text: ([messageId], queue) => `${prefixOf(queue)}remove ${messageId}`,
+      text: ([messageId], queue) => `${queuePrefix(queue)}remove ${messageId}`,
     }),
     'queue.missing': read(141, {
       since: 4,
       about: QUEUE_NAMING,
       // A worker that has lost the write permission has also lost its messages, and learns that from the rejection.
-      needs: WRITE_QUEUE,
+      needs: QUEUE_WRITE_ACCESS,
       argument: tuple(list(id, batchLimit.value)),
       result: list(id, batchLimit.value),
       meaning:
         'Checks which of the given messages are no longer in a queue. Workers poll it to abort the handlers of removed jobs. Argument: `[[id...]]`. Result: the IDs that are not in the queue.',
-      text: (_, queue) => `${prefixOf(queue)}queue.missing`,
+      text: (_, queue) => `${queuePrefix(queue)}queue.missing`,
     }),
   },
 } as const;
@@ -727,7 +728,7 @@ export function hasFollowUps(argument: Buffer): boolean {
 }
 
 /** The queue name that precedes a formatted command, or '' for the default queue. */
-function prefixOf(queue: string): string {
+function queuePrefix(queue: string): string {
   return queue === '' || queue === DEFAULT_QUEUE ? '' : `${queue}: `;
 }
 
@@ -736,9 +737,9 @@ function formatSettings(change: QueueSettingsChange, queue: string): string {
     const value = change[name];
     return value === undefined ? '' : ` ${cliNameOf(name)}=${formatSetting(setting, value)}`;
   });
-  return `${prefixOf(queue)}set${assignments.join('')}`;
+  return `${queuePrefix(queue)}set${assignments.join('')}`;
 }
 
 function formatDequeue([wait_ms]: readonly [number], queue: string): string {
-  return `${prefixOf(queue)}dequeue${formatMsFlag('wait', wait_ms)}`;
+  return `${queuePrefix(queue)}dequeue${formatMsFlag('wait', wait_ms)}`;
 }

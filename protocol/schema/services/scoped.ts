@@ -9,7 +9,7 @@ import { patternReadAccess, type ResourceKind } from '../primitives/permissions.
 import { type Operation, read } from './service.js';
 import { USER_SERVICE } from './users.js';
 
-const PATTERNS = list(text(LIMITS.name_length_max), USER_SERVICE.limits.rights_max.value);
+const NAME_PATTERNS = list(text(LIMITS.name_length_max), USER_SERVICE.limits.rights_max.value);
 
 /** The extra declaration of a scoped listing, which is restricted to the names that a user may read. */
 export interface ListingScope {
@@ -28,7 +28,7 @@ export function scopedListing<A, R>(
   const operation = read(number, {
     since: 4,
     needs: ([patterns]) => patterns.map((pattern) => patternReadAccess(kind, pattern)),
-    argument: tuple(PATTERNS, listing.argument),
+    argument: tuple(NAME_PATTERNS, listing.argument),
     result: listing.result,
     meaning: `Lists only the ${kind}s that a user is permitted to read, and otherwise works like \`${name}\`. A node substitutes this operation if a user without the permission \`read all\` sends \`${name}\`. Argument: \`[[name pattern...], argument of ${name}]\`. Each pattern must be one of the user's permissions, and the result has only the ${kind}s that match a pattern.`,
     text: ([patterns, argument], target, lane) =>

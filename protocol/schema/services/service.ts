@@ -21,7 +21,7 @@ export interface NamingRule {
 }
 
 /** A file whose chunks a client claims to have sent to `nodes`. */
-export interface StagedFile {
+export interface StagedFileRef {
   readonly path: string;
   readonly root: Buffer;
   readonly size: number;
@@ -52,7 +52,7 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
   /** True if this argument adds data. Such a command is rejected while too few members have free disk space. */
   readonly grows: (argument: Buffer) => boolean;
   /** The file whose chunks the argument names. The leader checks that they exist, as the state machine cannot. */
-  staged?(argument: A): StagedFile;
+  staged?(argument: A): StagedFileRef;
   /** The description of the operation, its argument and its result in the protocol reference. */
   readonly meaning: string;
   /** Formats a request for the log view, given its envelope's name and sequence number. @throws FieldError */

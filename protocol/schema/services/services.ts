@@ -23,7 +23,7 @@ export const SERVICES = [
   BACKUP_SERVICE,
 ] as const;
 
-type Service = (typeof SERVICES)[number];
+type DeclaredService = (typeof SERVICES)[number];
 type UnionToIntersection<T> = (T extends unknown ? (member: T) => void : never) extends (intersection: infer A) => void
   ? A
   : never;
@@ -31,6 +31,6 @@ type UnionToIntersection<T> = (T extends unknown ? (member: T) => void : never) 
 /** Merges the operations, metrics or limits of all services into one object, keyed by name. */
 export function mergeDeclarations<K extends 'operations' | 'metrics' | 'limits'>(
   kind: K,
-): UnionToIntersection<Service[K]> {
+): UnionToIntersection<DeclaredService[K]> {
   return Object.assign({}, ...SERVICES.map((service) => service[kind]));
 }

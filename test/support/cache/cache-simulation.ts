@@ -4,7 +4,7 @@
  */
 import { expect } from 'chai';
 import { type BackupRecord, BackupRecords } from '../../../node/cache/backup-records.js';
-import type { CacheAction, ControllerSettings } from '../../../protocol/coherence/actions.js';
+import type { CacheAction, CacheControllerSettings } from '../../../protocol/coherence/actions.js';
 import type { CacheWrite, LineRecord } from '../../../protocol/coherence/cache-line.js';
 import { CacheController } from '../../../protocol/coherence/controller.js';
 import { seededRandom } from '../../simulation/time.js';
@@ -56,7 +56,7 @@ export interface CacheSimulationOptions {
   readonly backups?: boolean;
   /** Maximum number of caches that share a key. Further caches get the value but no copy. */
   readonly sharers_max?: number;
-  readonly settings?: Partial<ControllerSettings>;
+  readonly settings?: Partial<CacheControllerSettings>;
 }
 
 /** A record in flight to a backup replica, or its acknowledgement with the stored version. */
@@ -154,7 +154,7 @@ export class CacheSimulation {
   read(cache: SimulatedCache, key: string): void {
     const request = this.#beginRequest(cache, key, null);
     const line = cache.controller.tryHit(key, this.#localTime(cache));
-    if (line !== undefined) this.#checkResponse(cache, request, line.safe);
+    if (line !== undefined) this.#checkResponse(cache, request, line.safeRecord);
     else cache.controller.read(key, request, this.#localTime(cache));
     this.#executeActions(cache);
   }

@@ -5,7 +5,7 @@ import { ConcordError, type ErrorCode } from '../../../protocol/errors.js';
 import { OPERATIONS } from '../../../protocol/schema/operations.js';
 import { Connection } from '../../../protocol/wire/connection.js';
 import { decodeEnvelope, type Envelope } from '../../../protocol/wire/envelope.js';
-import { type Message, type MessageOf, PROTOCOL_VERSION } from '../../../protocol/wire/messages.js';
+import { type MessageOf, PROTOCOL_VERSION, type WireMessage } from '../../../protocol/wire/messages.js';
 import type { FakeCluster, LeaderView } from './fake-cluster.js';
 import type { FakeGroup, FakeOutcome } from './fake-group.js';
 
@@ -25,7 +25,7 @@ export class FakeNode {
   /** If true, responses to commands are dropped. */
   mute = false;
   /** Hook that sees each message first. Returns true if it has handled the message. */
-  intercept: (message: Message, connection: Connection) => boolean = () => false;
+  intercept: (message: WireMessage, connection: Connection) => boolean = () => false;
   /** If set, every hello is rejected with this error code. */
   rejectHelloWith: ErrorCode | undefined;
   /** If set, the node responds as a member of another cluster that has this full name. */
@@ -33,7 +33,7 @@ export class FakeNode {
   /** The features that the node advertises in its welcome. The first release advertises none. */
   features = ['life:1'];
   /** All messages that this node has received, in order. */
-  readonly received: Message[] = [];
+  readonly received: WireMessage[] = [];
   readonly subscribers = new Map<Connection, number>();
   /** The connection on which a session's last command arrived, by Raft group and session. */
   readonly #sessionConnections = new Map<string, Connection>();
@@ -161,7 +161,7 @@ export class FakeNode {
     });
   }
 
-  #onMessage(connection: Connection, message: Message): void {
+  #onMessage(connection: Connection, message: WireMessage): void {
     this.received.push(message);
     if (this.intercept(message, connection)) return;
     switch (message.kind) {

@@ -14,7 +14,7 @@ import { ReadHandler } from '../../../node/requests/reads.js';
 import type { RecoveredGroups } from '../../../node/storage/write-ahead-log.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import type { Message, MessageOf } from '../../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../../protocol/wire/messages.js';
 import { seededRandom } from '../../simulation/time.js';
 import { commandEnvelope } from '../services/test-replica.js';
 
@@ -27,16 +27,16 @@ const ELECTION_MS_MAX = 20_000;
 export class RecordingClient implements Client {
   static #count = 0;
   readonly number = ++RecordingClient.#count;
-  readonly responses: Message[] = [];
-  readonly pushes: Message[] = [];
+  readonly responses: WireMessage[] = [];
+  readonly pushes: WireMessage[] = [];
 
-  respond(message: Message): void {
+  respond(message: WireMessage): void {
     this.responses.push(message);
   }
 
   flushIfIdle(): void {}
 
-  push(message: Message): void {
+  push(message: WireMessage): void {
     this.pushes.push(message);
   }
 
@@ -62,7 +62,7 @@ export class RecordingClient implements Client {
   }
 }
 
-function outcomeOf(message: Message): unknown {
+function outcomeOf(message: WireMessage): unknown {
   switch (message.kind) {
     case 'failure':
       return message.code;

@@ -1,7 +1,7 @@
 /** Sends raw bytes to a node, for tests that violate the protocol, and builds malicious payloads. */
 import { connect, type Socket } from 'node:net';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
-import { type Message, messageToArray } from '../../../protocol/wire/messages.js';
+import { messageToArray, type WireMessage } from '../../../protocol/wire/messages.js';
 import { hello as greeting } from '../protocol/handshake-messages.js';
 
 const BOMB_BYTES = 256 << 10;
@@ -32,7 +32,7 @@ export function frameBytes(body: Buffer): Buffer {
 }
 
 /** Encodes a message as a wire frame. */
-export function frameMessage(message: Message): Buffer {
+export function frameMessage(message: WireMessage): Buffer {
   return frameBytes(encode(messageToArray(message)));
 }
 

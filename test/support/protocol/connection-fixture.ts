@@ -12,29 +12,29 @@ import {
 } from '../../../protocol/wire/connection.js';
 import { FrameDecoder, FrameWriter } from '../../../protocol/wire/frame.js';
 import { decodeMessage } from '../../../protocol/wire/message-codec.js';
-import { type Message, type MessageOf, messageToArray } from '../../../protocol/wire/messages.js';
+import { type MessageOf, messageToArray, type WireMessage } from '../../../protocol/wire/messages.js';
 import { Loopback } from '../loopback.js';
 import { ADDRESS, hello, welcome } from './handshake-messages.js';
 
 /** Sample messages: `keepalive` is sent by a client, `answer` by a node, and `vote` by a peer. */
-export const keepalive: Message = { kind: 'keepalive', correlation: 7, session: 42 };
-export const answer: Message = { kind: 'answer', correlation: 7, value: true };
-export const vote: Message = { kind: 'timeout_now', group: 's0', term: 3 };
+export const keepalive: WireMessage = { kind: 'keepalive', correlation: 7, session: 42 };
+export const answer: WireMessage = { kind: 'answer', correlation: 7, value: true };
+export const vote: WireMessage = { kind: 'timeout_now', group: 's0', term: 3 };
 
 /** Connection handlers that record every event, message and close reason. */
 export class RecordingHandlers implements ConnectionHandlers {
   readonly events: string[] = [];
-  readonly messages: Message[] = [];
+  readonly messages: WireMessage[] = [];
   readonly reasons: CloseReason[] = [];
   connection: Connection | undefined;
-  greeting: Message | undefined;
+  greeting: WireMessage | undefined;
 
-  onReady(connection: Connection, greeting: Message): void {
+  onReady(connection: Connection, greeting: WireMessage): void {
     this.connection = connection;
     this.greeting = greeting;
     this.events.push('ready');
   }
-  onMessage(_connection: Connection, message: Message): void {
+  onMessage(_connection: Connection, message: WireMessage): void {
     this.events.push(message.kind);
     this.messages.push(message);
   }
@@ -49,7 +49,7 @@ export class RecordingHandlers implements ConnectionHandlers {
 
 /** A client on a raw socket, which can send arbitrary bytes and decodes the frames that it receives. */
 class RawClient {
-  readonly received: Message[] = [];
+  readonly received: WireMessage[] = [];
   readonly chunks: Buffer[] = [];
   closed = false;
   readonly socket: Socket;
@@ -70,7 +70,7 @@ class RawClient {
   }
 
   /** Sends each array or message as a frame, all in one socket write. */
-  send(...values: (Message | readonly unknown[])[]): void {
+  send(...values: (WireMessage | readonly unknown[])[]): void {
     const writer = new FrameWriter();
     for (const value of values) writer.add(encode('kind' in value ? messageToArray(value) : value));
     const bytes = writer.take();

@@ -2,7 +2,7 @@
 import fc from 'fast-check';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { Field } from '../../../protocol/encoding/fields.js';
-import { MESSAGES, type Message, type MessageName } from '../../../protocol/wire/messages.js';
+import { MESSAGES, type MessageName, type WireMessage } from '../../../protocol/wire/messages.js';
 
 /** Generates a Buffer that does not share its memory. */
 export const arbitraryBytes = (max: number): fc.Arbitrary<Buffer> =>
@@ -67,13 +67,13 @@ function arbitraryFieldValue(field: Field<unknown>): fc.Arbitrary<unknown> {
   throw new Error(`no generator for a field of type ${typeName}`);
 }
 
-export function arbitraryMessage(kind: MessageName): fc.Arbitrary<Message> {
+export function arbitraryMessage(kind: MessageName): fc.Arbitrary<WireMessage> {
   const fields: Record<string, Field<unknown>> = MESSAGES[kind].fields;
   const values = Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, arbitraryFieldValue(field)]));
-  return fc.record(values).map((record) => ({ kind, ...record }) as unknown as Message);
+  return fc.record(values).map((record) => ({ kind, ...record }) as unknown as WireMessage);
 }
 
-export const anyMessage: fc.Arbitrary<Message> = fc
+export const anyMessage: fc.Arbitrary<WireMessage> = fc
   .constantFrom(...(Object.keys(MESSAGES) as MessageName[]))
   .chain(arbitraryMessage);
 

@@ -22,7 +22,7 @@ import type {
 import { decode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../../protocol/schema/node-state.js';
-import { type Destination, routeQueue } from '../../../protocol/schema/routing.js';
+import { type RequestDestination, routeQueue } from '../../../protocol/schema/routing.js';
 import { executeLine } from '../../../tui/commands/runtime/execute.js';
 import type { Reply } from '../../../tui/commands/runtime/reply.js';
 import type { CommandContext } from '../../../tui/connection/command-call.js';
@@ -89,7 +89,7 @@ export class FakeCluster implements Cluster {
   queue<Job>(queue = ''): Queue<Job> {
     const destination = { group: this.groupOf(queue), name: queue };
     const sendRequest = (
-      { name: queueName }: Destination,
+      { name: queueName }: RequestDestination,
       name: string,
       argument: unknown,
       options: CallOptions | undefined,

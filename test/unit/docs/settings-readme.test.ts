@@ -6,7 +6,7 @@ import { parse } from 'yaml';
 import { CACHE_SETTINGS } from '../../../node/cache/node-cache.js';
 import { readConfig } from '../../../node/config/config.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../../node/raft/types.js';
-import { formatQuantity, unitOf } from '../../../protocol/config/quantity.js';
+import { baseUnitOfSetting, formatQuantity } from '../../../protocol/config/quantity.js';
 import {
   ALL_SETTINGS,
   SETTINGS,
@@ -32,7 +32,7 @@ const EXAMPLE_VALUES: Readonly<Record<string, string>> = {
 function formatDefault(name: string, { default: defaultValue, kind }: SettingDeclaration): string {
   if (defaultValue === undefined) return 'required';
   return typeof defaultValue === 'number' && kind === 'number'
-    ? formatQuantity(defaultValue, unitOf(name))
+    ? formatQuantity(defaultValue, baseUnitOfSetting(name))
     : String(defaultValue) || '-';
 }
 
@@ -43,7 +43,7 @@ function capitalize(text: string): string {
 /** The allowed range of a number, or '' for other kinds. */
 function formatRange(name: string, { min, max }: SettingDeclaration): string {
   if (min === undefined || max === undefined) return '';
-  return `${formatQuantity(min, unitOf(name))} to ${formatQuantity(max, unitOf(name))}`;
+  return `${formatQuantity(min, baseUnitOfSetting(name))} to ${formatQuantity(max, baseUnitOfSetting(name))}`;
 }
 
 function renderReference(): string {
@@ -71,7 +71,7 @@ function renderExample(): string {
     part = setting.part;
     const { default: defaultValue, min, meaning } = setting;
     const formatValue = (value: unknown) =>
-      typeof value === 'number' ? formatQuantity(value, unitOf(name)) : String(value);
+      typeof value === 'number' ? formatQuantity(value, baseUnitOfSetting(name)) : String(value);
     const range = min === undefined ? '' : ` Range: ${formatRange(name, setting)}.`;
     const value = EXAMPLE_VALUES[name] ?? formatValue(defaultValue);
     // A commented-out setting shows its default, so uncommenting it changes nothing.

@@ -8,7 +8,7 @@ import { LIMITS } from '../../../protocol/limits.js';
 import { parseAddress } from '../../../protocol/platform/address.js';
 import { FRAME_HEADER_BYTES, FrameDecoder } from '../../../protocol/wire/frame.js';
 import { encodeMessage } from '../../../protocol/wire/message-codec.js';
-import { MESSAGES, type Message } from '../../../protocol/wire/messages.js';
+import { MESSAGES, type WireMessage } from '../../../protocol/wire/messages.js';
 import { ANONYMOUS_HELLO } from '../../supervisor/port-owner.js';
 import type { BenchTarget } from './load/target.js';
 import { LatencyHistogram } from './measurement/histogram.js';
@@ -143,7 +143,7 @@ function openConnection(address: string): Promise<{ socket: Socket; onReply: (ha
   });
 }
 
-function encodeFrame(message: Message): Buffer {
+function encodeFrame(message: WireMessage): Buffer {
   const body = encodeMessage(message);
   const frame = Buffer.alloc(FRAME_HEADER_BYTES + body.length);
   frame.writeUInt32BE(body.length);

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { formatConfig, resolveConfig } from '../../../../node/config/config.js';
-import { formatQuantity, parseQuantity, unitOf } from '../../../../protocol/config/quantity.js';
+import { baseUnitOfSetting, formatQuantity, parseQuantity } from '../../../../protocol/config/quantity.js';
 import { ALL_SETTINGS, toEnvVarName, toFlagName } from '../../../../protocol/config/settings.js';
 import { parseConfig } from '../../../../tui/supervisor/config.js';
 
@@ -173,7 +173,7 @@ describe('settings input', () => {
         if (kind !== 'number') continue;
         const bounds = extractBounds(errorMessageOf(() => readSettings({ [name]: -1 })));
         expect(bounds, name).not.to.be.empty;
-        for (const value of [...bounds, formatQuantity(Number(defaultValue), unitOf(name))])
+        for (const value of [...bounds, formatQuantity(Number(defaultValue), baseUnitOfSetting(name))])
           readSettings({ ...widest, [name]: value });
         readSettings(widest, { [toEnvVarName(name)]: bounds.at(-1) });
         readSettings(widest, {}, [toFlagName(name), bounds.at(-1) ?? '']);

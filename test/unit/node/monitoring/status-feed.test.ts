@@ -5,7 +5,7 @@ import assert from 'node:assert';
 import { expect } from 'chai';
 import { PUSH_INTERVAL_MS_MIN, StatusFeed, type StatusSink } from '../../../../node/monitoring/status-feed.js';
 import type { GroupState, NodeState } from '../../../../protocol/schema/node-state.js';
-import type { Message, MessageOf } from '../../../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../../../protocol/wire/messages.js';
 
 function groupState(change: Partial<GroupState> = {}): GroupState {
   return {
@@ -51,7 +51,7 @@ const INITIAL_STATE: NodeState = {
 class RecordingSubscriber implements StatusSink {
   readonly received: MessageOf<'status'>[] = [];
 
-  send(message: Message): void {
+  send(message: WireMessage): void {
     if (message.kind === 'status') this.received.push(message);
   }
 
@@ -189,7 +189,7 @@ describe('status feed', () => {
     const failures: unknown[] = [];
     const bug = new Error('a bug');
     let isBroken = false;
-    const watcher = { send: (message: Message) => (isBroken ? assert.fail(bug) : subscriber.send(message)) };
+    const watcher = { send: (message: WireMessage) => (isBroken ? assert.fail(bug) : subscriber.send(message)) };
     feed = new StatusFeed(
       () => state,
       (error) => failures.push(error),

@@ -8,7 +8,7 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { Socket } from '../../../../protocol/platform/env.js';
 import { accept, type Connection, dial } from '../../../../protocol/wire/connection.js';
-import type { Message, MessageOf } from '../../../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../../../protocol/wire/messages.js';
 import { Loopback } from '../../../support/loopback.js';
 import { ADDRESS, hello, welcome } from '../../../support/protocol/handshake-messages.js';
 
@@ -22,7 +22,7 @@ describe('client connections on a node', () => {
    * received.
    */
   let requestIds: number[];
-  let responses: Message[];
+  let responses: WireMessage[];
 
   beforeEach(() => {
     env = new Loopback();

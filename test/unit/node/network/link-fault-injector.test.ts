@@ -1,11 +1,11 @@
 /** Tests injected faults on a node's peer links: dropped and delayed messages, and that message order is preserved. */
 import { expect } from 'chai';
 import { DELAYED_MESSAGES_MAX, LinkFaultInjector } from '../../../../node/network/link-fault-injector.js';
-import type { Message } from '../../../../protocol/wire/messages.js';
+import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 
-const HEARTBEAT: Message = { kind: 'heartbeat', round: 1, groups: [] } as unknown as Message;
-const INTRODUCTION: Message = {
+const HEARTBEAT: WireMessage = { kind: 'heartbeat', round: 1, groups: [] } as unknown as WireMessage;
+const INTRODUCTION: WireMessage = {
   kind: 'introduction',
   cluster: 'c',
   incarnation: 'i',

@@ -8,14 +8,14 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { type Envelope, encodeEnvelope } from '../../../../protocol/wire/envelope.js';
-import type { Message } from '../../../../protocol/wire/messages.js';
+import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 
 const ADDRESS = '127.0.0.1:5000';
 const SECRET_RANDOM_PART = 'R'.repeat(43);
 const SECRET = `bob@concord/${SECRET_RANDOM_PART}`;
 const CLIENT = { number: 1, user: 'ann', address: ADDRESS, respond() {} } as unknown as Client;
-const SUCCESS_RESPONSE: Message = { kind: 'answer', correlation: 1, value: null };
+const SUCCESS_RESPONSE: WireMessage = { kind: 'answer', correlation: 1, value: null };
 const FORBIDDEN = new ConcordError('FORBIDDEN');
 
 function createEnvelope(name: OperationName, argument: unknown, resourceName = ''): Envelope {
@@ -23,14 +23,14 @@ function createEnvelope(name: OperationName, argument: unknown, resourceName = '
   return { ...header, name: resourceName, operation: OPERATIONS[name].number, body: encode(argument) };
 }
 
-const createAdminRequest = (requestName: string, argument: unknown = {}): Message => ({
+const createAdminRequest = (requestName: string, argument: unknown = {}): WireMessage => ({
   kind: 'admin',
   correlation: 1,
   deadline_ms: 1,
   word: requestName,
   argument,
 });
-const createFailure = (code: string, definite: boolean): Message => ({
+const createFailure = (code: string, definite: boolean): WireMessage => ({
   kind: 'failure',
   correlation: 1,
   code,

@@ -14,12 +14,12 @@ import {
 import { packPermissions } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { encodeEnvelope } from '../../../../protocol/wire/envelope.js';
-import type { Message } from '../../../../protocol/wire/messages.js';
+import type { WireMessage } from '../../../../protocol/wire/messages.js';
 
 const SECRET = hashSecret('a secret');
 
 /** Returns the error code that a user with `permissions` gets for `message`, or undefined if the request is allowed. */
-function errorCodeFor(permissions: string, message: Message): string | undefined {
+function errorCodeFor(permissions: string, message: WireMessage): string | undefined {
   const { machine, sessions, users } = createCoordinationMachine();
   const rights =
     permissions === 'join'
@@ -46,18 +46,18 @@ function command<N extends OperationName>(
   name: N,
   argument: ArgumentOf<N>,
   { about: target = '', fence = '', principal = 'ann' } = {},
-): Message {
+): WireMessage {
   const header = { group: 'c', session: 2, lane: 1, confirmed: 0, deadline_ms: 1000, name: target, fence, principal };
   const envelope = encodeEnvelope({ ...header, operation: OPERATIONS[name].number, body: encode(argument) });
   return { kind: 'command', correlation: 1, envelope };
 }
 
-function read<N extends OperationName>(name: N, argument: ArgumentOf<N>, target = ''): Message {
+function read<N extends OperationName>(name: N, argument: ArgumentOf<N>, target = ''): WireMessage {
   const header = { correlation: 1, deadline_ms: 1000, group: 'c', name: target, fence: '' };
   return { kind: 'read', ...header, operation: OPERATIONS[name].number, body: encode(argument) };
 }
 
-const admin = (word: string, argument: unknown = {}): Message => ({
+const admin = (word: string, argument: unknown = {}): WireMessage => ({
   kind: 'admin',
   correlation: 1,
   deadline_ms: 1000,
@@ -78,7 +78,7 @@ const PERMISSION_SETS = [
   'operate',
   'join',
 ];
-const REQUEST_MATRIX: [label: string, message: Message, row: string][] = [
+const REQUEST_MATRIX: [label: string, message: WireMessage, row: string][] = [
   ['enqueuing to queue jobs-1', enqueueCommand, 'x . . . x x .'],
   ['enqueuing to the default queue', command('queue.enqueue', [Buffer.from('1')]), '. . . . x x .'],
   [
@@ -155,7 +155,7 @@ const REQUEST_MATRIX: [label: string, message: Message, row: string][] = [
   ['the request that a joining node makes', admin('invited'), '. . . . . x x'],
   [
     'an unknown operation',
-    { ...(read('queue.size', []) as Extract<Message, { kind: 'read' }>), operation: 9999 },
+    { ...(read('queue.size', []) as Extract<WireMessage, { kind: 'read' }>), operation: 9999 },
     '. . . . . x .',
   ],
   ['a malformed command', { kind: 'command', correlation: 1, envelope: HASH }, '. . . . . x .'],
@@ -202,7 +202,7 @@ describe('permissions', () => {
 });
 
 describe('the backup permission', () => {
-  const isAllowed = (message: Message) => errorCodeFor('backup', message) === undefined;
+  const isAllowed = (message: WireMessage) => errorCodeFor('backup', message) === undefined;
 
   it('allows every request that a backup makes', () => {
     const requests = [

@@ -12,7 +12,7 @@ import {
   domainFailureTolerance,
   domainSizes,
   failureDomainOf,
-  fileMajority,
+  fileMajoritySize,
   fileQuorumOf,
   isFileQuorum,
   NO_ZONES,
@@ -188,7 +188,7 @@ describe('file write quorum', () => {
       for (let replicas = 1; replicas <= 9; replicas++) {
         const quorum = fileQuorumOf(NINE_NODES.slice(0, members), NO_ZONES, replicas);
         const isMet = (count: number) => isFileQuorum(NINE_NODES.slice(0, count), NO_ZONES, quorum);
-        expect([isMet(fileMajority(members) - 1), isMet(fileMajority(members))]).to.deep.equal([false, true]);
+        expect([isMet(fileMajoritySize(members) - 1), isMet(fileMajoritySize(members))]).to.deep.equal([false, true]);
       }
   });
 

@@ -5,7 +5,7 @@ import { ROWS_VERSION } from '../../../../node/engine/tables/row-store.js';
 import type { StateStore, StoredRow, StoreTransaction } from '../../../../node/environment/state-store.js';
 import { SnapshotReceiver } from '../../../../node/snapshots/receiver.js';
 import { SnapshotSender } from '../../../../node/snapshots/sender.js';
-import type { Message, MessageOf } from '../../../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../../../protocol/wire/messages.js';
 
 const ROW_BYTES = 100_000;
 const ROWS = 5;
@@ -48,8 +48,8 @@ describe('snapshot transfer', () => {
   let sender: SnapshotSender;
   let receiver: SnapshotReceiver;
   /** Messages that were sent but not yet delivered. */
-  let toReceiver: Message[];
-  let toSender: Message[];
+  let toReceiver: WireMessage[];
+  let toSender: WireMessage[];
 
   function newSender(): SnapshotSender {
     const configuration = { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] };
@@ -95,7 +95,7 @@ describe('snapshot transfer', () => {
   });
 
   /** Runs 100 rounds that each deliver the pending messages not matched by `lost`, advance time and run the sender. */
-  function exchangeMessages(lost: (message: Message) => boolean = () => false): void {
+  function exchangeMessages(lost: (message: WireMessage) => boolean = () => false): void {
     for (let i = 0; i < 100; i++) {
       for (const message of toReceiver.splice(0)) {
         if (lost(message)) continue;

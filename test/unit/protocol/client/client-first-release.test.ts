@@ -5,11 +5,18 @@
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../../../protocol/client/index.js';
-import type { Message } from '../../../../protocol/wire/messages.js';
+import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 
-const FIRST_RELEASE_KINDS = new Set<Message['kind']>(['command', 'read', 'keepalive', 'admin', 'subscribe', 'ping']);
+const FIRST_RELEASE_KINDS = new Set<WireMessage['kind']>([
+  'command',
+  'read',
+  'keepalive',
+  'admin',
+  'subscribe',
+  'ping',
+]);
 
 describe('the client with nodes of the first release', () => {
   let env: FakeEnv;

@@ -4,7 +4,7 @@
  */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
-import type { CacheAction, ControllerSettings } from '../../../../protocol/coherence/actions.js';
+import type { CacheAction, CacheControllerSettings } from '../../../../protocol/coherence/actions.js';
 import { CacheController } from '../../../../protocol/coherence/controller.js';
 import { STATE_CHANGES } from '../../../../protocol/coherence/history.js';
 import { TRANSITIONS } from '../../../../protocol/coherence/transitions.js';
@@ -14,7 +14,7 @@ import { CacheSimulation, type CacheSimulationOptions } from '../../../support/c
 const SEEDS = 100;
 const STEPS = 300;
 
-const SETTINGS: ControllerSettings = {
+const SETTINGS: CacheControllerSettings = {
   lines_max: 100,
   bytes_max: 1 << 20,
   policy: 'lru',
@@ -125,7 +125,7 @@ describe('the cache controller with a single cache line', () => {
     expect(actionKinds(controller.drainActions())).to.deep.equal(['take']);
     controller.onGrant('k', createGrant('S'), 1);
     expect(actionKinds(controller.drainActions())).to.deep.equal(['tell', 'tell', 'tell']);
-    expect(controller.tryHit('k', 1)?.safe.version).to.equal(7);
+    expect(controller.tryHit('k', 1)?.safeRecord.version).to.equal(7);
   });
 
   it('does not serve a new reader from a grant that was requested for earlier, abandoned reads', () => {
@@ -141,9 +141,9 @@ describe('the cache controller with a single cache line', () => {
 
   it('serves the previous value until the shard has stored the write', () => {
     const controller = controllerInState('M');
-    expect(controller.tryHit('k', 0)?.safe.version).to.equal(7);
+    expect(controller.tryHit('k', 0)?.safeRecord.version).to.equal(7);
     controller.onFlushed('k', 1, 8, 0, 0);
-    expect(controller.tryHit('k', 0)?.safe.version).to.equal(8);
+    expect(controller.tryHit('k', 0)?.safeRecord.version).to.equal(8);
     expect(controller.drainActions()).to.deep.include({
       kind: 'tell',
       request: 'second',
@@ -225,7 +225,7 @@ describe('the cache controller with a single cache line', () => {
     controller.write('k', { ...change, expire_ms: 1000 }, 'writer', 0);
     controller.onFlushed('k', 1, 8, 0, 1);
     controller.onRecall('k', 1, 'S', 900);
-    expect(controller.tryHit('k', 900)?.safe.version).to.equal(8);
+    expect(controller.tryHit('k', 900)?.safeRecord.version).to.equal(8);
     expect(controller.tryHit('k', 910)).to.equal(undefined);
   });
 
@@ -302,7 +302,7 @@ describe('the cache controller with a single cache line', () => {
 
 describe('cache eviction', () => {
   /** Reads the keys in order, and returns for each read whether it was a hit. */
-  function readHits(keys: readonly string[], settings: Partial<ControllerSettings>): boolean[] {
+  function readHits(keys: readonly string[], settings: Partial<CacheControllerSettings>): boolean[] {
     const controller = new CacheController<string>({ ...SETTINGS, ...settings });
     controller.onLeaseValid(0);
     return keys.map((key, i) => {

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { dial } from '../../../../protocol/wire/connection.js';
-import type { Message } from '../../../../protocol/wire/messages.js';
+import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import {
   answer,
   ConnectionFixture,
@@ -66,8 +66,12 @@ describe('connection', () => {
     it('throws for an oversized or unencodable message, and still sends later messages', () => {
       const client = fixture.connect();
       const { connection } = client;
-      const oversized: Message = { kind: 'command', correlation: 1, envelope: Buffer.alloc(LIMITS.frame_bytes_max) };
-      const unencodable: Message = { kind: 'admin', correlation: 1, deadline_ms: 1, word: 'x', argument: 1n };
+      const oversized: WireMessage = {
+        kind: 'command',
+        correlation: 1,
+        envelope: Buffer.alloc(LIMITS.frame_bytes_max),
+      };
+      const unencodable: WireMessage = { kind: 'admin', correlation: 1, deadline_ms: 1, word: 'x', argument: 1n };
       expect(() => connection?.send(oversized))
         .to.throw(ConcordError)
         .with.property('code', 'FRAME_TOO_BIG');
@@ -81,7 +85,7 @@ describe('connection', () => {
   });
 
   describe('backpressure', () => {
-    const large: Message = { kind: 'answer', correlation: 1, value: Buffer.alloc(1_000_000) };
+    const large: WireMessage = { kind: 'answer', correlation: 1, value: Buffer.alloc(1_000_000) };
 
     it('stops reading requests from a client until that client reads its responses', () => {
       const end = fixture.connectRaw('client');
@@ -99,8 +103,8 @@ describe('connection', () => {
     });
 
     it('never stops reading responses or peer messages, because both ends could deadlock', () => {
-      const requests: Message = { kind: 'command', correlation: 1, envelope: Buffer.alloc(1_000_000) };
-      const entries: Message = { kind: 'append', ...raftFields, runs: [Buffer.alloc(1_000_000)] };
+      const requests: WireMessage = { kind: 'command', correlation: 1, envelope: Buffer.alloc(1_000_000) };
+      const entries: WireMessage = { kind: 'append', ...raftFields, runs: [Buffer.alloc(1_000_000)] };
       for (const [role, sent, reply] of [
         ['client', requests, answer],
         ['peer', entries, vote],
@@ -143,7 +147,7 @@ describe('connection', () => {
       fixture.env.settle();
       connection.flush();
       fixture.env.settle();
-      const request: Message = { kind: 'command', correlation: 1, envelope: Buffer.alloc(1_000_000) };
+      const request: WireMessage = { kind: 'command', correlation: 1, envelope: Buffer.alloc(1_000_000) };
       for (let i = 0; i <= LIMITS.outgoing_bytes_max / 1_000_000; i++) connection.send(request);
       fixture.env.settle();
       expect(owner.reason?.error?.code).to.equal('TOO_SLOW');

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { dial } from '../../../../protocol/wire/connection.js';
-import { MESSAGES, type Message, messageToArray } from '../../../../protocol/wire/messages.js';
+import { MESSAGES, messageToArray, type WireMessage } from '../../../../protocol/wire/messages.js';
 import { ConnectionFixture, keepalive, RecordingHandlers } from '../../../support/protocol/connection-fixture.js';
 import { hello, welcome } from '../../../support/protocol/handshake-messages.js';
 
@@ -75,7 +75,7 @@ describe('connection', () => {
     });
 
     it('rejects a hello with an unknown role or malformed fields with BAD_MESSAGE', () => {
-      const bad: (Message | readonly unknown[])[] = [
+      const bad: (WireMessage | readonly unknown[])[] = [
         hello({ role: 'king' }),
         [1, 1, 5],
         [99],

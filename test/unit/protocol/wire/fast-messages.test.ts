@@ -14,7 +14,7 @@ import {
   decodeMessage,
   encodeMessage,
 } from '../../../../protocol/wire/message-codec.js';
-import { type Message, messageFromArray } from '../../../../protocol/wire/messages.js';
+import { messageFromArray, type WireMessage } from '../../../../protocol/wire/messages.js';
 import { arbitraryMessage } from '../../../support/protocol/wire-arbitraries.js';
 
 const BUFFERS = [0, 1, 24, 25, 254, 255, 256, 65_535, 65_536].map((length) => Buffer.alloc(length, 7));
@@ -25,7 +25,7 @@ const BATCH_LISTS = [15, 16, LIMITS.runs_per_append_max].map((length) =>
   new Array<Buffer>(length).fill(Buffer.from('run')),
 );
 
-const fastPathMessage: fc.Arbitrary<Message> = fc.oneof(
+const fastPathMessage: fc.Arbitrary<WireMessage> = fc.oneof(
   arbitraryMessage('command'),
   arbitraryMessage('read'),
   arbitraryMessage('reply'),
@@ -93,7 +93,7 @@ function bodiesOf(writer: FrameWriter): Buffer[] {
 }
 
 /** Decodes with the general codec. Returns undefined if the bytes are invalid. */
-function decodeWithCodec(bytes: Buffer): Message | undefined {
+function decodeWithCodec(bytes: Buffer): WireMessage | undefined {
   try {
     return messageFromArray(decode(bytes));
   } catch {

@@ -12,10 +12,10 @@ import { mergeDeclarations, SERVICES } from '../../../../protocol/schema/service
 import { decodeMessage, encodeMessage } from '../../../../protocol/wire/message-codec.js';
 import {
   MESSAGES,
-  type Message,
   type MessageName,
   messageFromArray,
   messageToArray,
+  type WireMessage,
 } from '../../../../protocol/wire/messages.js';
 import { anyMessage, arbitraryMessage, arbitraryValue } from '../../../support/protocol/wire-arbitraries.js';
 
@@ -102,7 +102,7 @@ describe('protocol message schema', () => {
   });
 
   it('rejects encoding a value that would not round-trip', () => {
-    const bad = { kind: 'answer', correlation: 1, value: { at: new Date(0) } } as Message;
+    const bad = { kind: 'answer', correlation: 1, value: { at: new Date(0) } } as WireMessage;
     expect(() => encodeMessage(bad)).to.throw(ConcordError, 'a Date at 2.at');
   });
 });

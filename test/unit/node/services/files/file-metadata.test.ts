@@ -9,7 +9,7 @@ import {
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { FILE_LIMITS } from '../../../../../node/services/files/file-service.js';
 import { createCoordinationMachine } from '../../../../../node/state-machine/create-machines.js';
-import { fileMajority } from '../../../../../protocol/schema/primitives/replication.js';
+import { fileMajoritySize } from '../../../../../protocol/schema/primitives/replication.js';
 import { FILE_SERVICE } from '../../../../../protocol/schema/services/files.js';
 import { INITIAL_MEMBERS, testMember } from '../../../../support/services/cluster-map-fixture.js';
 import { openEntry } from '../../../../support/services/entry-arbitraries.js';
@@ -150,7 +150,7 @@ describe('file metadata', () => {
     // A leaving node does not count, because its copy will be lost.
     c.map.leave('n1');
     expect(c.put('x', 'one', { holders: ['n1', 'n2'] })).to.equal('RESTAGE');
-    expect([1, 2, 3, 4, 5].map(fileMajority)).to.deep.equal([1, 2, 2, 3, 3]);
+    expect([1, 2, 3, 4, 5].map(fileMajoritySize)).to.deep.equal([1, 2, 2, 3, 3]);
   });
 
   it("reports the nodes that hold a version, first from the put and then from the nodes' own reports", () => {

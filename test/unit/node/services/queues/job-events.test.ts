@@ -9,7 +9,7 @@ import type { JobNews } from '../../../../../protocol/client/types.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import { TimerHeap } from '../../../../../protocol/platform/timer-heap.js';
 import type { ArgumentOf, OperationName } from '../../../../../protocol/schema/operations.js';
-import type { Destination } from '../../../../../protocol/schema/routing.js';
+import type { RequestDestination } from '../../../../../protocol/schema/routing.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { ANN, BEN, createQueueShard, PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
@@ -155,7 +155,7 @@ describe('job events and results', () => {
         settings: { timeout_ms: 5000 },
         checkCall: () => ({ signal: undefined }),
         async runAt(
-          _: Destination,
+          _: RequestDestination,
           name: OperationName,
           argument: ArgumentOf<'queue.listen'>,
           __: unknown,
@@ -170,7 +170,7 @@ describe('job events and results', () => {
           return take({ value });
         },
         readAt: async (
-          _: Destination,
+          _: RequestDestination,
           name: OperationName,
           argument: never,
           __: unknown,

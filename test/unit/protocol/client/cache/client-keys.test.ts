@@ -9,7 +9,7 @@ import { listKeys } from '../../../../../protocol/client/cache/key-listing.js';
 import type { KeysOptions } from '../../../../../protocol/client/types.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
-import { type Destination, routeQueue } from '../../../../../protocol/schema/routing.js';
+import { type RequestDestination, routeQueue } from '../../../../../protocol/schema/routing.js';
 import { CACHE_SERVICE, TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 
@@ -38,7 +38,7 @@ describe('client listing of keys by prefix', () => {
       checkCall() {},
       links: { shards: SHARDS },
       async readAt(
-        { group }: Destination,
+        { group }: RequestDestination,
         _: string,
         argument: ArgumentOf<'line.keys'>,
         __: unknown,

@@ -160,8 +160,8 @@ describe('client retry backoff', () => {
   it('doubles up to the maximum with jitter, and restarts after a reset', () => {
     const backoff = new Backoff(new FakeEnv(3).random, 50, 2000);
     for (const max_ms of [50, 100, 200, 400, 800, 1600, 2000, 2000])
-      expect(backoff.next()).to.be.within(max_ms / 2, max_ms);
+      expect(backoff.nextDelayMs()).to.be.within(max_ms / 2, max_ms);
     backoff.reset();
-    expect(backoff.next()).to.be.within(25, 50);
+    expect(backoff.nextDelayMs()).to.be.within(25, 50);
   });
 });

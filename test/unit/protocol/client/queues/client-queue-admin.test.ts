@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-admin.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
-import type { Destination } from '../../../../../protocol/schema/routing.js';
+import type { RequestDestination } from '../../../../../protocol/schema/routing.js';
 import { ANN, createQueueShard, PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
 
 describe('client: queue administration', () => {
@@ -21,7 +21,7 @@ describe('client: queue administration', () => {
     };
     const connection = {
       async runAt(
-        _: Destination,
+        _: RequestDestination,
         operation: OperationName,
         argument: never,
         __: unknown,
@@ -31,7 +31,7 @@ describe('client: queue administration', () => {
         return convert(toResult(jobs.ask(PRODUCER, operation, argument, name)));
       },
       async readAt(
-        { name: queueName }: Destination,
+        { name: queueName }: RequestDestination,
         operation: OperationName,
         argument: ArgumentOf<'queue.look'>,
         __: unknown,

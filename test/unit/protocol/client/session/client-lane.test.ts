@@ -5,7 +5,7 @@
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConnectOptions, connect } from '../../../../../protocol/client/index.js';
-import type { Message } from '../../../../../protocol/wire/messages.js';
+import type { WireMessage } from '../../../../../protocol/wire/messages.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 
@@ -24,7 +24,8 @@ describe('client command ordering and retries', () => {
   // Passing options disables batching, so each enqueue is a separate command.
   const enqueue = (value: unknown) => cluster.queue().enqueue(value, {});
   const enqueueAll = (values: readonly unknown[]) => Promise.all(values.map(enqueue));
-  const commandsAt = (id: string) => fake.node(id).received.filter((message: Message) => message.kind === 'command');
+  const commandsAt = (id: string) =>
+    fake.node(id).received.filter((message: WireMessage) => message.kind === 'command');
 
   beforeEach(() => {
     env = new FakeEnv(7);

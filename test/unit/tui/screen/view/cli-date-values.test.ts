@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { decodePlainBody } from '../../../../../protocol/encoding/body-value.js';
 import { encodeValue } from '../../../../../protocol/encoding/user-value.js';
-import { formatEncoded as logText } from '../../../../../protocol/schema/services/command-format.js';
+import { formatMsgpack as logText } from '../../../../../protocol/schema/services/command-format.js';
 import type { Reply } from '../../../../../tui/commands/runtime/reply.js';
 import { renderJson, renderText } from '../../../../../tui/line-mode/render.js';
 import { decodeEntry, encodeEntry } from '../../../../../tui/screen/recording/action-codec.js';
