@@ -5,7 +5,7 @@ import { ConcordError } from '../protocol/errors.js';
 import { parseAddress } from '../protocol/platform/address.js';
 import { lockDirectory } from '../protocol/platform/directory-lock.js';
 import type { Credentials } from '../protocol/tls/credentials.js';
-import { CACHE_SETTINGS } from './cache/node-cache.js';
+import { DEFAULT_CACHE_SETTINGS } from './cache/node-cache.js';
 import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './config/config.js';
 import { createFaultyEnvironment } from './faults/injection.js';
 import { type NodeLog, openNodeLog } from './monitoring/log.js';
@@ -123,7 +123,7 @@ async function main(args: readonly string[]): Promise<void> {
     ...rest,
     raft: { ...DEFAULT_RAFT_SETTINGS, election_ms, heartbeat_ms, log_cache_bytes_max: logCacheBytesFor(memory_budget) },
     budgets: { memory_budget, log_budget },
-    cache: { ...CACHE_SETTINGS, flush_ms, lines_max, bytes_max },
+    cache: { ...DEFAULT_CACHE_SETTINGS, flush_ms, lines_max, bytes_max },
     version,
     pid: process.pid,
   };
@@ -202,8 +202,8 @@ async function main(args: readonly string[]): Promise<void> {
     if (config.from !== '') {
       const { id, cluster, data, from } = config;
       const { restoreBackup, describeRestore } = await import('./startup/restore-backup.js');
-      const address = config.advertise || config.listen;
-      const restored = await restoreBackup(env, { id, cluster, data, from, address });
+      const advertisedAddress = config.advertise || config.listen;
+      const restored = await restoreBackup(env, { id, cluster, data, from, advertisedAddress });
       log.event(
         restored === null ? 'backup not restored: the data directory already holds a node' : 'backup restored',
         { from },

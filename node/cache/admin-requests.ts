@@ -104,7 +104,7 @@ function compareByKey([a]: CacheLineRow, [b]: CacheLineRow): number {
   return a < b ? -1 : 1;
 }
 
-export function cacheState<R>({ history }: CacheController<R>, now_ms: number): CacheState {
+export function buildCacheState<R>({ history }: CacheController<R>, now_ms: number): CacheState {
   const { counts, linesByState, invalidatedKeys } = history;
   const changes: CacheLine[] = history.recentChanges.map(({ at_ms, ...change }) => ({
     ...change,
@@ -124,7 +124,7 @@ export function cacheState<R>({ history }: CacheController<R>, now_ms: number): 
 
 function buildStatsResponse<R>(controller: CacheController<R>, backup: string): CacheStatsResponse {
   const { invalidations, write_backs: writebacks, evictions } = controller.history.counts;
-  const { changes: _, ...state } = cacheState(controller, 0);
+  const { changes: _, ...state } = buildCacheState(controller, 0);
   const { modified, exclusive, shared } = state;
   const lines = modified + exclusive + shared;
   const { policy: activePolicy, lines_max } = controller;

@@ -14,7 +14,7 @@ import { ShutdownCoordinator, type ShutdownHost, type ShutdownPeers } from './sh
 /** Maximum memory for the unflushed writes that this node holds for other caches. */
 const BACKUP_BYTES_MAX = 64 << 20;
 /** Interval between searches for a better backup replica. */
-const SEARCH_INTERVAL_MS = 1000;
+const BACKUP_SEARCH_INTERVAL_MS = 1000;
 /** The cache replaces a backup replica that does not respond within this time, because writers are waiting. */
 const BACKUP_TIMEOUT_MS = 250;
 /** How long an unresponsive backup replica ranks below all other candidates, even those in this node's zone. */
@@ -57,7 +57,7 @@ export class BackupReplication {
   readonly #searchTimer = new CallbackTimer(() => this.chooseBackup());
   readonly #responseTimer = new CallbackTimer(() => this.#onBackupTimeout());
   /** The session ID of each node's cache, by node name. */
-  readonly #cacheSessions = new Map<string, number>();
+  readonly #cacheSessionByNode = new Map<string, number>();
   #lastScannedSession = 0;
   #backupSession = 0;
   #backupNode = '';
@@ -68,7 +68,7 @@ export class BackupReplication {
   /** Former backup replicas with open sessions (session to node). They may still hold unflushed records. */
   readonly #formerBackups = new Map<number, string>();
   /** Recoveries in progress, each named by the shard and the owner's session, for example `s0 17`. */
-  readonly #recovering = new Set<string>();
+  readonly #runningRecoveries = new Set<string>();
 
   constructor(host: BackupReplicationHost, peers: CachePeers) {
     this.#host = host;
@@ -98,10 +98,10 @@ export class BackupReplication {
    */
   chooseBackup(): void {
     const { alarms } = this.#host;
-    alarms.setAligned(this.#searchTimer, SEARCH_INTERVAL_MS);
+    alarms.setAligned(this.#searchTimer, BACKUP_SEARCH_INTERVAL_MS);
     this.#host.watchAll();
-    const ended = [...this.#cacheSessions].filter(([, session]) => !this.#peers.isSessionOpen(session));
-    for (const [id] of ended) this.#cacheSessions.delete(id);
+    const ended = [...this.#cacheSessionByNode].filter(([, session]) => !this.#peers.isSessionOpen(session));
+    for (const [id] of ended) this.#cacheSessionByNode.delete(id);
     if (ended.length > 0) {
       // Rescan all sessions, because a node's cache may have opened two and may be using the older one.
       this.#lastScannedSession = 0;
@@ -114,10 +114,10 @@ export class BackupReplication {
       ...available.filter((id) => id < this.#peers.self),
     ];
     const isEligible = (id: string) =>
-      hasQuorum && available.includes(id) && this.#cacheSessions.has(id) && id !== this.#timedOutNode;
-    const next = this.#pickBest([this.#backupNode, ...candidates].filter(isEligible));
+      hasQuorum && available.includes(id) && this.#cacheSessionByNode.has(id) && id !== this.#timedOutNode;
+    const next = this.#pickBestBackup([this.#backupNode, ...candidates].filter(isEligible));
     this.#timedOutNode = '';
-    const backup = this.#cacheSessions.get(next) ?? 0;
+    const backup = this.#cacheSessionByNode.get(next) ?? 0;
     if (backup === this.#backupSession) return;
     if (this.#backupSession !== 0) this.#formerBackups.set(this.#backupSession, this.#backupNode);
     this.#formerBackups.delete(backup);
@@ -130,7 +130,7 @@ export class BackupReplication {
   }
 
   /** Returns the first of the best-ranked candidates, or '' if there are none. */
-  #pickBest(candidates: readonly string[]): string {
+  #pickBestBackup(candidates: readonly string[]): string {
     const now = this.#host.alarms.now();
     for (const [id, until] of this.#avoidedUntil) if (until <= now) this.#avoidedUntil.delete(id);
     const zone = this.#peers.zoneOf(this.#peers.self);
@@ -161,14 +161,14 @@ export class BackupReplication {
   replicate(key: string, backup: number, record: LineRecord): void {
     if (backup !== this.#backupSession) return;
     const bytes = encodeBackupRecord(record, this.#host.alarms.now());
-    this.#send(this.#backupNode, { backup, flushed: 0, key, record: bytes });
+    this.#sendRecord(this.#backupNode, { backup, flushed: 0, key, record: bytes });
     if (this.#responseTimer.slot < 0) this.#host.alarms.set(this.#responseTimer, BACKUP_TIMEOUT_MS);
   }
 
   /** Notifies the current and former backup replicas that this version is in the Raft log, so they can drop it. */
   onFlushed(key: string, version: number): void {
     const notify = (backup: number, node: string) =>
-      this.#send(node, { backup, flushed: version, key, record: NO_RECORD });
+      this.#sendRecord(node, { backup, flushed: version, key, record: NO_RECORD });
     if (this.#backupSession !== 0) notify(this.#backupSession, this.#backupNode);
     for (const [backup, node] of this.#formerBackups) notify(backup, node);
   }
@@ -224,17 +224,19 @@ export class BackupReplication {
     for (const owner of new Set(orphans.map(([session]) => session))) {
       const recoveryId = `${group} ${owner}`;
       // One recovery frees all of an owner's cache lines in a shard, so don't resend for each part of a recall.
-      if (this.#recovering.has(recoveryId)) continue;
-      this.#recovering.add(recoveryId);
+      if (this.#runningRecoveries.has(recoveryId)) continue;
+      this.#runningRecoveries.add(recoveryId);
       const onWritten = (key: string, version: number) => this.records.dropFlushed(owner, key, version);
-      this.#host.recover(group, owner, this.records.seal(owner), onWritten, () => this.#recovering.delete(recoveryId));
+      this.#host.recover(group, owner, this.records.seal(owner), onWritten, () =>
+        this.#runningRecoveries.delete(recoveryId),
+      );
     }
   }
 
   /** Discards all backup state, because it was tied to this cache's session, which has ended. */
   onSessionEnded(): void {
     this.records.clear();
-    this.#recovering.clear();
+    this.#runningRecoveries.clear();
     this.#formerBackups.clear();
     this.#backupSession = 0;
     this.#backupNode = '';
@@ -248,7 +250,7 @@ export class BackupReplication {
     for (const { id, node } of this.#peers.sessions(this.#lastScannedSession + 1)) {
       this.#lastScannedSession = id;
       if (node === undefined) continue;
-      this.#cacheSessions.set(node, id);
+      this.#cacheSessionByNode.set(node, id);
       hasNewCache = true;
     }
     return hasNewCache;
@@ -260,7 +262,7 @@ export class BackupReplication {
     this.chooseBackup();
   }
 
-  #send(to: string, { backup, flushed, key, record }: Omit<MessageOf<'record'>, 'kind' | 'owner'>): void {
+  #sendRecord(to: string, { backup, flushed, key, record }: Omit<MessageOf<'record'>, 'kind' | 'owner'>): void {
     this.#peers.send(to, { kind: 'record', owner: this.#host.session.id, backup, flushed, key, record });
   }
 }

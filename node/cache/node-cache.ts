@@ -14,7 +14,7 @@ import type { CacheState } from '../../protocol/schema/node-state.js';
 import { type LineState, READ_FLAGS } from '../../protocol/schema/services/cache.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import { type Client, sendFailure, toFailureFields } from '../network/client.js';
-import { cacheState, parseCacheAdminRequest } from './admin-requests.js';
+import { buildCacheState, parseCacheAdminRequest } from './admin-requests.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
 import { type CacheWriteOutcome, WriteDeduplicator } from './write-deduplicator.js';
 
@@ -23,13 +23,13 @@ const CLOSE_OLD_SESSION_MS = 3000;
 /** Maximum time that a stopping node waits for unflushed cache writes to reach the Raft log. */
 const SHUTDOWN_FLUSH_MS_MAX = 3500;
 /** Interval between checks of the cache's lease while requests are waiting. */
-const LEASE_CHECK_MS = 100;
+const LEASE_CHECK_INTERVAL_MS = 100;
 const ADMIN_POLL_MS = 5;
 /** Encoded responses up to this size are stored with their cache lines for reuse. */
 const CACHED_RESPONSE_BYTES_MAX = 1024;
 
 const NO_BYTES = Buffer.alloc(0);
-const NOT_HELD = encode(null);
+const NOT_CACHED_RESPONSE = encode(null);
 
 type CacheRead = MessageOf<'cache_read'>;
 
@@ -80,7 +80,7 @@ export interface CacheSettings {
   readonly flush_ms: number;
 }
 
-export const CACHE_SETTINGS: CacheSettings = {
+export const DEFAULT_CACHE_SETTINGS: CacheSettings = {
   lines_max: SETTINGS.cache_lines.default,
   bytes_max: SETTINGS.cache_bytes.default,
   policy: 'lru',
@@ -95,8 +95,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly #isLowOnSpace: () => boolean;
   readonly #deduplicator = new WriteDeduplicator<PendingCacheRequest>();
   #queuedReads: { readonly client: Client; readonly message: CacheRead }[] = [];
-  readonly #pending = new Set<PendingCacheRequest>();
-  readonly #tracedPending = new Set<PendingCacheRequest>();
+  readonly #pendingRequests = new Set<PendingCacheRequest>();
+  readonly #tracedRequests = new Set<PendingCacheRequest>();
   readonly #leaseTimer = new CallbackTimer(() => this.#checkLease());
   /** Index of the last entry of the coordination group that was checked for new sessions. */
   #checkedIndex = 0;
@@ -145,7 +145,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     if (line !== undefined)
       client.respond(createReply(correlation, flags === 0 ? encodeHit(line) : encodeFlaggedHit(line, flags)));
     else if (flags & READ_FLAGS.heldOnly && (this.host.controller.stateOf(key) ?? 'I') === 'I')
-      client.respond(createReply(correlation, NOT_HELD));
+      client.respond(createReply(correlation, NOT_CACHED_RESPONSE));
     else this.host.read(key, this.#addPending(client, message));
   }
 
@@ -218,7 +218,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   }
 
   get state(): CacheState {
-    return cacheState(this.host.controller, this.host.alarms.now());
+    return buildCacheState(this.host.controller, this.host.alarms.now());
   }
 
   get servedCount(): number {
@@ -281,7 +281,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   }
 
   traceFor(key: string): HopTracer | undefined {
-    for (const { client, correlation, key: requestKey } of this.#tracedPending)
+    for (const { client, correlation, key: requestKey } of this.#tracedRequests)
       if (requestKey === key) return client.traceOf(correlation)?.hops;
     return undefined;
   }
@@ -307,11 +307,11 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     const traced = client.traceOf(message.correlation);
     if (traced !== undefined) {
       traced.hops = new HopTracer(() => this.host.alarms.now(), false);
-      this.#tracedPending.add(request);
+      this.#tracedRequests.add(request);
     }
-    this.#pending.add(request);
+    this.#pendingRequests.add(request);
     this.host.alarms.set(request, message.deadline_ms);
-    if (this.#leaseTimer.slot === UNSET_SLOT) this.host.alarms.set(this.#leaseTimer, LEASE_CHECK_MS);
+    if (this.#leaseTimer.slot === UNSET_SLOT) this.host.alarms.set(this.#leaseTimer, LEASE_CHECK_INTERVAL_MS);
     return request;
   }
 
@@ -319,7 +319,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   #checkLease(): void {
     if (!this.host.hasLease())
       for (const request of this.host.controller.abandonRequests()) this.onError(request, lostContactError());
-    if (this.#pending.size > 0) this.host.alarms.set(this.#leaseTimer, LEASE_CHECK_MS);
+    if (this.#pendingRequests.size > 0) this.host.alarms.set(this.#leaseTimer, LEASE_CHECK_INTERVAL_MS);
   }
 
   /** Records a write's outcome before responding, because the client may have resent it on a new connection. */
@@ -337,9 +337,9 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   /** Stops tracking a pending request. Returns false if the request was not pending. */
   #removePending(request: PendingCacheRequest): boolean {
     this.host.alarms.clear(request);
-    const traced = this.#tracedPending.delete(request) ? request.client.traceOf(request.correlation) : undefined;
+    const traced = this.#tracedRequests.delete(request) ? request.client.traceOf(request.correlation) : undefined;
     if (traced !== undefined && request.writer !== 0) traced.awaitedMember = this.backupNode;
-    return this.#pending.delete(request);
+    return this.#pendingRequests.delete(request);
   }
 
   #onTimeout(request: PendingCacheRequest): void {

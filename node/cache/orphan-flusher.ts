@@ -8,8 +8,8 @@ import { CallbackTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js
 import type { BackupRecords } from './backup-records.js';
 
 /** A member is unresponsive after this time without a message. Leaders send a message four times per second. */
-const UNRESPONSIVE_MS = 500;
-const CHECK_INTERVAL_MS = 250;
+const PEER_IDLE_TIMEOUT_MS = 500;
+const LIVENESS_CHECK_INTERVAL_MS = 250;
 
 export interface PeerLiveness {
   /** Returns the node whose cache has the session; undefined if the session has ended or is not a node cache's. */
@@ -19,7 +19,7 @@ export interface PeerLiveness {
 }
 
 export class OrphanFlusher {
-  readonly #host: Pick<CacheHost<unknown>, 'alarms' | 'save'>;
+  readonly #cacheHost: Pick<CacheHost<unknown>, 'alarms' | 'save'>;
   readonly #peers: PeerLiveness;
   readonly #records: BackupRecords;
   /** For each node, the count of received messages and the time at which that count was last seen to change. */
@@ -30,7 +30,7 @@ export class OrphanFlusher {
   readonly #checkTimer = new CallbackTimer(() => this.checkOwners());
 
   constructor(host: Pick<CacheHost<unknown>, 'alarms' | 'save'>, peers: PeerLiveness, records: BackupRecords) {
-    this.#host = host;
+    this.#cacheHost = host;
     this.#peers = peers;
     this.#records = records;
   }
@@ -41,7 +41,7 @@ export class OrphanFlusher {
 
   /** Starts the periodic liveness check. Called whenever a backup record is stored. */
   startChecking(): void {
-    if (this.#checkTimer.slot === UNSET_SLOT) this.#host.alarms.set(this.#checkTimer, CHECK_INTERVAL_MS);
+    if (this.#checkTimer.slot === UNSET_SLOT) this.#cacheHost.alarms.set(this.#checkTimer, LIVENESS_CHECK_INTERVAL_MS);
   }
 
   /** Flushes the records of unresponsive owners. Called periodically, and when peers connect or disconnect. */
@@ -54,15 +54,15 @@ export class OrphanFlusher {
       if (this.isResponsive(node)) this.#handledOwners.delete(owner);
       else if (!this.#handledOwners.has(owner)) this.#flushOwner(owner);
     }
-    if (owners.length > 0) this.#host.alarms.set(this.#checkTimer, CHECK_INTERVAL_MS);
+    if (owners.length > 0) this.#cacheHost.alarms.set(this.#checkTimer, LIVENESS_CHECK_INTERVAL_MS);
   }
 
   isResponsive(node: string): boolean {
     const messages = this.#peers.messagesReceivedFrom(node);
-    const now_ms = this.#host.alarms.now();
+    const now_ms = this.#cacheHost.alarms.now();
     const last = this.#lastActivity.get(node);
     if (last?.messages !== messages) this.#lastActivity.set(node, { messages, at_ms: now_ms });
-    const isTimedOut = last?.messages === messages && now_ms - last.at_ms >= UNRESPONSIVE_MS;
+    const isTimedOut = last?.messages === messages && now_ms - last.at_ms >= PEER_IDLE_TIMEOUT_MS;
     return this.#peers.isUp(node) && !isTimedOut;
   }
 
@@ -70,6 +70,6 @@ export class OrphanFlusher {
     this.#handledOwners.add(owner);
     this.#flushingOwners.add(owner);
     const onWritten = (key: string, version: number) => this.#records.dropFlushed(owner, key, version);
-    this.#host.save(owner, this.#records.recordsOf(owner), onWritten, () => this.#flushingOwners.delete(owner));
+    this.#cacheHost.save(owner, this.#records.recordsOf(owner), onWritten, () => this.#flushingOwners.delete(owner));
   }
 }

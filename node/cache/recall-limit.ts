@@ -34,10 +34,10 @@ export class RecallLimit {
   readonly #groups: RecallLimitGroups;
   readonly #host: RecallLimitHost;
   /** The `line.reclaim` commands in flight. */
-  readonly #reclaiming = new Set<string>();
+  readonly #reclaimsInFlight = new Set<string>();
   #nextCheckAt = Number.NEGATIVE_INFINITY;
   #hasOpenRecalls = false;
-  #hasReported = false;
+  #hasReportedOverdue = false;
 
   constructor(groups: RecallLimitGroups, host: RecallLimitHost) {
     this.#groups = groups;
@@ -51,19 +51,20 @@ export class RecallLimit {
   poll(now: number): number {
     if (now >= this.#nextCheckAt) {
       this.#nextCheckAt = now + CHECK_INTERVAL_MS;
-      this.#check();
+      this.#checkRecalls();
     }
     return this.#hasOpenRecalls ? this.#nextCheckAt : Number.POSITIVE_INFINITY;
   }
 
-  #check(): void {
+  #checkRecalls(): void {
     const overdue = new Set<number>();
     this.#hasOpenRecalls = false;
     if (!this.#groups.coordination.suspended)
       for (const shard of this.#groups.shards())
         if (shard.raft.isLeader && !shard.suspended && shard.stopped === null) this.#checkShard(shard, overdue);
-    if (overdue.size > 0 || this.#hasReported) this.#host.reportOverdue([...overdue].slice(0, OVERDUE_SESSIONS_MAX));
-    this.#hasReported = overdue.size > 0;
+    if (overdue.size > 0 || this.#hasReportedOverdue)
+      this.#host.reportOverdue([...overdue].slice(0, OVERDUE_SESSIONS_MAX));
+    this.#hasReportedOverdue = overdue.size > 0;
   }
 
   #checkShard(shard: Replica, overdue: Set<number>): void {
@@ -95,10 +96,11 @@ export class RecallLimit {
 
   #reclaim(shard: Replica, session: number, asBackup: boolean): void {
     const id = `${shard.raft.id} ${session} ${asBackup}`;
-    if (this.#reclaiming.has(id) || shard.findOutdated(CACHE_SERVICE.operations['line.reclaim'].since) !== '') return;
-    this.#reclaiming.add(id);
+    if (this.#reclaimsInFlight.has(id) || shard.findOutdated(CACHE_SERVICE.operations['line.reclaim'].since) !== '')
+      return;
+    this.#reclaimsInFlight.add(id);
     this.#host.reclaim(shard.raft.id, session, asBackup, (count) => {
-      this.#reclaiming.delete(id);
+      this.#reclaimsInFlight.delete(id);
       if (count === lines_per_command_max.value) this.#reclaim(shard, session, asBackup);
     });
   }

@@ -15,7 +15,7 @@ interface OverdueReport {
 export class RenewalGate {
   readonly #reportsByNode = new Map<string, OverdueReport>();
   /** The delayed keepalives by session. The request limit of each connection bounds their number. */
-  readonly #delayed = new Map<number, (() => void)[]>();
+  readonly #delayedBySession = new Map<number, (() => void)[]>();
 
   /** Replaces the overdue sessions of the shards that `node` leads. */
   reportOverdue(node: string, sessions: readonly number[], now: number): void {
@@ -26,9 +26,9 @@ export class RenewalGate {
 
   /** Calls `renew` immediately, or delays the call until the session is no longer overdue. */
   admit(session: number, renew: () => void): void {
-    const delayed = this.#delayed.get(session);
+    const delayed = this.#delayedBySession.get(session);
     if (delayed !== undefined) delayed.push(renew);
-    else if (this.#isOverdue(session)) this.#delayed.set(session, [renew]);
+    else if (this.#isOverdue(session)) this.#delayedBySession.set(session, [renew]);
     else renew();
   }
 
@@ -49,9 +49,9 @@ export class RenewalGate {
   }
 
   #releaseDelayed(): void {
-    for (const [session, delayed] of this.#delayed) {
+    for (const [session, delayed] of this.#delayedBySession) {
       if (this.#isOverdue(session)) continue;
-      this.#delayed.delete(session);
+      this.#delayedBySession.delete(session);
       for (const renew of delayed) renew();
     }
   }

@@ -7,7 +7,7 @@ import type { CacheHost } from '../../protocol/client/cache/host.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 
 /** Interval at which a stopping node asks its peers whether they still need it. */
-const QUERY_INTERVAL_MS = 20;
+const SHUTDOWN_QUERY_INTERVAL_MS = 20;
 
 export type ShutdownHost = Pick<CacheHost<unknown>, 'alarms' | 'areWritesSafe' | 'trackPendingFlushes'>;
 
@@ -77,7 +77,7 @@ export class ShutdownCoordinator {
     const waiting = peers.filter((node) => this.#peers.supportsShutdownQuery(node) && !this.#releasedBy.has(node));
     const now_ms = this.#host.alarms.now();
     if (waiting.length > 0 && now_ms >= this.#nextQueryAt_ms) {
-      this.#nextQueryAt_ms = now_ms + QUERY_INTERVAL_MS;
+      this.#nextQueryAt_ms = now_ms + SHUTDOWN_QUERY_INTERVAL_MS;
       for (const node of waiting) this.#peers.send(node, { kind: 'stopping' });
     }
     return waiting.length === 0;

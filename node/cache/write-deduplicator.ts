@@ -71,7 +71,7 @@ export class WriteDeduplicator<R extends object> {
     this.#writers.set(session, writer);
     writer.lastActiveAt_ms = now_ms;
     writer.highestSequence = Math.max(writer.highestSequence, number);
-    this.#confirm(writer, confirmed);
+    this.#dropConfirmed(writer, confirmed);
     if (number <= writer.confirmed) return null;
     const entry = writer.writes.get(number);
     if (entry === undefined && writer.writes.size >= this.#limits.writes_max) return 'full';
@@ -84,7 +84,7 @@ export class WriteDeduplicator<R extends object> {
     const writes = this.#writers.get(session)?.writes;
     const waiting = writes?.get(number);
     if (writes === undefined || waiting == null || isOutcome(waiting)) return undefined;
-    const bytes = bytesOf(outcome);
+    const bytes = outcomeBytes(outcome);
     // After a definite error the write had no effect, so the client can retry it.
     if (outcome.kind === 'failure' && outcome.definite) writes.delete(number);
     else if (this.#bytes + bytes > this.#limits.bytes_max) writes.set(number, null);
@@ -95,12 +95,12 @@ export class WriteDeduplicator<R extends object> {
     return waiting;
   }
 
-  #confirm(writer: WriterState<R>, confirmed: number): void {
+  #dropConfirmed(writer: WriterState<R>, confirmed: number): void {
     writer.confirmed = Math.max(writer.confirmed, confirmed);
     for (const [number, entry] of writer.writes) {
       if (number > writer.confirmed) return;
       writer.writes.delete(number);
-      if (entry !== null && isOutcome(entry)) this.#bytes -= bytesOf(entry);
+      if (entry !== null && isOutcome(entry)) this.#bytes -= outcomeBytes(entry);
     }
   }
 
@@ -108,7 +108,7 @@ export class WriteDeduplicator<R extends object> {
     for (const [session, writer] of this.#writers) {
       if (now_ms - writer.lastActiveAt_ms < IDLE_TIMEOUT_MS) return;
       if ([...writer.writes.values()].some((entry) => entry !== null && !isOutcome(entry))) return;
-      this.#confirm(writer, writer.highestSequence);
+      this.#dropConfirmed(writer, writer.highestSequence);
       this.#writers.delete(session);
       this.#idleWriters.set(session, writer.highestSequence);
       if (this.#idleWriters.size > this.#limits.idle_max) deleteOldest(this.#idleWriters);
@@ -120,6 +120,6 @@ function isOutcome<R extends object>(write: R | CacheWriteOutcome): write is Cac
   return 'kind' in write;
 }
 
-function bytesOf(outcome: CacheWriteOutcome): number {
+function outcomeBytes(outcome: CacheWriteOutcome): number {
   return outcome.kind === 'reply' ? outcome.result.length : 0;
 }

@@ -16,7 +16,7 @@ import { encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import type { Checkpoints } from './checkpoints.js';
 
 /** Maximum number of concurrent exports, because an open reader retains every row that is overwritten. */
-const EXPORTS_MAX = 4;
+const CONCURRENT_EXPORTS_MAX = 4;
 /** An export is aborted if its client requests no part for this long. */
 const IDLE_TIMEOUT_MS = 60_000;
 /** Bytes of rows that are scanned at a time for file versions. */
@@ -60,7 +60,7 @@ export class BackupExporter {
   /** Starts exporting a group as of `index` or later. `done` receives the export's ID and the checkpoint metadata. */
   begin(group: GroupId, index: number, done: (error: ConcordError | null, id: number, metadata: Buffer) => void): void {
     this.#checkpoints.request(group, index, (metadata) => {
-      if (this.#exports.size >= EXPORTS_MAX) {
+      if (this.#exports.size >= CONCURRENT_EXPORTS_MAX) {
         done(
           new ConcordError('OVERLOADED', 'too many backups are in progress on this node: retry when one has finished'),
           0,

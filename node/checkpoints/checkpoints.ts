@@ -66,7 +66,7 @@ interface RunningCheckpoint {
   readonly replica: Replica;
   readonly metadata: CheckpointMetadata;
   /** The replica's term when the checkpoint began. */
-  readonly term: number;
+  readonly termAtStart: number;
   readonly startedAt: number;
   readonly view: CheckpointView;
   readonly transaction: StoreTransaction;
@@ -91,16 +91,19 @@ export class Checkpoints {
   readonly #budgets: StorageBudgets;
   readonly #host: CheckpointsHost;
   /** The metadata of each Raft group's newest flushed checkpoint. */
-  readonly #latest: Map<GroupId, CheckpointMetadata>;
+  readonly #latestFlushedByGroup: Map<GroupId, CheckpointMetadata>;
   readonly #installingGroups = new Set<GroupId>();
   /** For each group, its applied bytes and the monotonic time when its last checkpoint began. */
   readonly #lastBegun = new Map<GroupId, { readonly applied: number; readonly at: number }>();
   /** The fallback for `#lastBegun` in groups that have had no checkpoint since the node started. */
   readonly #nodeStart: { readonly applied: number; readonly at: number };
   /** Cached byte counts per group, since few groups change per iteration. `at` is when the group last applied. */
-  readonly #observed = new Map<GroupId, { readonly applied: number; readonly dirty: number; readonly at: number }>();
+  readonly #byteCountsByGroup = new Map<
+    GroupId,
+    { readonly applied: number; readonly dirty: number; readonly at: number }
+  >();
   /** The highest key space number ever used in the state store. */
-  #lastSpace: number;
+  #highestKeySpace: number;
   /** Checkpoints that have begun, at most one per group. Only the first one is being written. */
   readonly #running = new Map<GroupId, RunningCheckpoint>();
   /** Callers waiting for a checkpoint of a Raft group that covers at least `index`. */
@@ -110,7 +113,7 @@ export class Checkpoints {
     readonly done: (metadata: CheckpointMetadata) => void;
   }[] = [];
   /** For each group, a callback to run when its current checkpoint ends. */
-  readonly #afterCheckpoint = new Map<GroupId, () => void>();
+  readonly #checkpointEndCallbacks = new Map<GroupId, () => void>();
 
   /** `metadata` describes the checkpoints that are already in the state store. */
   constructor(
@@ -125,17 +128,17 @@ export class Checkpoints {
     this.#budgets = budgets;
     this.#host = host;
     this.#nodeStart = { applied: 0, at: host.now() };
-    this.#latest = new Map(metadata);
-    this.#lastSpace = Math.max(0, ...store.spaces(), ...[...metadata.values()].map(({ space }) => space));
+    this.#latestFlushedByGroup = new Map(metadata);
+    this.#highestKeySpace = Math.max(0, ...store.spaces(), ...[...metadata.values()].map(({ space }) => space));
   }
 
   latestOf(group: GroupId): CheckpointMetadata | undefined {
-    return this.#latest.get(group);
+    return this.#latestFlushedByGroup.get(group);
   }
 
   /** Returns the index of the group's newest flushed checkpoint, or 0 if there is none. */
   indexOf(group: GroupId): number {
-    return this.#latest.get(group)?.index ?? 0;
+    return this.#latestFlushedByGroup.get(group)?.index ?? 0;
   }
 
   get entryBatchCount(): number {
@@ -145,7 +148,7 @@ export class Checkpoints {
   }
 
   allocateSpace(): number {
-    return ++this.#lastSpace;
+    return ++this.#highestKeySpace;
   }
 
   /** Calls `done` once the group's checkpoint covers `index`. During the call, the store has exactly its rows. */
@@ -190,14 +193,14 @@ export class Checkpoints {
     const begin = () => {
       if (tryBegin()) this.#installingGroups.add(group);
     };
-    if (this.#running.has(group)) this.#afterCheckpoint.set(group, begin);
+    if (this.#running.has(group)) this.#checkpointEndCallbacks.set(group, begin);
     else begin();
   }
 
   /** Makes an installed snapshot the group's newest checkpoint, and drops the group's previous rows. */
   onSnapshotInstalled(group: GroupId, metadata: CheckpointMetadata): void {
-    const previous = this.#latest.get(group);
-    this.#latest.set(group, metadata);
+    const previous = this.#latestFlushedByGroup.get(group);
+    this.#latestFlushedByGroup.set(group, metadata);
     this.#installingGroups.delete(group);
     if (previous !== undefined) this.#dropSpace(previous.space);
   }
@@ -212,7 +215,7 @@ export class Checkpoints {
     const index = replica.applied;
     if (replica.findOutdated(ROW_COUNTS_VERSION) === '') machine.enableRowCounts();
     const metadata: CheckpointMetadata = {
-      space: this.#latest.get(raft.id)?.space ?? this.allocateSpace(),
+      space: this.#latestFlushedByGroup.get(raft.id)?.space ?? this.allocateSpace(),
       index,
       term: raft.log.termAt(index) ?? 0,
       time: machine.time,
@@ -227,7 +230,7 @@ export class Checkpoints {
     this.#running.set(raft.id, {
       replica,
       metadata,
-      term: raft.term,
+      termAtStart: raft.term,
       startedAt,
       view,
       transaction,
@@ -247,7 +250,7 @@ export class Checkpoints {
     };
     this.#requests = this.#requests.filter((request) => !satisfied.includes(request) && !isUnreachable(request));
     for (const { group, done } of satisfied) {
-      const metadata = this.#latest.get(group);
+      const metadata = this.#latestFlushedByGroup.get(group);
       if (metadata !== undefined) done(metadata);
     }
   }
@@ -279,10 +282,10 @@ export class Checkpoints {
       const { id } = replica.raft;
       const begun = this.#lastBegun.get(id) ?? this.#nodeStart;
       const replayBytes = replica.appliedBytes - begun.applied;
-      let observed = this.#observed.get(id);
+      let observed = this.#byteCountsByGroup.get(id);
       if (observed?.applied === replica.appliedBytes) {
         if (replayBytes > REPLAY_BYTES_MIN && now > observed.at + IDLE_CHECKPOINT_MS && this.#canBegin(replica)) {
-          this.#observed.delete(id);
+          this.#byteCountsByGroup.delete(id);
           return replica;
         }
       } else {
@@ -291,7 +294,7 @@ export class Checkpoints {
         const isReplayTooLong = replayBytes > Math.min(replay_max, log_budget * REPLAY_FRACTION);
         if (isReplayTooLong && this.#canBegin(replica)) return replica;
         observed = { applied: replica.appliedBytes, dirty: replica.machine.dirtyBytes, at: now };
-        this.#observed.set(id, observed);
+        this.#byteCountsByGroup.set(id, observed);
       }
       dirty += observed.dirty;
       if (observed.dirty > mostDirty && this.#canBegin(replica)) {
@@ -301,7 +304,7 @@ export class Checkpoints {
     }
     if (!hasChanges || dirty <= dirtyBytesMax(this.#budgets)) return null;
     // Recheck all groups next time: a blocked group may be ready by then, and this one will have fewer dirty rows.
-    this.#observed.clear();
+    this.#byteCountsByGroup.clear();
     return dirtiest;
   }
 
@@ -327,7 +330,7 @@ export class Checkpoints {
     }
     // The term must be durable first. Otherwise, after a crash, the replica could follow a deposed leader that lacks
     // entries of the checkpoint.
-    if (replica.raft.durableTerm < checkpoint.term) return false;
+    if (replica.raft.durableTerm < checkpoint.termAtStart) return false;
     checkpoint.isCommitting = true;
     const { id } = replica.raft;
     transaction.commit({ group: id, bytes: encodeCheckpointMetadata(metadata) }, (error) => {
@@ -356,15 +359,15 @@ export class Checkpoints {
     this.writtenCount++;
     this.durations.recordMs(this.#host.now() - startedAt);
     this.sizes.record(bytes);
-    this.#latest.set(group, metadata);
+    this.#latestFlushedByGroup.set(group, metadata);
     this.#finish(checkpoint, metadata);
   }
 
   #finish({ replica: { raft }, onFlushed }: RunningCheckpoint, metadata: CheckpointMetadata | null): void {
     this.#running.delete(raft.id);
     onFlushed?.(metadata);
-    const callback = this.#afterCheckpoint.get(raft.id);
-    this.#afterCheckpoint.delete(raft.id);
+    const callback = this.#checkpointEndCallbacks.get(raft.id);
+    this.#checkpointEndCallbacks.delete(raft.id);
     callback?.();
     this.#host.onProgress();
   }

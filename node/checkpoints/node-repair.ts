@@ -21,38 +21,38 @@ export interface NodeRepairHost {
   onComplete(): void;
 }
 
-const QUERY_INTERVAL_MS = 500;
+const TERM_QUERY_INTERVAL_MS = 500;
 
 export class NodeRepair {
   readonly #host: NodeRepairHost;
   readonly #peers: () => readonly NodeId[];
   /** Members that have reported their terms, or that were removed and need not report. */
-  readonly #responded = new Set<NodeId>();
+  readonly #respondedMembers = new Set<NodeId>();
   #hasAllTerms = false;
   /** The highest term that any member has reported for each Raft group. */
-  readonly #highestTerms = new Map<GroupId, number>();
-  readonly #unrepaired: Map<GroupId, RaftGroup>;
+  readonly #highestTermByGroup = new Map<GroupId, number>();
+  readonly #unrepairedGroups: Map<GroupId, RaftGroup>;
   #nextQueryAt = Number.NEGATIVE_INFINITY;
 
   /** `unrepaired` are the replicas that cannot vote. `peers` returns all other members, which can change. */
   constructor(unrepaired: Iterable<RaftGroup>, peers: () => readonly NodeId[], host: NodeRepairHost) {
-    this.#unrepaired = new Map([...unrepaired].map((group) => [group.id, group]));
+    this.#unrepairedGroups = new Map([...unrepaired].map((group) => [group.id, group]));
     this.#host = host;
     this.#peers = peers;
   }
 
   /** The members that must report their terms before the repair can proceed. */
-  get awaitedMembers(): readonly NodeId[] {
+  get membersYetToReport(): readonly NodeId[] {
     return this.#hasAllTerms
       ? []
       : this.#peers()
-          .filter((id) => !this.#responded.has(id))
+          .filter((id) => !this.#respondedMembers.has(id))
           .sort();
   }
 
   /** True if every replica that is still a member of its group has been repaired. */
   get isComplete(): boolean {
-    return this.#hasAllTerms && ![...this.#unrepaired.keys()].some((group) => this.#host.isMemberOf(group));
+    return this.#hasAllTerms && ![...this.#unrepairedGroups.keys()].some((group) => this.#host.isMemberOf(group));
   }
 
   /**
@@ -66,7 +66,7 @@ export class NodeRepair {
       if (this.isComplete) return Number.POSITIVE_INFINITY;
       // On the first query, give the peers time to connect to this node.
       const isRetry = this.#nextQueryAt > Number.NEGATIVE_INFINITY;
-      this.#nextQueryAt = now + QUERY_INTERVAL_MS;
+      this.#nextQueryAt = now + TERM_QUERY_INTERVAL_MS;
       for (const peer of this.#peers()) {
         if (isRetry) this.#host.ensureConnected(peer);
         this.#host.send(peer, { kind: 'terms_ask' });
@@ -81,21 +81,21 @@ export class NodeRepair {
    */
   onTerms(peer: NodeId, terms: readonly (readonly [GroupId, number])[], removed: readonly NodeId[]): void {
     if (this.#hasAllTerms) return;
-    for (const id of [peer, ...removed]) this.#responded.add(id);
+    for (const id of [peer, ...removed]) this.#respondedMembers.add(id);
     for (const [group, term] of terms)
-      this.#highestTerms.set(group, Math.max(term, this.#highestTerms.get(group) ?? 0));
-    if (this.awaitedMembers.length > 0) return;
+      this.#highestTermByGroup.set(group, Math.max(term, this.#highestTermByGroup.get(group) ?? 0));
+    if (this.membersYetToReport.length > 0) return;
     this.#hasAllTerms = true;
-    for (const [id, group] of this.#unrepaired)
-      group.enterRepairTerm(this.#highestTerms.get(id) ?? 0, this.#host.now());
+    for (const [id, group] of this.#unrepairedGroups)
+      group.enterRepairTerm(this.#highestTermByGroup.get(id) ?? 0, this.#host.now());
   }
 
   /** Called when a replica again holds every entry that it may have acknowledged. */
   onReplicaRepaired(id: GroupId): void {
-    const group = this.#unrepaired.get(id);
+    const group = this.#unrepairedGroups.get(id);
     if (group === undefined) return;
     this.#host.persistRepaired(id, () => {
-      this.#unrepaired.delete(id);
+      this.#unrepairedGroups.delete(id);
       group.endRepair();
       if (this.isComplete) this.#host.onComplete();
     });

@@ -5,7 +5,7 @@ import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 export type LoadCheckpoint = (replica: Replica, metadata: CheckpointMetadata, done: () => void) => void;
 
 export class StateLoader {
-  readonly #pending = new Map<Replica, CheckpointMetadata>();
+  readonly #checkpointsToLoad = new Map<Replica, CheckpointMetadata>();
   readonly #coordination: Replica;
 
   /** The coordination group's replica is loaded first, because all other groups depend on it. */
@@ -15,23 +15,23 @@ export class StateLoader {
 
   /** Queues a replica for loading, and suspends it until its state is loaded. */
   add(replica: Replica, metadata: CheckpointMetadata): void {
-    this.#pending.set(replica, metadata);
+    this.#checkpointsToLoad.set(replica, metadata);
     replica.suspend(replica.machine);
   }
 
   isPending(replica: Replica): boolean {
-    return this.#pending.has(replica);
+    return this.#checkpointsToLoad.has(replica);
   }
 
   loadAll(load: LoadCheckpoint, done: () => void): void {
-    const [next] = [...this.#pending].sort(([a], [b]) => this.#priorityOf(b) - this.#priorityOf(a));
+    const [next] = [...this.#checkpointsToLoad].sort(([a], [b]) => this.#priorityOf(b) - this.#priorityOf(a));
     if (next === undefined) {
       done();
       return;
     }
     const [replica, metadata] = next;
     load(replica, metadata, () => {
-      this.#pending.delete(replica);
+      this.#checkpointsToLoad.delete(replica);
       this.loadAll(load, done);
     });
   }

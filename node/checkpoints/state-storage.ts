@@ -67,10 +67,10 @@ export class StateStorage {
   readonly #env: Environment;
   readonly #groups: Groups;
   readonly #host: StateStorageHost;
-  readonly #lastInstalled = new Map<GroupId, Installed>();
+  readonly #lastSnapshotByGroup = new Map<GroupId, Installed>();
   readonly #loader: StateLoader;
   /** Replicas whose state machines are loading rows from the state store. */
-  readonly #restoring = new Set<Replica>();
+  readonly #restoringReplicas = new Set<Replica>();
   #repair: NodeRepair | null = null;
   /** For each member under repair, the monotonic times of its first and its latest query for terms. */
   readonly #repairingMembers = new Map<NodeId, { readonly since: number; at: number }>();
@@ -142,7 +142,7 @@ export class StateStorage {
       whenCheckpointIdle: (group, begins) =>
         this.checkpoints.lockWhenIdle(group, () => begins() && this.#suspendReplica(group)),
       onInstalled: (group, metadata, leaderTerm, bytes, since) =>
-        this.#install(group, metadata, leaderTerm, bytes, since),
+        this.#installSnapshot(group, metadata, leaderTerm, bytes, since),
       onUnreadable: (group, from, { message }) => event('snapshot unreadable', { group, from, error: message }),
       fatal,
     });
@@ -169,7 +169,7 @@ export class StateStorage {
   get repair(): RepairState | null {
     return this.#repair === null || this.#repair.isComplete
       ? null
-      : { unheard: this.#repair.awaitedMembers, damaged: this.corruptions };
+      : { unheard: this.#repair.membersYetToReport, damaged: this.corruptions };
   }
 
   /** Returns how long a member has been under repair, judging by its queries for terms; 0 if it is not. */
@@ -181,7 +181,7 @@ export class StateStorage {
 
   /** Returns the group's most recently installed snapshot; null if there was none since the node started. */
   lastInstalledSnapshot(group: GroupId): Installed | null {
-    return this.#lastInstalled.get(group) ?? null;
+    return this.#lastSnapshotByGroup.get(group) ?? null;
   }
 
   /** True while a snapshot of the Raft group is being received or installed. */
@@ -208,7 +208,7 @@ export class StateStorage {
 
   /** True if no checkpoint, snapshot or load is using the replica's rows in the state store. */
   isIdle(replica: Replica): boolean {
-    const isLoading = this.#restoring.has(replica) || this.#loader.isPending(replica);
+    const isLoading = this.#restoringReplicas.has(replica) || this.#loader.isPending(replica);
     return !isLoading && !this.checkpoints.isChanging(replica.raft.id);
   }
 
@@ -354,7 +354,13 @@ export class StateStorage {
     return true;
   }
 
-  #install(group: GroupId, metadata: CheckpointMetadata, leaderTerm: number, bytes: number, startedAt: number): void {
+  #installSnapshot(
+    group: GroupId,
+    metadata: CheckpointMetadata,
+    leaderTerm: number,
+    bytes: number,
+    startedAt: number,
+  ): void {
     const replica = this.#groups.replica(group);
     if (replica === undefined) return;
     const { index, term, time, configuration } = metadata;
@@ -371,20 +377,20 @@ export class StateStorage {
       if (stopped !== null) this.#host.onRebuilt(replica);
       if (leaderTerm === REBUILD_TERM) return;
       const ms = Math.round(this.#env.scheduler.now() - startedAt);
-      this.#lastInstalled.set(group, { index, bytes, ms });
+      this.#lastSnapshotByGroup.set(group, { index, bytes, ms });
       this.#host.event('snapshot installed', { group, index, bytes, ms });
     });
   }
 
   #restore(replica: Replica, metadata: CheckpointMetadata, done: (isLoaded: boolean) => void): void {
     const { scheduler } = this.#env;
-    this.#restoring.add(replica);
+    this.#restoringReplicas.add(replica);
     restoreCheckpoint(
       { scheduler, store: this.store, isClosed: () => this.#isClosed },
       replica.machine,
       metadata,
       (error) => {
-        this.#restoring.delete(replica);
+        this.#restoringReplicas.delete(replica);
         if (error !== null && !isContainable(error)) return this.#fatal(error);
         replica.resume(metadata.index);
         // A row with a valid checksum that cannot be decoded may be identical on every replica, so the store is kept.

@@ -38,18 +38,22 @@ export interface ClaimSource {
 /** Finds waits and holds that users' permissions no longer cover. Used by leaders and to apply a `revoke` entry. */
 export class RevocationCheck {
   readonly sessions: ReadonlySet<number>;
-  readonly #rights = new Map<number, readonly Permission[]>();
+  readonly #permissionsBySession = new Map<number, readonly Permission[]>();
 
   constructor(revocations: readonly Revocation[]) {
-    for (const { rights, sessions } of revocations) for (const session of sessions) this.#rights.set(session, rights);
-    this.sessions = new Set(this.#rights.keys());
+    for (const { rights, sessions } of revocations)
+      for (const session of sessions) this.#permissionsBySession.set(session, rights);
+    this.sessions = new Set(this.#permissionsBySession.keys());
   }
 
   /** Returns a new array, so that the caller can end the claims while it iterates. */
   findForbidden<C extends Claim>(claims: Iterable<C> = []): C[] {
     const found: C[] = [];
     for (const claim of claims)
-      if (findMissingPermission(this.#rights.get(claim.session) ?? [], [claim.need], () => true) !== undefined)
+      if (
+        findMissingPermission(this.#permissionsBySession.get(claim.session) ?? [], [claim.need], () => true) !==
+        undefined
+      )
         found.push(claim);
     return found;
   }

@@ -3,7 +3,7 @@
  * with a lower token are rejected, so a read-modify-write never overwrites the work of a later lock holder.
  */
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';
-import { type Outcome, type ResourceUsage, rejection } from './service.js';
+import { type GroupResourceUsage, type Outcome, rejection } from './service.js';
 import { numberRow } from './tables/stored-table.js';
 import { createIndex, earliest, type SortedIndex, type Table } from './tables/table.js';
 import { stringKey, tupleKey } from './tables/table-keys.js';
@@ -86,7 +86,7 @@ export class FencingTokens {
     this.#prune(this.floor(0), PRUNED_TOKENS_MAX);
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     return { fence_marks: { held: this.#highestTokens.size, limit: this.#locks_max } };
   }
 

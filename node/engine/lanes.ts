@@ -17,7 +17,7 @@ import { LANE_SERVICE } from '../../protocol/schema/services/lanes.js';
 import { type LimitValues, toLimitValues } from '../../protocol/schema/services/service.js';
 import { ResponseCache } from './response-cache.js';
 import { RULES_V3, RULES_V4 } from './rules.js';
-import { type Outcome, PENDING, type ResourceUsage, rejection, result } from './service.js';
+import { type GroupResourceUsage, type Outcome, PENDING, rejection, result } from './service.js';
 import type { RowCodec } from './tables/stored-table.js';
 import type { Table } from './tables/table.js';
 import { numberKey, pairKey } from './tables/table-keys.js';
@@ -29,7 +29,7 @@ export type LaneLimits = LimitValues<typeof LANE_SERVICE.limits>;
 export const LANE_LIMITS: LaneLimits = toLimitValues(LANE_SERVICE.limits);
 
 /** The sequence numbers and cached responses of one session in one Raft group. Only `Lanes` changes them. */
-export interface Lane {
+export interface LaneState {
   readonly session: number;
   readonly responses: ResponseCache;
   /** Number of the session's commands that returned `PENDING` and whose outcome is unconfirmed. Not stored. */
@@ -44,9 +44,9 @@ export interface Lane {
 }
 
 /** The kinds of cached response: a result, a rejection, or a placeholder for a command that had to wait. */
-const RESULT = 0;
-const REJECTED = 1;
-const WAITED = 2;
+const RESPONSE_RESULT = 0;
+const RESPONSE_REJECTED = 1;
+const RESPONSE_WAITED = 2;
 
 const NO_BYTES = Buffer.alloc(0);
 /** The size at which a rejection counts towards the limits on cached responses. */
@@ -59,7 +59,7 @@ const STR_8 = 0xd9;
 /** The message length is unlimited because release 0.2.0 stored messages that are longer than a response allows. */
 const STORED_REJECTION = tuple(text(32), text(Number.POSITIVE_INFINITY), any);
 
-const LANE_ROW: RowCodec<number, Lane> = {
+const LANE_ROW: RowCodec<number, LaneState> = {
   pack: ({ responses }) => responses.pack(),
   unpack: (packed, session) => createLane(session, ResponseCache.unpack(packed)),
   logical: ({ responses }) => [responses.last, responses.confirmed, logicalRecords(responses)],
@@ -77,17 +77,17 @@ const VOIDED_RECORD = encode([VOIDED.code, VOIDED.message, VOIDED.details]);
 const WINDOW_FULL = rejection('WINDOW_FULL');
 
 export class Lanes {
-  readonly #lanes: Table<number, Lane>;
+  readonly #lanes: Table<number, LaneState>;
   /** (session, sequence number) -> the outcome of a command that had to wait; `PENDING` while it still waits. */
   readonly #outcomes: Table<readonly [number, number], Outcome>;
   readonly #limits: LaneLimits;
   #totalBytes = 0;
   #excessBytes = 0;
-  readonly #rules: () => number;
+  readonly #rulesVersion: () => number;
 
   /** `rules` returns the Raft group's active `Rules.version`. */
   constructor(tables: Tables, limits: LaneLimits = LANE_LIMITS, rules = () => RULES_V3) {
-    this.#rules = rules;
+    this.#rulesVersion = rules;
     this.#lanes = tables.open('lanes', numberKey, LANE_ROW);
     this.#outcomes = tables.open('outcomes', pairKey, OUTCOME_ROW);
     this.#limits = limits;
@@ -107,12 +107,12 @@ export class Lanes {
   }
 
   /** Returns undefined if the session has not run a command in this Raft group. */
-  find(session: number): Lane | undefined {
+  find(session: number): LaneState | undefined {
     return this.#lanes.get(session);
   }
 
   /** Creates an empty lane, which is stored when its first response is cached. */
-  create(session: number): Lane {
+  create(session: number): LaneState {
     return createLane(session, new ResponseCache());
   }
 
@@ -120,7 +120,7 @@ export class Lanes {
     return this.#lanes.size >= this.#limits.lanes_max;
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     const { lanes_max, lane_bytes_max } = this.#limits;
     return {
       lanes: { held: this.#lanes.size, limit: lanes_max },
@@ -137,7 +137,7 @@ export class Lanes {
    * Drops the cached responses up to `confirmed`. Then returns undefined if the command can run now, and otherwise its
    * cached response or a rejection that changes nothing. A command that `freesSpace` is exempt from the byte limits.
    */
-  admit(lane: Lane, sequence: number, confirmed: number, freesSpace: boolean): Outcome | undefined {
+  admit(lane: LaneState, sequence: number, confirmed: number, freesSpace: boolean): Outcome | undefined {
     const { responses } = lane;
     this.#dropConfirmed(lane, confirmed);
     if (sequence <= responses.last) return this.#readResponse(lane, sequence);
@@ -147,20 +147,20 @@ export class Lanes {
   }
 
   /** Caches the outcome of the command that `admit` just accepted, under the lane's next sequence number. */
-  cacheResponse(lane: Lane, outcome: Outcome): void {
+  cacheResponse(lane: LaneState, outcome: Outcome): void {
     this.#touch(lane);
     const before = laneBytes(lane);
     switch (outcome.form) {
       case 'result':
         // The service keeps a reserved result. If it cancels the reservation, a retry must see a cancelled command.
-        if (outcome.isReserved) lane.responses.append(REJECTED, VOIDED_RECORD);
-        else lane.responses.append(RESULT, outcome.bytes);
+        if (outcome.isReserved) lane.responses.append(RESPONSE_REJECTED, VOIDED_RECORD);
+        else lane.responses.append(RESPONSE_RESULT, outcome.bytes);
         break;
       case 'refusal':
-        lane.responses.append(REJECTED, encode([outcome.code, outcome.message, outcome.details]));
+        lane.responses.append(RESPONSE_REJECTED, encode([outcome.code, outcome.message, outcome.details]));
         break;
       case 'pending':
-        lane.responses.append(WAITED, NO_BYTES);
+        lane.responses.append(RESPONSE_WAITED, NO_BYTES);
         lane.pendingCount++;
         this.#outcomes.put([lane.session, lane.responses.last], PENDING);
         break;
@@ -188,7 +188,7 @@ export class Lanes {
   }
 
   /** Deletes the outcomes of commands that had to wait, once the client has confirmed that it received them. */
-  confirm(lane: Lane, sequences: readonly number[]): void {
+  confirm(lane: LaneState, sequences: readonly number[]): void {
     for (const sequence of sequences) {
       const outcome = this.#outcomes.get([lane.session, sequence]);
       if (outcome === undefined || outcome.form === 'pending') continue;
@@ -199,7 +199,7 @@ export class Lanes {
   }
 
   /** Deletes a pending command once the client has confirmed its reserved result. */
-  confirmReserved(lane: Lane, sequence: number): void {
+  confirmReserved(lane: LaneState, sequence: number): void {
     if (this.#outcomes.delete([lane.session, sequence])) lane.pendingCount--;
   }
 
@@ -224,22 +224,22 @@ export class Lanes {
     return true;
   }
 
-  #readResponse(lane: Lane, sequence: number): Outcome {
+  #readResponse(lane: LaneState, sequence: number): Outcome {
     const { responses } = lane;
     const waited = lane.pendingCount > 0 ? this.#outcomes.get([lane.session, sequence]) : undefined;
     if (waited !== undefined) return waited;
     if (!responses.has(sequence)) return RESPONSE_FORGOTTEN;
     switch (responses.kindOf(sequence)) {
-      case RESULT:
+      case RESPONSE_RESULT:
         return result(responses.bytesOf(sequence));
-      case REJECTED:
+      case RESPONSE_REJECTED:
         return unpackRejection(decode(responses.bytesOf(sequence)));
       default:
         return RESPONSE_FORGOTTEN; // The command had to wait, and the client has since confirmed its outcome.
     }
   }
 
-  #isWithinLimits(lane: Lane): boolean {
+  #isWithinLimits(lane: LaneState): boolean {
     return (
       this.#chargedBytes(laneBytes(lane), excessMessageBytes(lane)) < this.#limits.session_bytes_max &&
       this.#chargedBytes(this.#totalBytes, this.#excessBytes) < this.#limits.lane_bytes_max
@@ -248,19 +248,19 @@ export class Lanes {
 
   /** From `RULES_V4` on, each error message counts as `REJECTION_BYTES`, because releases word errors differently. */
   #chargedBytes(stored: number, excess: number): number {
-    return this.#rules() >= RULES_V4 ? stored - excess : stored;
+    return this.#rulesVersion() >= RULES_V4 ? stored - excess : stored;
   }
 
   /** If the cached response is a rejection, adds its message size to the totals (`sign` 1) or subtracts it (-1). */
-  #countErrorMessage(lane: Lane, sequence: number, sign: 1 | -1): void {
-    if (lane.responses.kindOf(sequence) !== REJECTED) return;
+  #countErrorMessage(lane: LaneState, sequence: number, sign: 1 | -1): void {
+    if (lane.responses.kindOf(sequence) !== RESPONSE_REJECTED) return;
     const bytes = encodedMessageBytes(lane.responses, sequence);
     lane.rejectionCount += sign;
     lane.messageBytes += sign * bytes;
     this.#excessBytes += sign * (bytes - REJECTION_BYTES);
   }
 
-  #dropConfirmed(lane: Lane, confirmed: number): void {
+  #dropConfirmed(lane: LaneState, confirmed: number): void {
     if (confirmed <= lane.responses.confirmed || lane.responses.size === 0) return;
     this.#touch(lane);
     const before = laneBytes(lane);
@@ -271,13 +271,13 @@ export class Lanes {
     this.#totalBytes += laneBytes(lane) - before;
   }
 
-  #addOutcomeBytes(lane: Lane, bytes: number): void {
+  #addOutcomeBytes(lane: LaneState, bytes: number): void {
     lane.outcomeBytes += bytes;
     this.#totalBytes += bytes;
   }
 
   /** Must precede each in-place change of a lane. Stores a new lane; writes the row only once per table generation. */
-  #touch(lane: Lane): void {
+  #touch(lane: LaneState): void {
     const { generation } = this.#lanes;
     if (lane.touchedGeneration === generation) return;
     lane.touchedGeneration = generation;
@@ -285,7 +285,7 @@ export class Lanes {
   }
 }
 
-function createLane(session: number, responses: ResponseCache): Lane {
+function createLane(session: number, responses: ResponseCache): LaneState {
   return {
     session,
     responses,
@@ -297,12 +297,12 @@ function createLane(session: number, responses: ResponseCache): Lane {
   };
 }
 
-function laneBytes(lane: Lane): number {
+function laneBytes(lane: LaneState): number {
   return lane.responses.bytes + lane.outcomeBytes;
 }
 
 /** How far a lane's error messages exceed `REJECTION_BYTES` each, in total. Negative if they are shorter. */
-function excessMessageBytes(lane: Lane): number {
+function excessMessageBytes(lane: LaneState): number {
   return lane.messageBytes - lane.rejectionCount * REJECTION_BYTES;
 }
 
@@ -351,7 +351,10 @@ function logicalRecords(responses: ResponseCache): unknown[] {
   return Array.from({ length: responses.size }, (_, i) => {
     const kind = responses.kindOf(responses.confirmed + 1 + i);
     const bytes = responses.bytesOf(responses.confirmed + 1 + i);
-    return [kind, kind === REJECTED ? encode(packOutcome(withoutMessage(unpackRejection(decode(bytes))))) : bytes];
+    return [
+      kind,
+      kind === RESPONSE_REJECTED ? encode(packOutcome(withoutMessage(unpackRejection(decode(bytes))))) : bytes,
+    ];
   });
 }
 

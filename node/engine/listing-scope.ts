@@ -9,8 +9,8 @@ interface NameRange {
   readonly patterns: string[];
 }
 
-export class ListingScope {
-  static readonly ALL = new ListingScope(['*']);
+export class PermittedNames {
+  static readonly ALL = new PermittedNames(['*']);
   readonly #patterns: readonly string[];
   readonly #isAll: boolean;
 

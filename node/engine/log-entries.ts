@@ -114,24 +114,27 @@ export type DecodedEntry =
 export type InternalEntry = Exclude<DecodedEntry, { envelope: Envelope }>;
 
 const INDEX_BYTES = 6;
-const SWEEP = tuple(u53, list(u53, ENTRY_SESSIONS_MAX));
-const EXPIRE = list(u53, ENTRY_SESSIONS_MAX);
-const REVOKE = list(tuple(PERMISSION_LIST, list(u53, ENTRY_SESSIONS_MAX)), REVOCATIONS_MAX);
-const FENCES = tuple(u53);
+const SWEEP_PAYLOAD = tuple(u53, list(u53, ENTRY_SESSIONS_MAX));
+const EXPIRE_PAYLOAD = list(u53, ENTRY_SESSIONS_MAX);
+const REVOKE_PAYLOAD = list(tuple(PERMISSION_LIST, list(u53, ENTRY_SESSIONS_MAX)), REVOCATIONS_MAX);
+const FENCES_PAYLOAD = tuple(u53);
 const TIMESTAMP = tuple(u53, flag);
 const TIMESTAMP_WITH_SPREAD = tuple(u53, flag, u53);
-const PLAN = tuple(u53, list(tuple(text(LIMITS.name_length_max), text(LIMITS.name_length_max), u53, u53), PLANS_MAX));
+const PLAN_PAYLOAD = tuple(
+  u53,
+  list(tuple(text(LIMITS.name_length_max), text(LIMITS.name_length_max), u53, u53), PLANS_MAX),
+);
 const name = text(LIMITS.name_length_max);
-const WALL_PLAN = list(tuple(name, name, u53, u53, u53, text(LIMITS.message_length_max)), WALL_PLANS_MAX);
+const WALL_PLAN_PAYLOAD = list(tuple(name, name, u53, u53, u53, text(LIMITS.message_length_max)), WALL_PLANS_MAX);
 const id = text(LIMITS.id_length_max);
 const group = text(LIMITS.group_length_max);
 const JOINING_NODE = tuple(id, text(LIMITS.address_length_max), text(LIMITS.incarnation_length_max));
-const BOOTSTRAP = tuple(text(LIMITS.name_length_max), u32, u32, list(JOINING_NODE, LIMITS.members_max));
-const PLACE = list(tuple(group, u53, list(id, LIMITS.members_max), id), LIMITS.shards_max);
-const SETTLED = list(tuple(group, u53), LIMITS.shards_max);
-const REMOVAL = list(tuple(id, u53), LIMITS.members_max);
-const TICK: DecodedEntry = { kind: 'tick' };
-const DIGEST: DecodedEntry = { kind: 'digest' };
+const BOOTSTRAP_PAYLOAD = tuple(text(LIMITS.name_length_max), u32, u32, list(JOINING_NODE, LIMITS.members_max));
+const PLACE_PAYLOAD = list(tuple(group, u53, list(id, LIMITS.members_max), id), LIMITS.shards_max);
+const SETTLED_PAYLOAD = list(tuple(group, u53), LIMITS.shards_max);
+const REMOVAL_PAYLOAD = list(tuple(id, u53), LIMITS.members_max);
+const TICK_ENTRY: DecodedEntry = { kind: 'tick' };
+const DIGEST_ENTRY: DecodedEntry = { kind: 'digest' };
 
 export function encodeCommandEntry(envelope: Buffer): Buffer {
   return withHeader(ENTRY_KINDS.command, 1, envelope);
@@ -242,22 +245,22 @@ export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
           envelope: decodeEnvelope(bytes, 1 + INDEX_BYTES),
         };
       case ENTRY_KINDS.sweep: {
-        const [horizon, sessions] = SWEEP.check(decode(bytes.subarray(1)));
+        const [horizon, sessions] = SWEEP_PAYLOAD.check(decode(bytes.subarray(1)));
         return { kind: 'sweep', horizon, sessions };
       }
       case ENTRY_KINDS.expire:
-        return { kind: 'expire', sessions: EXPIRE.check(decode(bytes.subarray(1))) };
+        return { kind: 'expire', sessions: EXPIRE_PAYLOAD.check(decode(bytes.subarray(1))) };
       case ENTRY_KINDS.revoke: {
-        const rows = REVOKE.check(decode(bytes.subarray(1)));
+        const rows = REVOKE_PAYLOAD.check(decode(bytes.subarray(1)));
         const revocations = rows.map(([rights, sessions]) => ({ rights: unpackPermissions(rights), sessions }));
         return { kind: 'revoke', revocations };
       }
       case ENTRY_KINDS.tick:
-        return bytes.length === 1 ? TICK : undefined;
+        return bytes.length === 1 ? TICK_ENTRY : undefined;
       case ENTRY_KINDS.digest:
-        return bytes.length === 1 ? DIGEST : undefined;
+        return bytes.length === 1 ? DIGEST_ENTRY : undefined;
       case ENTRY_KINDS.fences: {
-        const [floor] = FENCES.check(decode(bytes.subarray(1)));
+        const [floor] = FENCES_PAYLOAD.check(decode(bytes.subarray(1)));
         return { kind: 'fences', floor };
       }
       case ENTRY_KINDS.date: {
@@ -274,21 +277,21 @@ export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
         return date?.kind === 'date' ? { ...date, isDeferred: true } : undefined;
       }
       case ENTRY_KINDS.plan: {
-        const [wall, plans] = PLAN.check(decode(bytes.subarray(1)));
+        const [wall, plans] = PLAN_PAYLOAD.check(decode(bytes.subarray(1)));
         return { kind: 'plan', wall, plans };
       }
       case ENTRY_KINDS.wallPlan:
-        return { kind: 'wallPlan', plans: WALL_PLAN.check(decode(bytes.subarray(1))) };
+        return { kind: 'wallPlan', plans: WALL_PLAN_PAYLOAD.check(decode(bytes.subarray(1))) };
       case ENTRY_KINDS.found: {
-        const [cluster, shards, copies, members] = BOOTSTRAP.check(decode(bytes.subarray(1)));
+        const [cluster, shards, copies, members] = BOOTSTRAP_PAYLOAD.check(decode(bytes.subarray(1)));
         return { kind: 'found', cluster, shards, copies, members };
       }
       case ENTRY_KINDS.place:
-        return { kind: 'place', moves: PLACE.check(decode(bytes.subarray(1))) };
+        return { kind: 'place', moves: PLACE_PAYLOAD.check(decode(bytes.subarray(1))) };
       case ENTRY_KINDS.settled:
-        return { kind: 'settled', shards: SETTLED.check(decode(bytes.subarray(1))) };
+        return { kind: 'settled', shards: SETTLED_PAYLOAD.check(decode(bytes.subarray(1))) };
       case ENTRY_KINDS.gone:
-        return { kind: 'gone', members: REMOVAL.check(decode(bytes.subarray(1))) };
+        return { kind: 'gone', members: REMOVAL_PAYLOAD.check(decode(bytes.subarray(1))) };
       default:
         return undefined;
     }

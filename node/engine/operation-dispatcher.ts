@@ -22,18 +22,18 @@ interface RegisteredOperation {
 
 type OperationRequest = Pick<Command, 'operation' | 'name' | 'body'>;
 
-const WRONG_FORM = {
+const WRONG_KIND_REJECTIONS = {
   command: rejection('INVALID', 'this operation is a read, but was sent as a command'),
   read: rejection('INVALID', 'this operation is a command, but was sent as a read'),
 };
 
 export class OperationDispatcher {
-  readonly #registry = new Map<number, RegisteredOperation>();
+  readonly #operationsByNumber = new Map<number, RegisteredOperation>();
 
   constructor(services: readonly OperationProvider[]) {
     for (const { declaration, handlers, readers = {} } of services)
       for (const [name, operation] of Object.entries(declaration.operations))
-        this.#registry.set(operation.number, {
+        this.#operationsByNumber.set(operation.number, {
           name,
           operation,
           handle: handlers[name] as RegisteredOperation['handle'],
@@ -42,7 +42,7 @@ export class OperationDispatcher {
   }
 
   find(number: number): Operation<unknown, unknown> | undefined {
-    return this.#registry.get(number)?.operation;
+    return this.#operationsByNumber.get(number)?.operation;
   }
 
   /** Serves a read that did not go through the log, and so must still be checked against the declared bounds. */
@@ -65,12 +65,12 @@ export class OperationDispatcher {
     effects: Effects,
     useSpecificCodes: boolean,
   ): Outcome {
-    const registered = this.#registry.get(request.operation);
+    const registered = this.#operationsByNumber.get(request.operation);
     if (registered === undefined) return rejection('UNKNOWN_COMMAND');
     const { name, operation, readArgument, handle } = registered;
     const { about, argument: field } = operation;
     if (about !== undefined && !about.isValid(request.name)) return rejection('INVALID', about.rule);
-    if (operation.form !== form) return WRONG_FORM[form];
+    if (operation.form !== form) return WRONG_KIND_REJECTIONS[form];
     let argument: unknown;
     try {
       argument = readArgument?.(request.body) ?? field.check(decode(request.body));

@@ -54,9 +54,9 @@ export class ResponsePage<Row = unknown> {
   #measure(value: unknown): void {
     this.#items++;
     if (typeof value === 'number') this.#bytes += numberBytes(value);
-    else if (typeof value === 'string') this.#bytes += sizedBytes(Buffer.byteLength(value), 32);
+    else if (typeof value === 'string') this.#bytes += lengthPrefixedBytes(Buffer.byteLength(value), 32);
     else if (typeof value !== 'object' || value === null) this.#bytes += 1;
-    else if (value instanceof Uint8Array) this.#bytes += sizedBytes(value.length, 0);
+    else if (value instanceof Uint8Array) this.#bytes += lengthPrefixedBytes(value.length, 0);
     else {
       const children: readonly unknown[] = Array.isArray(value) ? value : Object.entries(value).flat();
       this.#bytes += children.length < 16 ? 1 : 5;
@@ -89,7 +89,7 @@ function numberBytes(value: number): number {
 }
 
 /** Upper bound on the encoded size of a string or binary. Lengths below `inlineBelow` fit into the type byte. */
-function sizedBytes(length: number, inlineBelow: number): number {
+function lengthPrefixedBytes(length: number, inlineBelow: number): number {
   if (length < inlineBelow) return length + 1;
   return length + (length < 0x1_0000 ? 3 : 5);
 }

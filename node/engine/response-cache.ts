@@ -12,11 +12,11 @@ const BUFFER_BYTES_MIN = 64;
 const IDLE_RING_LENGTH_MAX = 64;
 const IDLE_BUFFER_BYTES_MAX = 4096;
 /** A loop copies up to this many bytes faster than `Buffer.copy` does. */
-const LOOP_BYTES_MAX = 24;
+const LOOP_COPY_BYTES_MAX = 24;
 
 const EMPTY_BUFFER: Buffer = Buffer.alloc(0);
 
-const PACKED = tuple(u53, u53, list(u32, LIMITS.window_max), bytes(Number.POSITIVE_INFINITY));
+const PACKED_CACHE_SCHEMA = tuple(u53, u53, list(u32, LIMITS.window_max), bytes(Number.POSITIVE_INFINITY));
 
 /** Holds the responses to the sequence numbers `confirmed + 1` to `last`, each as a kind byte and a payload. */
 export class ResponseCache {
@@ -25,7 +25,7 @@ export class ResponseCache {
   /** Responses up to this sequence number have been confirmed by the client and dropped. */
   confirmed = 0;
   /** End offset of response n, at index n modulo the length (a power of 2). Offsets count all bytes ever appended. */
-  #ends = new Float64Array(RING_LENGTH_MIN);
+  #endOffsets = new Float64Array(RING_LENGTH_MIN);
   /** Holds the response bytes from offset `base` on. Bytes before offset `start` are no longer used. */
   #arena: Buffer = EMPTY_BUFFER;
   #base = 0;
@@ -42,26 +42,26 @@ export class ResponseCache {
 
   /** Copies `bytes` into the cache as the response to sequence number `last + 1`. */
   append(kind: number, bytes: Buffer): void {
-    if (this.size === this.#ends.length) this.#growRing();
+    if (this.size === this.#endOffsets.length) this.#growRing();
     this.#ensureCapacity(1 + bytes.length);
     let position = this.#end - this.#base;
     this.#arena[position++] = kind;
-    if (bytes.length > LOOP_BYTES_MAX) bytes.copy(this.#arena, position);
+    if (bytes.length > LOOP_COPY_BYTES_MAX) bytes.copy(this.#arena, position);
     else for (let i = 0; i < bytes.length; i++) this.#arena[position + i] = bytes[i] as number;
     this.#end += 1 + bytes.length;
     this.last++;
-    this.#ends[this.#slotOf(this.last)] = this.#end;
+    this.#endOffsets[this.#slotOf(this.last)] = this.#end;
   }
 
   dropUpTo(sequence: number): void {
     const upTo = Math.min(sequence, this.last);
     if (upTo <= this.confirmed) return;
-    this.#start = this.#ends[this.#slotOf(upTo)] as number;
+    this.#start = this.#endOffsets[this.#slotOf(upTo)] as number;
     this.confirmed = upTo;
     if (this.size > 0) return;
     this.#base = this.#end;
     if (this.#arena.length > IDLE_BUFFER_BYTES_MAX) this.#arena = EMPTY_BUFFER;
-    if (this.#ends.length > IDLE_RING_LENGTH_MAX) this.#ends = new Float64Array(RING_LENGTH_MIN);
+    if (this.#endOffsets.length > IDLE_RING_LENGTH_MAX) this.#endOffsets = new Float64Array(RING_LENGTH_MIN);
   }
 
   has(sequence: number): boolean {
@@ -92,14 +92,15 @@ export class ResponseCache {
 
   /** The inverse of `pack`. @throws FieldError if the value is invalid */
   static unpack(packed: unknown): ResponseCache {
-    const [last, confirmed, lengths, records] = PACKED.check(packed);
+    const [last, confirmed, lengths, records] = PACKED_CACHE_SCHEMA.check(packed);
     const cache = new ResponseCache();
     cache.confirmed = confirmed;
     cache.last = last;
-    while (cache.#ends.length < lengths.length) cache.#ends = new Float64Array(cache.#ends.length * 2);
+    while (cache.#endOffsets.length < lengths.length)
+      cache.#endOffsets = new Float64Array(cache.#endOffsets.length * 2);
     for (const [i, length] of lengths.entries()) {
       cache.#end += length;
-      cache.#ends[cache.#slotOf(confirmed + 1 + i)] = cache.#end;
+      cache.#endOffsets[cache.#slotOf(confirmed + 1 + i)] = cache.#end;
     }
     if (last - confirmed !== lengths.length || cache.#end !== records.length || lengths.includes(0))
       throw new FieldError('the cached responses do not match their sequence numbers or lengths');
@@ -112,18 +113,18 @@ export class ResponseCache {
   }
 
   #endOf(sequence: number): number {
-    return this.#ends[this.#slotOf(sequence)] as number;
+    return this.#endOffsets[this.#slotOf(sequence)] as number;
   }
 
   /** Sequence numbers can exceed 2^32, but only their low bits select the slot. */
   #slotOf(sequence: number): number {
-    return sequence & (this.#ends.length - 1);
+    return sequence & (this.#endOffsets.length - 1);
   }
 
   #growRing(): void {
-    const wider = new Float64Array(this.#ends.length * 2);
+    const wider = new Float64Array(this.#endOffsets.length * 2);
     for (let n = this.confirmed + 1; n <= this.last; n++) wider[n & (wider.length - 1)] = this.#endOf(n);
-    this.#ends = wider;
+    this.#endOffsets = wider;
   }
 
   /** Ensures space for `size` more bytes. Compacts the buffer if it stays at most half full, and otherwise grows it. */

@@ -15,7 +15,7 @@ export const RULES_V3 = 3;
 /** The state machine behaviour of release 0.3.0. */
 export const RULES_V4 = 4;
 
-const ROW_KEY = 0;
+const RULES_ROW_KEY = 0;
 
 export class Rules {
   /** The log entry format version whose state machine behaviour is active. */
@@ -27,14 +27,14 @@ export class Rules {
   }
 
   onRestored(): void {
-    this.version = this.#table.get(ROW_KEY) ?? RULES_V3;
+    this.version = this.#table.get(RULES_ROW_KEY) ?? RULES_V3;
   }
 
   /** Switches to the version of the entry's batch if that is newer. Returns the version that applies to the entry. */
   advance({ version = RULES_V3 }: LogPosition): number {
     if (version > this.version) {
       this.version = version;
-      this.#table.put(ROW_KEY, version);
+      this.#table.put(RULES_ROW_KEY, version);
     }
     return this.version;
   }

@@ -123,7 +123,7 @@ export type ResourceName = {
 }[MetricName];
 
 /** The sizes and limits of the bounded resources of a service or a Raft group. The set of keys never changes. */
-export type ResourceUsage = { readonly [N in ResourceName]?: ResourceLevel };
+export type GroupResourceUsage = { readonly [N in ResourceName]?: ResourceLevel };
 
 /**
  * Implemented by a service whose results, such as deliveries, are only reserved until the session confirms their
@@ -144,7 +144,7 @@ export interface Reservations {
  * The handler signatures for an operation with argument `A`. Handlers reject bad input and never throw. They are
  * declared as methods because only then does TypeScript allow services with different declarations in one list.
  */
-interface HandlerForms<A> {
+interface HandlerSignatures<A> {
   command(argument: A, command: Command, at: Position, effects: Effects): Outcome;
   /** Serves a read from applied state. Ages in the response are relative to `now`. */
   read(argument: A, request: Pick<Command, 'name'>, now: Instant): Outcome;
@@ -152,7 +152,7 @@ interface HandlerForms<A> {
 
 export type Handlers<D extends ServiceDeclaration> = {
   readonly [N in keyof D['operations']]: D['operations'][N] extends Operation<infer A, unknown, infer F>
-    ? HandlerForms<A>[F]
+    ? HandlerSignatures<A>[F]
     : never;
 };
 
@@ -186,7 +186,7 @@ export interface UnplannedSchedule {
  * One service of a Raft group, such as queues, sessions or locks. All state that outlives an entry must be in tables.
  * Other fields can hold only what can be derived from the rows, such as indexes and counts.
  */
-export interface Service<D extends ServiceDeclaration = ServiceDeclaration> extends OperationProvider<D> {
+export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration> extends OperationProvider<D> {
   /** Rebuilds derived state after loading a checkpoint of cluster time `time`. Called at most once, before any use. */
   onRestored?(time: number): void;
   readonly reservations?: Reservations;
@@ -218,7 +218,7 @@ export interface Service<D extends ServiceDeclaration = ServiceDeclaration> exte
   readonly idle_ms_max?: number;
   /** The leader computes cron runs, because time zone data can differ between nodes and must not affect a replica. */
   unplannedSchedules?(): Iterable<UnplannedSchedule>;
-  resourceUsage(): ResourceUsage;
+  resourceUsage(): GroupResourceUsage;
 }
 
 export const PENDING: Outcome = { form: 'pending' };

@@ -15,7 +15,7 @@ import type { Tables } from './tables/tables.js';
 const AHEAD_MS_MAX = 3_600_000;
 
 /** The last timestamp entry, as a `TimelineRow`. `wall` is 0 if unknown; `ahead` is the lead over the clocks in ms. */
-const ROW = tuple(u53, u53, u53, u53, u53);
+const TIMELINE_ROW_SCHEMA = tuple(u53, u53, u53, u53, u53);
 type TimelineRow = readonly [clusterTime: number, date: number, wall: number, ahead: number, lastJump: number];
 const ROW_KEY = 0;
 
@@ -27,12 +27,12 @@ export class WallClockTimeline {
   /** Stores `spread`, and has no row while that is 0. */
   readonly #spreadTable: Table<number, number>;
   /** Estimated Unix time in ms of the last timestamp entry, if that entry had no clock reading; otherwise 0. */
-  #estimate = 0;
+  #wallEstimate = 0;
   /** Stores `#estimate`, and has no row while that is 0. */
   readonly #estimateTable: Table<number, number>;
 
   constructor(tables: Tables) {
-    this.#table = tables.open('dates', numberKey, { ...plainRow(ROW), since: 4 });
+    this.#table = tables.open('dates', numberKey, { ...plainRow(TIMELINE_ROW_SCHEMA), since: 4 });
     this.#spreadTable = tables.open('dates.spread', numberKey, { ...numberRow, since: 5 });
     this.#estimateTable = tables.open('dates.estimate', numberKey, { ...numberRow, since: 5 });
   }
@@ -40,7 +40,7 @@ export class WallClockTimeline {
   onRestored(): void {
     this.#row = this.#table.get(ROW_KEY);
     this.spread = this.#spreadTable.get(ROW_KEY) ?? 0;
-    this.#estimate = this.#estimateTable.get(ROW_KEY) ?? 0;
+    this.#wallEstimate = this.#estimateTable.get(ROW_KEY) ?? 0;
   }
 
   get hasTimestamp(): boolean {
@@ -66,7 +66,7 @@ export class WallClockTimeline {
     const row = this.#row;
     if (row === undefined) return 0;
     const [clusterTime, , wall] = row;
-    const known = wall || this.#estimate;
+    const known = wall || this.#wallEstimate;
     return known === 0 ? 0 : known + time - clusterTime;
   }
 
@@ -81,7 +81,7 @@ export class WallClockTimeline {
 
   /** Returns the timeline value that a timestamp entry with the clock reading `wall` (0: unknown) would set. */
   previewDate(time: number, lastEntryTime: number, wall: number, spread = 0): number {
-    const [date] = this.#computeNext(wall, spread, false, time, lastEntryTime);
+    const [date] = this.#computeNextDate(wall, spread, false, time, lastEntryTime);
     return date;
   }
 
@@ -100,9 +100,9 @@ export class WallClockTimeline {
   ): void {
     const estimate = wall === 0 && rules >= RULES_V4 ? Math.min(this.wallAt(time), Number.MAX_SAFE_INTEGER) : 0;
     if (estimate > 0) this.#estimateTable.put(ROW_KEY, estimate);
-    else if (this.#estimate > 0) this.#estimateTable.delete(ROW_KEY);
-    this.#estimate = estimate;
-    const [date, ahead] = this.#computeNext(wall, spread, isClockReset, time, lastEntryTime);
+    else if (this.#wallEstimate > 0) this.#estimateTable.delete(ROW_KEY);
+    this.#wallEstimate = estimate;
+    const [date, ahead] = this.#computeNextDate(wall, spread, isClockReset, time, lastEntryTime);
     const lastJump = date > this.dateAt(time) ? index : this.lastJump;
     this.#row = [time, date, wall, ahead, lastJump];
     this.#table.put(ROW_KEY, this.#row);
@@ -115,7 +115,7 @@ export class WallClockTimeline {
    * Computes the next timeline value and its lead over the clocks, which arises if cluster time ran fast. The timeline
    * cannot run backwards, so it then runs slowly until the clocks have caught up.
    */
-  #computeNext(
+  #computeNextDate(
     wall: number,
     spread: number,
     isClockReset: boolean,

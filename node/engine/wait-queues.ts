@@ -16,7 +16,7 @@ export interface Waiter {
   readonly deadline: number;
 }
 
-type Pair = readonly [number, number];
+type WaiterIndexKey = readonly [number, number];
 
 const WAITER_KEY = tupleKey('string', 'number');
 type WaiterKey = TupleKey<readonly ['string', 'number']>;
@@ -28,9 +28,9 @@ export class WaitQueues<W extends Waiter = Waiter> {
   /** All wait queues, ordered by name and then by arrival. */
   readonly #table: Table<WaiterKey, W>;
   /** Derived from the table: waiters by (deadline, log index) and by (session, sequence number), and queue lengths. */
-  readonly #byDeadline: SortedIndex<Pair, W> = createIndex(comparePairs);
-  readonly #byCommand: SortedIndex<Pair, W> = createIndex(comparePairs);
-  readonly #lengths = new Map<string, number>();
+  readonly #byDeadline: SortedIndex<WaiterIndexKey, W> = createIndex(comparePairs);
+  readonly #byCommand: SortedIndex<WaiterIndexKey, W> = createIndex(comparePairs);
+  readonly #lengthByName = new Map<string, number>();
 
   constructor(tables: Tables, tableName: string, row: WaiterCodec<W>) {
     this.#table = tables.open(tableName, WAITER_KEY, row);
@@ -45,16 +45,16 @@ export class WaitQueues<W extends Waiter = Waiter> {
   }
 
   lengthOf(name: string): number {
-    return this.#lengths.get(name) ?? 0;
+    return this.#lengthByName.get(name) ?? 0;
   }
 
   /** Returns the names that have waiters, in no particular order. */
   names(): IterableIterator<string> {
-    return this.#lengths.keys();
+    return this.#lengthByName.keys();
   }
 
   get nameCount(): number {
-    return this.#lengths.size;
+    return this.#lengthByName.size;
   }
 
   add(waiter: W): void {
@@ -66,12 +66,12 @@ export class WaitQueues<W extends Waiter = Waiter> {
     this.#table.delete([name, logIndex]);
     this.#byDeadline.delete([deadline, logIndex]);
     this.#byCommand.delete([session, lane]);
-    addCount(this.#lengths, name, -1);
+    addCount(this.#lengthByName, name, -1);
   }
 
   /** Removes and returns a command's waiter. Returns undefined if the command is not waiting. */
   cancel(session: number, lane: number): W | undefined {
-    return this.#take(this.#byCommand.get([session, lane]));
+    return this.#removeIfPresent(this.#byCommand.get([session, lane]));
   }
 
   removeSession(session: number): W[] {
@@ -84,7 +84,7 @@ export class WaitQueues<W extends Waiter = Waiter> {
   shiftExpired(time: number): W | undefined {
     if (this.deadline() > time) return undefined;
     const [, waiter] = this.#byDeadline.first() ?? [];
-    return this.#take(waiter);
+    return this.#removeIfPresent(waiter);
   }
 
   /** Returns the earliest deadline of any waiter, or Infinity. */
@@ -117,10 +117,10 @@ export class WaitQueues<W extends Waiter = Waiter> {
     const { name, logIndex, session, lane, deadline } = waiter;
     this.#byDeadline.put([deadline, logIndex], waiter);
     this.#byCommand.put([session, lane], waiter);
-    this.#lengths.set(name, this.lengthOf(name) + 1);
+    this.#lengthByName.set(name, this.lengthOf(name) + 1);
   }
 
-  #take(waiter: W | undefined): W | undefined {
+  #removeIfPresent(waiter: W | undefined): W | undefined {
     if (waiter !== undefined) this.remove(waiter);
     return waiter;
   }

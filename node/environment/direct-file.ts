@@ -9,7 +9,7 @@
 import type { Callback, File } from './environment.js';
 
 /** Maximum size of a direct write. Larger writes go through the page cache. */
-const BUFFER_BYTES = 4 << 20;
+const DIRECT_WRITE_BYTES_MAX = 4 << 20;
 /** One aligned buffer per concurrent direct write: one appends to the log, and one zero-fills its next segment. */
 const BUFFER_COUNT = 2;
 const WASM_PAGE_BYTES = 64 << 10;
@@ -18,55 +18,57 @@ const WASM_PAGE_BYTES = 64 << 10;
 let bufferPool: Buffer[] | undefined;
 
 export class DirectFile implements File {
-  readonly #cached: File;
-  readonly #direct: File;
+  readonly #bufferedHandle: File;
+  readonly #directHandle: File;
   #isDirect = true;
   /** Reads that wait for the current direct write to finish. Null if no direct write is in flight. */
   #blockedReads: (() => void)[] | null = null;
 
   /** Takes two handles of one file, opened without and with O_DIRECT. Both must sync every write. */
   constructor(cached: File, direct: File) {
-    this.#cached = cached;
-    this.#direct = direct;
+    this.#bufferedHandle = cached;
+    this.#directHandle = direct;
   }
 
   size(done: Callback<number>): void {
-    this.#cached.size(done);
+    this.#bufferedHandle.size(done);
   }
 
   read(offset: number, length: number, done: Callback<Buffer>, target?: Buffer): void {
     this.#isDirect = false;
-    const read = () => this.#cached.read(offset, length, done, target);
+    const read = () => this.#bufferedHandle.read(offset, length, done, target);
     if (this.#blockedReads === null) read();
     else this.#blockedReads.push(read);
   }
 
   write(offset: number, data: Buffer, done: Callback): void {
-    const aligned = this.#isDirect && data.length <= BUFFER_BYTES ? getBufferPool().pop() : undefined;
+    const aligned = this.#isDirect && data.length <= DIRECT_WRITE_BYTES_MAX ? getBufferPool().pop() : undefined;
     if (aligned === undefined) {
       this.#isDirect = false;
-      this.#cached.write(offset, data, done);
+      this.#bufferedHandle.write(offset, data, done);
       return;
     }
     const blockedReads: (() => void)[] = [];
     this.#blockedReads = blockedReads;
-    this.#direct.write(offset, aligned.subarray(0, data.copy(aligned)), (error) => {
+    this.#directHandle.write(offset, aligned.subarray(0, data.copy(aligned)), (error) => {
       getBufferPool().push(aligned);
       this.#blockedReads = null;
       for (const read of blockedReads) read();
       if (error?.code !== 'EINVAL') return done(error);
       // The disk has larger sectors, or its file system does not support direct writes after all.
       this.#isDirect = false;
-      this.#cached.write(offset, data, done);
+      this.#bufferedHandle.write(offset, data, done);
     });
   }
 
   sync(done: Callback): void {
-    this.#cached.sync(done);
+    this.#bufferedHandle.sync(done);
   }
 
   close(done: Callback): void {
-    this.#direct.close((directError) => this.#cached.close((cachedError) => done(directError ?? cachedError)));
+    this.#directHandle.close((directError) =>
+      this.#bufferedHandle.close((cachedError) => done(directError ?? cachedError)),
+    );
   }
 }
 
@@ -76,8 +78,9 @@ function getBufferPool(): Buffer[] {
   if (bufferPool !== undefined) return bufferPool;
   bufferPool = [];
   try {
-    const { buffer } = new WebAssembly.Memory({ initial: (BUFFER_COUNT * BUFFER_BYTES) / WASM_PAGE_BYTES });
-    for (let i = 0; i < BUFFER_COUNT; i++) bufferPool.push(Buffer.from(buffer, i * BUFFER_BYTES, BUFFER_BYTES));
+    const { buffer } = new WebAssembly.Memory({ initial: (BUFFER_COUNT * DIRECT_WRITE_BYTES_MAX) / WASM_PAGE_BYTES });
+    for (let i = 0; i < BUFFER_COUNT; i++)
+      bufferPool.push(Buffer.from(buffer, i * DIRECT_WRITE_BYTES_MAX, DIRECT_WRITE_BYTES_MAX));
   } catch {
     // WebAssembly is unavailable, or the process cannot reserve that much address space.
   }

@@ -49,7 +49,7 @@ export interface FileSystem {
 }
 
 /** The TLS certificate that a node presents to peers and clients. */
-export interface NodeCertificate {
+export interface ActiveCertificate {
   /** The name in the certificate, which is the cluster's name. */
   readonly name: string;
   /** When the certificate expires, in ms since 1970. */
@@ -70,7 +70,7 @@ export interface Environment extends Env {
   /** On-disk stores for state that does not fit in memory. */
   readonly stores: StateStoreProvider;
   /** The node's TLS certificate, if it has one. It can be rotated while the node runs. */
-  readonly certificate?: NodeCertificate;
+  readonly certificate?: ActiveCertificate;
   /** Measures the node's process. Absent if the node has no process of its own. */
   readonly process?: ProcessProbe;
 }

@@ -11,7 +11,7 @@ const HEADER_BYTES = 8;
 /** Extra capacity for the last row, which can exceed `target_bytes`. A message page row is slightly over 64 KB. */
 const SLACK_BYTES = 72 << 10;
 const INITIAL_BYTES_MAX = 1 << 20;
-const DELETED = 0xffffffff;
+const DELETION_MARKER = 0xffffffff;
 const EMPTY = Buffer.alloc(0);
 
 /** Packs rows into a buffer. It reports that it is full at `target_bytes`, but still accepts more rows. */
@@ -49,7 +49,7 @@ export class RowPacker {
 
   /** @throws RangeError if the key is too long */
   delete(key: Buffer): void {
-    this.#writeHeader(key, DELETED, 0);
+    this.#writeHeader(key, DELETION_MARKER, 0);
   }
 
   /** Returns the packed rows in their own ArrayBuffer, and resets the packer. */
@@ -92,10 +92,10 @@ export function forEachPackedRow(packed: Buffer, visit: (key: Buffer, value: Buf
     const key_length = packed.readUInt32BE(offset);
     const value_length = packed.readUInt32BE(offset + 4);
     const key_end = offset + HEADER_BYTES + key_length;
-    const end = key_end + (value_length === DELETED ? 0 : value_length);
+    const end = key_end + (value_length === DELETION_MARKER ? 0 : value_length);
     if (key_length > ROW_KEY_BYTES_MAX || end > packed.length) throw new RangeError('the packed rows are truncated');
     const key = packed.subarray(offset + HEADER_BYTES, key_end);
-    visit(key, value_length === DELETED ? null : packed.subarray(key_end, end));
+    visit(key, value_length === DELETION_MARKER ? null : packed.subarray(key_end, end));
     offset = end;
   }
 }
@@ -111,5 +111,5 @@ export function completeRowsLength(packed: Buffer): number {
 export function rowLengthAt(packed: Buffer, offset = 0): number {
   if (offset + HEADER_BYTES > packed.length) return HEADER_BYTES;
   const value_length = packed.readUInt32BE(offset + 4);
-  return HEADER_BYTES + packed.readUInt32BE(offset) + (value_length === DELETED ? 0 : value_length);
+  return HEADER_BYTES + packed.readUInt32BE(offset) + (value_length === DELETION_MARKER ? 0 : value_length);
 }

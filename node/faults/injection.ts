@@ -35,7 +35,7 @@ export interface FaultTargets {
 }
 
 type FaultArgument = Readonly<Record<string, unknown>>;
-type RespondCallback = (error: ConcordError | null, value: unknown) => void;
+type FaultResponseCallback = (error: ConcordError | null, value: unknown) => void;
 
 const PEERS_FIELD = list(text(LIMITS.id_length_max), LIMITS.members_max);
 
@@ -65,10 +65,10 @@ export function createFaultyEnvironment(
 }
 
 export class FaultInjection {
-  readonly peerHandlers: LinkFaultInjector;
+  readonly links: LinkFaultInjector;
   readonly #disk: FaultyFiles;
   readonly #files: FileSystem;
-  readonly #data: string;
+  readonly #dataDirectory: string;
   #throwingOperation: DeclaredOperation | undefined;
 
   /** State machine hook: throws after the chosen operation's handler has changed the state, as a bug might. */
@@ -78,14 +78,14 @@ export class FaultInjection {
   };
 
   constructor({ links, disk, files, data }: FaultTargets) {
-    this.peerHandlers = links;
+    this.links = links;
     this.#disk = disk;
     this.#files = files;
-    this.#data = data;
+    this.#dataDirectory = data;
   }
 
   activeFaults(): Fault[] {
-    const rows: Fault[] = this.peerHandlers.peers().flatMap((peer) => this.#linkFaults(peer));
+    const rows: Fault[] = this.links.peers().flatMap((peer) => this.#linkFaults(peer));
     if (this.#disk.isFull) rows.push(createFaultRow({ fault: 'fill' }));
     if (this.#disk.sync_ms > 0) rows.push(createFaultRow({ fault: 'slow', ms: this.#disk.sync_ms }));
     if (this.#throwingOperation !== undefined)
@@ -94,7 +94,7 @@ export class FaultInjection {
   }
 
   /** Responds with `{faults}` or the flipped byte. @throws ConcordError or FieldError, before changing anything */
-  runAdminRequest(command: FaultCommand, argument: FaultArgument, respond: RespondCallback): void {
+  runAdminRequest(command: FaultCommand, argument: FaultArgument, respond: FaultResponseCallback): void {
     switch (command) {
       case 'partition':
         this.#partition(argument);
@@ -129,19 +129,19 @@ export class FaultInjection {
       ...(direction === 'in' ? {} : { dropsOutgoing: true }),
       ...(direction === 'out' ? {} : { dropsIncoming: true }),
     };
-    for (const peer of this.#selectPeers(argument)) this.peerHandlers.set(peer, drops);
+    for (const peer of this.#selectPeers(argument)) this.links.set(peer, drops);
   }
 
   #injectDelay(argument: FaultArgument): void {
     const ms = readField('ms', u32, argument);
     if (ms > INJECTED_DELAY_MS_MAX) throw new FieldError(`ms must be at most ${INJECTED_DELAY_MS_MAX}`);
     if (readField('disk', flag, argument)) this.#disk.sync_ms = ms;
-    else for (const peer of this.#selectPeers(argument)) this.peerHandlers.set(peer, { delay_ms: ms });
+    else for (const peer of this.#selectPeers(argument)) this.links.set(peer, { delay_ms: ms });
   }
 
   #injectLoss(argument: FaultArgument): void {
     const loss_percent = readField('percent', PERCENT_FIELD, argument);
-    for (const peer of this.#selectPeers(argument)) this.peerHandlers.set(peer, { loss_percent });
+    for (const peer of this.#selectPeers(argument)) this.links.set(peer, { loss_percent });
   }
 
   #injectException(argument: FaultArgument): void {
@@ -152,14 +152,14 @@ export class FaultInjection {
   }
 
   #heal(argument: FaultArgument): void {
-    for (const peer of this.#selectPeers(argument)) this.peerHandlers.heal(peer);
+    for (const peer of this.#selectPeers(argument)) this.links.heal(peer);
     if (argument['peers'] != null) return;
     this.#disk.isFull = false;
     this.#disk.sync_ms = 0;
     this.#throwingOperation = undefined;
   }
 
-  #injectBitFlip(argument: FaultArgument, respond: RespondCallback): void {
+  #injectBitFlip(argument: FaultArgument, respond: FaultResponseCallback): void {
     const file = readField('file', text(LIMITS.name_length_max), argument);
     const offset = readField('offset', u53, argument);
     const bit = readField('bit', u32, argument);
@@ -167,7 +167,7 @@ export class FaultInjection {
     if (file === '' || isAbsolute(file) || relativePath.startsWith('..'))
       throw new FieldError('file must be a relative path inside the data directory');
     if (bit > 7) throw new FieldError('bit must be 0 to 7');
-    flipBit(this.#files, join(this.#data, relativePath), offset, bit, (error, flipped) => {
+    flipBit(this.#files, join(this.#dataDirectory, relativePath), offset, bit, (error, flipped) => {
       if (error !== null) respond(new ConcordError('INVALID', `flip: ${file}, byte ${offset}: ${error.message}`), null);
       else respond(null, { file: relativePath, offset, ...flipped });
     });
@@ -175,7 +175,7 @@ export class FaultInjection {
 
   /** Returns the peers that the argument names, or all peers if it names none. */
   #selectPeers(argument: FaultArgument): string[] {
-    const all = this.peerHandlers.peers();
+    const all = this.links.peers();
     if (argument['peers'] == null) return all;
     const peers = readField('peers', PEERS_FIELD, argument);
     const unknownPeer = peers.find((peer) => !all.includes(peer));
@@ -187,7 +187,7 @@ export class FaultInjection {
   }
 
   #linkFaults(peer: string): Fault[] {
-    const { dropsOutgoing, dropsIncoming, delay_ms, loss_percent } = this.peerHandlers.faultsOf(peer);
+    const { dropsOutgoing, dropsIncoming, delay_ms, loss_percent } = this.links.faultsOf(peer);
     const rows: Fault[] = [];
     if (dropsOutgoing || dropsIncoming)
       rows.push(

@@ -25,10 +25,10 @@ export class VolatileFile {
   #handleCount = 0;
   #diskFile: File | null = null;
   /** The writes since the last sync began. */
-  #unsynced: BufferedWrite[] = [];
+  #unsyncedWrites: BufferedWrite[] = [];
   #unsynced_bytes = 0;
   /** The writes that the current sync is flushing. Reads need them until they are on disk. */
-  #flushing: BufferedWrite[] = [];
+  #flushingWrites: BufferedWrite[] = [];
   #isSyncing = false;
   #syncWaiters: Callback[] = [];
 
@@ -56,14 +56,14 @@ export class VolatileFile {
   write(offset: number, data: Buffer): void {
     if (this.#unsynced_bytes + data.length > UNSYNCED_BYTES_MAX)
       throw fileError('ENOBUFS', `more than ${UNSYNCED_BYTES_MAX} bytes of held writes are waiting for a sync`);
-    this.#unsynced.push({ offset, data: Buffer.from(data) });
+    this.#unsyncedWrites.push({ offset, data: Buffer.from(data) });
     this.#unsynced_bytes += data.length;
     this.#length = Math.max(this.#length, offset + data.length);
   }
 
   read(offset: number, length: number, done: Callback<Buffer>): void {
     const bytes = Buffer.alloc(Math.max(0, Math.min(length, this.#length - offset)));
-    const writes = [...this.#flushing, ...this.#unsynced];
+    const writes = [...this.#flushingWrites, ...this.#unsyncedWrites];
     this.#requireDiskFile().read(offset, bytes.length, (error, diskBytes) => {
       if (error) return done(error, diskBytes);
       diskBytes.copy(bytes);
@@ -93,18 +93,18 @@ export class VolatileFile {
     const waiters = this.#syncWaiters;
     const diskFile = this.#requireDiskFile();
     this.#syncWaiters = [];
-    this.#flushing = this.#unsynced;
-    this.#unsynced = [];
+    this.#flushingWrites = this.#unsyncedWrites;
+    this.#unsyncedWrites = [];
     this.#unsynced_bytes = 0;
     this.#isSyncing = true;
     const finish: Callback = (error) => {
-      this.#flushing = [];
+      this.#flushingWrites = [];
       this.#isSyncing = false;
       for (const done of waiters) done(error);
       if (this.#syncWaiters.length > 0 && !this.#isSyncing) this.#flush();
     };
     const write = ({ offset, data }: BufferedWrite, next: Callback) => diskFile.write(offset, data, next);
-    forEachLimited(this.#flushing, 1, write, (error: FileError | null) =>
+    forEachLimited(this.#flushingWrites, 1, write, (error: FileError | null) =>
       error ? finish(error) : diskFile.sync(finish),
     );
   }

@@ -16,7 +16,7 @@ export class ChunkFetcher {
   readonly #peers: PeerChunks;
   /** Returns the nodes that may have chunks. */
   readonly #members: () => readonly string[];
-  readonly #inFlight = new Map<ChunkHash, ChunkCallback[]>();
+  readonly #callbacksByChunk = new Map<ChunkHash, ChunkCallback[]>();
   readonly #hashes: IncrementalHashes;
 
   constructor(local: LocalChunks, peers: PeerChunks, hashes: IncrementalHashes, members: () => readonly string[]) {
@@ -36,12 +36,12 @@ export class ChunkFetcher {
 
   /** Fetches a chunk from another node. Calls `done` once the chunk is durable locally, or on failure. */
   fetch(chunk: ChunkHash, done: ChunkCallback): void {
-    const waiting = this.#inFlight.get(chunk);
+    const waiting = this.#callbacksByChunk.get(chunk);
     if (waiting !== undefined) {
       waiting.push(done);
       return;
     }
-    this.#inFlight.set(chunk, [done]);
+    this.#callbacksByChunk.set(chunk, [done]);
     this.#fetchFromAny(chunk, this.#sourcesFor(chunk));
   }
 
@@ -104,7 +104,7 @@ export class ChunkFetcher {
   #fetchFromAny(chunk: ChunkHash, nodes: readonly string[]): void {
     const [node, ...remaining] = nodes;
     if (node === undefined) {
-      this.#finish(
+      this.#finishFetch(
         chunk,
         new ConcordError('NO_COPY', `no reachable node has file chunk ${formatChunkHash(chunk)}`),
         null,
@@ -121,13 +121,15 @@ export class ChunkFetcher {
       this.fetchedChunks++;
       this.fetchedBytes += value.length;
       // Callers receive the chunk even if it could not be stored locally.
-      this.#local.write({ chunk, data: value, prefix: null }, (writeError) => this.#finish(chunk, writeError, value));
+      this.#local.write({ chunk, data: value, prefix: null }, (writeError) =>
+        this.#finishFetch(chunk, writeError, value),
+      );
     });
   }
 
-  #finish(chunk: ChunkHash, error: ConcordError | null, data: Buffer | null): void {
-    const waiting = this.#inFlight.get(chunk) ?? [];
-    this.#inFlight.delete(chunk);
+  #finishFetch(chunk: ChunkHash, error: ConcordError | null, data: Buffer | null): void {
+    const waiting = this.#callbacksByChunk.get(chunk) ?? [];
+    this.#callbacksByChunk.delete(chunk);
     for (const done of waiting) done(error, data);
   }
 }

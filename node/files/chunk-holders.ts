@@ -9,7 +9,7 @@ export class ChunkHolders {
   /** How long a node's confirmation of a chunk is trusted, in cluster time. */
   readonly #validity_ms: number;
   /** For each chunk (oldest first) and node, the cluster time at which the node confirmed the chunk. */
-  readonly #confirmations = new Map<ChunkHash, Map<string, number>>();
+  readonly #confirmedAtByChunk = new Map<ChunkHash, Map<string, number>>();
 
   /** `keep_ms` is a chunk's grace period. A file must be committed in half of it, so confirmations expire sooner. */
   constructor(keep_ms: number) {
@@ -17,8 +17,8 @@ export class ChunkHolders {
   }
 
   add(chunk: ChunkHash, node: string, time: number): void {
-    getOrInsert(this.#confirmations, chunk, () => new Map()).set(node, time);
-    if (this.#confirmations.size > TRACKED_CHUNKS_MAX) deleteOldest(this.#confirmations);
+    getOrInsert(this.#confirmedAtByChunk, chunk, () => new Map()).set(node, time);
+    if (this.#confirmedAtByChunk.size > TRACKED_CHUNKS_MAX) deleteOldest(this.#confirmedAtByChunk);
   }
 
   /** Returns the earliest cluster time whose confirmations are still trusted. Older ones must be renewed. */
@@ -28,12 +28,12 @@ export class ChunkHolders {
 
   /** Returns the cluster time at which the node confirmed the chunk; undefined if unknown or before `from`. */
   confirmedAt(chunk: ChunkHash, node: string, from: number): number | undefined {
-    const time = this.#confirmations.get(chunk)?.get(node);
+    const time = this.#confirmedAtByChunk.get(chunk)?.get(node);
     return time !== undefined && time >= from ? time : undefined;
   }
 
   /** Drops a node's confirmations, because the node may have restarted without its chunks. */
   dropNode(node: string): void {
-    for (const nodes of this.#confirmations.values()) nodes.delete(node);
+    for (const nodes of this.#confirmedAtByChunk.values()) nodes.delete(node);
   }
 }

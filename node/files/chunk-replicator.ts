@@ -12,7 +12,7 @@ import type { ChunkData } from './pack.js';
 import type { PeerChunks } from './peer-chunks.js';
 
 const CONCURRENT_SENDS_MAX = 4;
-const HASHES_MAX = FILE_SERVICE.limits.hashes_per_message_max.value;
+const HASHES_PER_MESSAGE_MAX = FILE_SERVICE.limits.hashes_per_message_max.value;
 /** Error codes with which a node rejects a chunk's appended bytes, although it would accept the whole chunk. */
 const WHOLE_CHUNK_NEEDED_CODES: ReadonlySet<string> = new Set(['NO_COPY', 'UNKNOWN_COMMAND']);
 
@@ -132,7 +132,7 @@ export class ChunkReplicator {
     if (isFinished) return;
     for (const node of members)
       if (!confirmedAt.has(node))
-        this.#replicateTo(node, chunks, newChunks, (error, time) => {
+        this.#sendMissingChunks(node, chunks, newChunks, (error, time) => {
           remaining--;
           if (error === null) confirmedAt.set(node, time);
           else reasons.push(error.message);
@@ -144,8 +144,8 @@ export class ChunkReplicator {
   checkAllExist(chunks: readonly ChunkHash[], nodes: readonly string[], done: (allExist: boolean) => void): void {
     const missing = new Set(chunks);
     const queries: (readonly [node: string, batch: readonly ChunkHash[]])[] = [];
-    for (let at = 0; at < chunks.length; at += HASHES_MAX)
-      for (const node of nodes) queries.push([node, chunks.slice(at, at + HASHES_MAX)]);
+    for (let at = 0; at < chunks.length; at += HASHES_PER_MESSAGE_MAX)
+      for (const node of nodes) queries.push([node, chunks.slice(at, at + HASHES_PER_MESSAGE_MAX)]);
     const query = ([node, batch]: (typeof queries)[number], next: (error: null) => void) =>
       this.#queryPresence(node, batch, (error, _, present) => {
         for (const [i, chunk] of batch.entries()) if (error !== null || present[i] === true) missing.delete(chunk);
@@ -170,7 +170,7 @@ export class ChunkReplicator {
   }
 
   /** Queries which of the chunks a node has, and sends it the missing ones. */
-  #replicateTo(
+  #sendMissingChunks(
     node: string,
     chunks: readonly ChunkHash[],
     newChunks: NewChunks,
@@ -187,7 +187,7 @@ export class ChunkReplicator {
       else since = Math.min(since, time);
     }
     const query = (from: number) => {
-      const batch = unconfirmed.slice(from, from + HASHES_MAX);
+      const batch = unconfirmed.slice(from, from + HASHES_PER_MESSAGE_MAX);
       if (batch.length === 0) {
         if (since < validFrom)
           done(new ConcordError('NO_LEADER', `${node} has had no recent contact with the leader`), since);
@@ -200,7 +200,7 @@ export class ChunkReplicator {
         for (const [i, chunk] of batch.entries())
           if (present[i] === true) this.#holders.add(chunk, node, time);
           else missing.push(chunk);
-        query(from + HASHES_MAX);
+        query(from + HASHES_PER_MESSAGE_MAX);
       });
     };
     query(0);

@@ -50,14 +50,14 @@ export class ChunkStore {
   constructor(files: FileSystem, directory: string, scheduler: Pick<Scheduler, 'after' | 'defer'>) {
     this.#files = new PackFiles(files, directory);
     this.#scheduler = scheduler;
-    this.#load();
+    this.#loadIndex();
   }
 
-  #load(): void {
+  #loadIndex(): void {
     loadPacks(this.#files, CONCURRENT_PACK_WRITES_MAX, (error, packs, lastPackNumber) => {
       if (error !== null && !this.#isClosed) {
         // Retry, because treating an unreadable directory as empty would overwrite its packs.
-        this.#scheduler.after(LOAD_RETRY_MS, () => this.#load());
+        this.#scheduler.after(LOAD_RETRY_MS, () => this.#loadIndex());
         return;
       }
       this.#lastPackNumber = lastPackNumber;
@@ -263,7 +263,7 @@ export class ChunkStore {
     if (pack === undefined || this.#isClosed) return;
     this.#index.delete(chunk);
     this.#index.deleteOrphans();
-    if (pack.liveChunks > 0) this.#evacuate([pack], () => {});
+    if (pack.liveChunks > 0) this.#moveChunksOutOf([pack], () => {});
   }
 
   /** Returns the name of the pack file that holds a chunk, and the offset and length of the chunk's bytes. */
@@ -281,7 +281,7 @@ export class ChunkStore {
   #mergePacks(packs: readonly Pack[]): void {
     if (this.#isCompacting || packs.length === 0) return;
     this.#isCompacting = true;
-    this.#evacuate(packs, () => {
+    this.#moveChunksOutOf(packs, () => {
       this.#isCompacting = false;
     });
   }
@@ -343,10 +343,10 @@ export class ChunkStore {
   }
 
   /** Moves the live chunks of these packs into new, full packs. An unreadable chunk stays, for a scrub to find. */
-  #evacuate(packs: readonly Pack[], done: () => void): void {
+  #moveChunksOutOf(packs: readonly Pack[], done: () => void): void {
     const locations = this.#index.liveChunksIn(packs);
     const moveFrom = (from: number) => {
-      const batch = takePackful(locations, from);
+      const batch = takeChunksForPack(locations, from);
       const loaded: ChunkData[] = [];
       const loadRange = (range: ChunkRange, next: Callback) =>
         readChunkRange(range, this.#readPack, (bytes) => loaded.push(bytes), next);
@@ -384,7 +384,7 @@ function missingChunkError(chunk: ChunkHash): FileError {
 }
 
 /** Returns as many chunks as fit into one pack, starting at index `from`. */
-function takePackful<T extends PackEntry>(chunks: readonly T[], from: number): T[] {
+function takeChunksForPack<T extends PackEntry>(chunks: readonly T[], from: number): T[] {
   let bytes = 0;
   let count = 0;
   for (; from + count < chunks.length && count < PACK_CHUNKS_MAX; count++) {

@@ -25,7 +25,7 @@ export interface ScrubProgress extends Readonly<ScrubFindings> {
   readonly done: boolean;
 }
 
-type AdminArgument = Readonly<Record<string, unknown>>;
+type FileAdminArgument = Readonly<Record<string, unknown>>;
 
 interface ScrubJob {
   readonly findings: ScrubFindings;
@@ -39,7 +39,7 @@ export class FileAdmin {
   readonly #metadata: () => FileService | null;
   readonly #store: ChunkStore;
   /** Running and recently finished scrubs, by their options and path. */
-  readonly #jobs = new Map<string, ScrubJob>();
+  readonly #scrubJobs = new Map<string, ScrubJob>();
 
   constructor(timers: TimerHeap, scrubber: Scrubber, metadata: () => FileService | null, store: ChunkStore) {
     this.#store = store;
@@ -49,7 +49,11 @@ export class FileAdmin {
   }
 
   /** Runs an admin request, or returns its progress if it is already running. */
-  runAdminRequest(command: string, argument: AdminArgument, done: (error: Error | null, value: unknown) => void): void {
+  runAdminRequest(
+    command: string,
+    argument: FileAdminArgument,
+    done: (error: Error | null, value: unknown) => void,
+  ): void {
     try {
       if (command === 'locate') done(null, this.#locate(pathField.check(argument['path'])));
       else this.#pollScrub(command, argument, (progress) => done(null, progress));
@@ -59,12 +63,12 @@ export class FileAdmin {
   }
 
   /** @throws ConcordError NO_SUCH_FILE, FieldError */
-  #pollScrub(command: string, argument: AdminArgument, respond: (progress: ScrubProgress) => void): void {
+  #pollScrub(command: string, argument: FileAdminArgument, respond: (progress: ScrubProgress) => void): void {
     const path = pathField.check(argument['path'] ?? '');
     const isScrub = command === 'scrub';
     const options = { deep: isScrub ? flag.check(argument['deep'] ?? false) : true, repair: command !== 'verify' };
     const key = JSON.stringify([options, path]);
-    const job = this.#jobs.get(key) ?? this.#startScrub(key, path, options);
+    const job = this.#scrubJobs.get(key) ?? this.#startScrub(key, path, options);
     const sendProgress = () => {
       this.#timers.clear(progressTimer);
       job.waiters = job.waiters.filter((waiter) => waiter !== sendProgress);
@@ -72,7 +76,7 @@ export class FileAdmin {
     };
     const progressTimer = new CallbackTimer(sendProgress);
     if (job.isDone) {
-      this.#jobs.delete(key);
+      this.#scrubJobs.delete(key);
       sendProgress();
       return;
     }
@@ -93,11 +97,11 @@ export class FileAdmin {
     const versions = path === '' ? [] : this.#versionsOf(path);
     const finish = () => {
       job.isDone = true;
-      if (job.waiters.length > 0) this.#jobs.delete(key);
+      if (job.waiters.length > 0) this.#scrubJobs.delete(key);
       else this.#timers.set(new CallbackTimer(() => this.#dropJob(key, job)), RESULT_RETENTION_MS);
       for (const sendProgress of [...job.waiters]) sendProgress();
     };
-    this.#jobs.set(key, job);
+    this.#scrubJobs.set(key, job);
     const noThrottle = (next: () => void) => next();
     if (path === '') this.#scrubber.scrubAll(this.#metadata, options, job.findings, noThrottle, finish);
     else this.#scrubber.scrubFile(versions, options, job.findings, noThrottle, finish);
@@ -114,7 +118,7 @@ export class FileAdmin {
   }
 
   #dropJob(key: string, job: ScrubJob): void {
-    if (this.#jobs.get(key) === job) this.#jobs.delete(key);
+    if (this.#scrubJobs.get(key) === job) this.#scrubJobs.delete(key);
   }
 }
 

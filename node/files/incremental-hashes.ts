@@ -14,7 +14,7 @@ interface ChunkHashState {
 export class IncrementalHashes {
   /** Reads a chunk's bytes; null if they are unavailable. */
   readonly #readChunk: (chunk: ChunkHash, done: (data: Buffer | null) => void) => void;
-  readonly #states = new LruCache<ChunkHashState>(CACHED_STATES_MAX);
+  readonly #hashStateByChunk = new LruCache<ChunkHashState>(CACHED_STATES_MAX);
 
   constructor(readChunk: (chunk: ChunkHash, done: (data: Buffer | null) => void) => void) {
     this.#readChunk = readChunk;
@@ -22,7 +22,7 @@ export class IncrementalHashes {
 
   /** Hashes a parent chunk's prefix followed by `data`. The result is null if the parent is unreadable or too short. */
   hashAppended({ parent, parentBytes }: ChunkPrefix, data: Buffer, done: (chunk: ChunkHash | null) => void): void {
-    const state = this.#states.get(parent);
+    const state = this.#hashStateByChunk.get(parent);
     if (state?.length === parentBytes) {
       done(this.#extend(state, data));
       return;
@@ -42,7 +42,7 @@ export class IncrementalHashes {
   #extend({ hash, length }: ChunkHashState, data: Buffer): ChunkHash {
     const extended = hash.copy().update(data);
     const chunk = extended.copy().digest('binary');
-    this.#states.set(chunk, { hash: extended, length: length + data.length });
+    this.#hashStateByChunk.set(chunk, { hash: extended, length: length + data.length });
     return chunk;
   }
 }

@@ -34,7 +34,7 @@ export class MaintenanceScheduler {
   /** The range of cluster time for which the previous process saved all chunk uses; null if it saved none. */
   #savedRange: { readonly since: number; readonly until: number } | null = null;
   /** True if the last garbage collection found no garbage, and no chunk can have become garbage since. */
-  #isClean = false;
+  #hasNoGarbage = false;
   #isStarted = false;
   readonly #collectTimer = new CallbackTimer(() => this.#collectIfDue());
 
@@ -85,7 +85,7 @@ export class MaintenanceScheduler {
 
   /** Called when a chunk arrives or a file version is removed, since either can create garbage. */
   markGarbagePossible(): void {
-    this.#isClean = false;
+    this.#hasNoGarbage = false;
   }
 
   #collectIfDue(): void {
@@ -93,13 +93,13 @@ export class MaintenanceScheduler {
     const reschedule = () => this.#timers.set(this.#collectTimer, keep_ms / GC_CHECKS_PER_GRACE_PERIOD);
     const time = this.#host.clusterTime();
     const due = Math.max(this.usesKnownSince + keep_ms, this.#lastCollectedAt + keep_ms * GC_INTERVAL_FRACTION);
-    if (this.#host.metadata() === null || this.#isClean || time < due) {
+    if (this.#host.metadata() === null || this.#hasNoGarbage || time < due) {
       reschedule();
       return;
     }
-    this.#isClean = true;
+    this.#hasNoGarbage = true;
     this.#collector.collect((garbageCount) => {
-      if (garbageCount !== 0) this.#isClean = false;
+      if (garbageCount !== 0) this.#hasNoGarbage = false;
       if (garbageCount !== null) this.#lastCollectedAt = time;
       reschedule();
     });

@@ -256,7 +256,7 @@ export class NodeFiles {
 
   #serveWrite(
     { hash, data, spread }: MessageOf<'chunk_write'>,
-    respond: RespondCallback,
+    respond: ChunkRespondCallback,
     reject: RejectCallback,
   ): void {
     const chunk = hashToString(hash);
@@ -269,7 +269,7 @@ export class NodeFiles {
 
   #serveGrow(
     { hash, before, kept: parentBytes, data }: MessageOf<'chunk_grow'>,
-    respond: RespondCallback,
+    respond: ChunkRespondCallback,
     reject: RejectCallback,
   ): void {
     const chunk = hashToString(hash);
@@ -287,7 +287,7 @@ export class NodeFiles {
   #admitData(
     data: Buffer,
     kind: 'here' | 'spread',
-    respond: RespondCallback,
+    respond: ChunkRespondCallback,
     reject: RejectCallback,
     task: (finish: FinishCallback) => void,
   ): void {
@@ -321,7 +321,7 @@ export class NodeFiles {
 
   #serveReplicate(
     { root, size, wanted, deadline_ms }: MessageOf<'chunks_spread'>,
-    respond: RespondCallback,
+    respond: ChunkRespondCallback,
     reject: RejectCallback,
   ): void {
     this.#runWithDeadline(deadline_ms, respond, reject, ({ finish }) =>
@@ -338,7 +338,7 @@ export class NodeFiles {
   /** `isCancelled` is true if the client has lost its permission. The next writer must then not await its commit. */
   #serveAppend(
     message: MessageOf<'file_append'>,
-    respond: RespondCallback,
+    respond: ChunkRespondCallback,
     reject: RejectCallback,
     isCancelled: () => boolean,
   ): void {
@@ -392,7 +392,7 @@ export class NodeFiles {
   /** Runs a task that replicates chunks to enough nodes, and fails the request at its deadline. */
   #runWithDeadline(
     deadline_ms: number,
-    respond: RespondCallback,
+    respond: ChunkRespondCallback,
     reject: RejectCallback,
     task: (task: DeadlineTask) => void,
   ): void {
@@ -452,7 +452,7 @@ interface DeadlineTask {
   readonly isFinished: () => boolean;
 }
 
-type RespondCallback = (value: unknown) => void;
+type ChunkRespondCallback = (value: unknown) => void;
 type RejectCallback = (error: ConcordError) => void;
 
 function hashMismatchError(chunk: ChunkHash): ConcordError {

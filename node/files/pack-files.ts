@@ -10,7 +10,7 @@ const CONCURRENT_WRITES_MAX = 4;
 /** Small chunks are coalesced into writes of up to this size. */
 const COALESCED_WRITE_BYTES = 256 << 10;
 /** Free disk space that is reserved for the node's Raft log and state store. */
-const RESERVE_BYTES = 256 << 20;
+const RESERVED_DISK_BYTES = 256 << 20;
 const REPLACEMENT_SUFFIX = '.new';
 const CORRUPT_SUFFIX = '.damaged';
 
@@ -57,7 +57,7 @@ export class PackFiles {
       this.#isDirectoryDurable = false;
       this.#files.remove(path, () => this.syncDirectory(() => done(error, [])));
     };
-    this.#prepare(useReserve, (prepareError) => {
+    this.#ensureDirectoryAndSpace(useReserve, (prepareError) => {
       if (prepareError) done(prepareError, []);
       else
         this.#writePackFile(path, { exclusive: true }, chunks, (error, entries) => {
@@ -105,10 +105,10 @@ export class PackFiles {
   }
 
   /** Ensures that the pack directory exists, and that its disk has enough free space. */
-  #prepare(useReserve: boolean, done: Callback): void {
+  #ensureDirectoryAndSpace(useReserve: boolean, done: Callback): void {
     const checkSpace = () =>
       this.#files.room(this.#directory, (error, freeBytes) => {
-        const isFull = error === null && freeBytes < RESERVE_BYTES && !useReserve;
+        const isFull = error === null && freeBytes < RESERVED_DISK_BYTES && !useReserve;
         done(isFull ? fileError('ENOSPC', 'the remaining disk space is reserved for the write-ahead log') : null);
       });
     if (this.#isDirectoryDurable) checkSpace();

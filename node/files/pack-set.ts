@@ -5,11 +5,11 @@
 import type { ChunkHash } from './chunks.js';
 
 /** The number of packs in one size class that triggers a merge. */
-const MERGE_THRESHOLD = 32;
+const PACKS_PER_MERGE_MIN = 32;
 /** The fixed cost of moving one chunk, expressed in bytes and added to its size. */
 const CHUNK_MOVE_COST = 4096;
 /** For each size class, the exclusive upper bound on a pack's move cost. Costlier packs are not merged. */
-const SIZE_CLASS_LIMITS = [MERGE_THRESHOLD * CHUNK_MOVE_COST, 1 << 20];
+const SIZE_CLASS_LIMITS = [PACKS_PER_MERGE_MIN * CHUNK_MOVE_COST, 1 << 20];
 
 export interface Pack {
   readonly number: number;
@@ -42,7 +42,7 @@ export class PackSet {
 
   /** The packs of each size class that has enough packs for a merge. */
   get mergeable(): Pack[] {
-    return this.#bySizeClass.flatMap((packs) => (packs.size >= MERGE_THRESHOLD ? [...packs] : []));
+    return this.#bySizeClass.flatMap((packs) => (packs.size >= PACKS_PER_MERGE_MIN ? [...packs] : []));
   }
 
   /** The packs that consist mostly of removed chunks. */

@@ -24,7 +24,7 @@ const FETCH_RETRY_MS = 5000;
 /** Delay before this node reports changes in its versions; the longer delay applies if only the scan advanced. */
 const REPORT_DELAY_MS = 1000;
 const PROGRESS_REPORT_DELAY_MS = 60_000;
-const MISSING_MAX = FILE_SERVICE.limits.missing_max.value;
+const MISSING_VERSIONS_MAX = FILE_SERVICE.limits.missing_max.value;
 
 export interface VersionSyncHost {
   readonly self: string;
@@ -52,7 +52,7 @@ export class VersionSync {
     this.#isDiskFull = false;
     this.retryMissing();
   });
-  readonly #reportTimer = new CallbackTimer(() => this.#report());
+  readonly #reportTimer = new CallbackTimer(() => this.#sendReport());
   #isReporting = false;
   #hasUnreportedChanges = false;
   #reportedUpTo = 0;
@@ -73,14 +73,14 @@ export class VersionSync {
   checkNewVersions(): void {
     const metadata = this.#host.metadata();
     if (metadata === null) return;
-    if (this.#checkedUpTo === null) this.#resume(metadata);
-    if ((this.#checkedUpTo ?? 0) < metadata.lastChange) this.#run();
+    if (this.#checkedUpTo === null) this.#resumeFromReport(metadata);
+    if ((this.#checkedUpTo ?? 0) < metadata.lastChange) this.#syncVersions();
   }
 
   /** Retries the missing versions, because another node may have their chunks by now. */
   retryMissing(): void {
     this.#retryQueue = [...this.#missingVersions].flatMap(([number, isFetching]) => (isFetching ? [] : [number]));
-    this.#run();
+    this.#syncVersions();
   }
 
   /** Called when this node has lost a chunk of the version `number`. */
@@ -92,7 +92,7 @@ export class VersionSync {
   }
 
   /** Resumes from the progress that this node reported before it restarted. */
-  #resume(metadata: FileService): void {
+  #resumeFromReport(metadata: FileService): void {
     const { upTo = 0, missing = [] } = metadata.reportOf(this.#host.self) ?? {};
     this.#checkedUpTo = upTo;
     this.#reportedUpTo = upTo;
@@ -101,14 +101,14 @@ export class VersionSync {
   }
 
   /** Processes further versions until the concurrency limit is reached. */
-  #run(): void {
+  #syncVersions(): void {
     // `#syncNext` can complete synchronously, and then re-enters this method.
     if (this.#isRunning) return;
     this.#isRunning = true;
     let remaining = SCAN_BATCH_MAX;
     while (remaining > 0 && this.#syncNext()) remaining--;
     this.#isRunning = false;
-    if (remaining === 0) this.#peers.timers.defer(() => this.#run());
+    if (remaining === 0) this.#peers.timers.defer(() => this.#syncVersions());
   }
 
   /** Starts syncing one version. Returns false if there is nothing to do now. */
@@ -122,7 +122,7 @@ export class VersionSync {
       else if (this.#missingVersions.get(retryNumber) === false) this.#syncVersion(version);
       return true;
     }
-    if (this.#missingVersions.size >= MISSING_MAX) return false;
+    if (this.#missingVersions.size >= MISSING_VERSIONS_MAX) return false;
     const [version] = metadata.versionsAfter(this.#checkedUpTo ?? 0);
     this.#checkedUpTo = version?.number ?? metadata.lastChange;
     if (version !== undefined) this.#syncVersion(version);
@@ -144,7 +144,7 @@ export class VersionSync {
         this.#scheduleReport(REPORT_DELAY_MS);
         if (this.#retryTimer.slot === UNSET_SLOT) this.#peers.timers.set(this.#retryTimer, FETCH_RETRY_MS);
       }
-      this.#run();
+      this.#syncVersions();
     };
     this.#fetchMissing(size === 0 ? [] : [root], (error) => {
       if (error !== null || !hasIndex(size)) finish(error);
@@ -182,12 +182,12 @@ export class VersionSync {
     timers.set(this.#reportTimer, within_ms);
   }
 
-  #report(): void {
+  #sendReport(): void {
     if (this.#isReporting) return;
     const all = [...this.#missingVersions.keys()].sort((a, b) => a - b);
-    const missing = all.slice(0, MISSING_MAX);
+    const missing = all.slice(0, MISSING_VERSIONS_MAX);
     // A report holds at most `MISSING_MAX` missing versions, so it covers only the versions before the next one.
-    const upTo = (all[MISSING_MAX] ?? (this.#checkedUpTo ?? 0) + 1) - 1;
+    const upTo = (all[MISSING_VERSIONS_MAX] ?? (this.#checkedUpTo ?? 0) + 1) - 1;
     this.#isReporting = true;
     this.#hasUnreportedChanges = false;
     this.#host.reportVersions(upTo, missing, (isReported) => {

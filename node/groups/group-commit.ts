@@ -32,7 +32,7 @@ export class GroupCommit {
     const now = this.#now();
     const hardStates: { group: string; term: number; vote: string }[] = [];
     const starts: WriteBatch['starts'][number][] = [];
-    const runs: EntryBatch[] = [];
+    const entryBatches: EntryBatch[] = [];
     const writes: { group: RaftGroup; sequence: number }[] = [];
     for (const group of groups) {
       const write = group.takeWrite(now);
@@ -40,23 +40,23 @@ export class GroupCommit {
       writes.push({ group, sequence: write.sequence });
       if (write.hardState !== null) hardStates.push({ group: group.id, ...write.hardState });
       if (write.start !== null) starts.push({ group: group.id, ...write.start });
-      runs.push(...write.batches);
+      entryBatches.push(...write.batches);
     }
     if (writes.length === 0) return;
     this.#isWriting = true;
-    this.batchBytes.record(runs.reduce((sum, { size }) => sum + size, 0));
+    this.batchBytes.record(entryBatches.reduce((sum, { size }) => sum + size, 0));
     const onDurable = (locations: readonly LogLocation[]) => {
       this.#isWriting = false;
       this.appendLatency.recordMs(this.#now() - now);
       locations.forEach((location, i) => {
-        const batch = runs[i];
+        const batch = entryBatches[i];
         if (batch !== undefined) batch.location = location;
       });
       for (const { group, sequence } of writes) group.onWriteDurable(sequence, this.#now());
       this.#wake();
       this.#onDrained?.();
     };
-    this.#log.append({ hardStates, starts, entryBatches: runs.map(toLogBatch) }, (locations) => {
+    this.#log.append({ hardStates, starts, entryBatches: entryBatches.map(toLogBatch) }, (locations) => {
       this.#deferredReport = () => onDurable(locations);
       this.release();
     });

@@ -10,10 +10,10 @@ import type { RaftGroup } from '../raft/group.js';
 import { MultiRaft } from '../raft/multi-raft.js';
 import type { GroupId, NodeId, OutgoingMessage, Role } from '../raft/types.js';
 import { Replica, type ReplicaHost } from '../replicas/replica.js';
-import type { SlowCommand } from '../replicas/slow-command.js';
+import type { SlowCommandRecord } from '../replicas/slow-command.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { FileService } from '../services/files/file-service.js';
-import type { LockService } from '../services/locks/locks.js';
+import type { ClusterLockService } from '../services/locks/locks.js';
 import type { MessageStore } from '../services/messages/message-store.js';
 import type { SessionService } from '../services/sessions/sessions.js';
 import type { UserService } from '../services/users/users.js';
@@ -82,17 +82,17 @@ export class Groups {
   readonly counts = new ServiceCounts();
   readonly commandCounts = new RequestCounts();
   readonly readCounts = new RequestCounts();
-  readonly #slowest = new SlowestItems<SlowCommand>();
+  readonly #slowestCommands = new SlowestItems<SlowCommandRecord>();
   readonly #host: GroupsHost;
   readonly #replicas = new Map<GroupId, Replica>();
   readonly #machines: StateMachines;
   readonly #logCache: LogCache;
   readonly #dirtyLimit: DirtyLimit;
   readonly coordination: Replica;
-  readonly #tasks: LeaderTasks;
+  readonly #leaderTasks: LeaderTasks;
   /** For each group, the term in which this stopping node transferred its leadership. */
   readonly #transferredInTerm = new Map<GroupId, number>();
-  readonly #hosted: HostedReplica[] = [];
+  readonly #hostedReplicas: HostedReplica[] = [];
   /** The replicas with pending work. A loop iteration visits only these, because most groups are idle at any time. */
   readonly #busyReplicas = new Set<HostedReplica>();
   /** The monotonic time of the next timed work in any group. It can be too early, because deadlines move. */
@@ -109,11 +109,11 @@ export class Groups {
     this.requiresLogin = options.hasLogins ?? false;
     this.multiRaft = new MultiRaft(options.self, options.settings);
     this.#logCache = new LogCache(options.settings.log_cache_bytes_max);
-    this.#machines = new StateMachines(options, this.counts, host, (change) => this.#tasks.onUserChanged(change));
+    this.#machines = new StateMachines(options, this.counts, host, (change) => this.#leaderTasks.onUserChanged(change));
     this.coordination = this.#addReplica(COORDINATION_GROUP, this.#machines.services.machine, options);
-    this.#tasks = new LeaderTasks(this, options.settings.election_ms, host);
+    this.#leaderTasks = new LeaderTasks(this, options.settings.election_ms, host);
     for (const id of shardGroupNames(options.shards))
-      this.#tasks.addShard(this.#addReplica(id, this.#machines.reset(id), options));
+      this.#leaderTasks.addShard(this.#addReplica(id, this.#machines.reset(id), options));
     this.#dirtyLimit = new DirtyLimit(this.replicas(), options.memory_budget);
   }
 
@@ -121,7 +121,7 @@ export class Groups {
     return this.#machines.services.sessions;
   }
 
-  get locks(): LockService {
+  get locks(): ClusterLockService {
     return this.#machines.services.locks;
   }
 
@@ -149,8 +149,8 @@ export class Groups {
     return this.#machines.messageStores.get(group) ?? [];
   }
 
-  get sessionWatch(): SessionExpirer {
-    return this.#tasks.sessionWatch;
+  get sessionExpirer(): SessionExpirer {
+    return this.#leaderTasks.sessionExpirer;
   }
 
   replica(group: GroupId): Replica | undefined {
@@ -185,9 +185,9 @@ export class Groups {
   }
 
   /** Returns the slowest commands of the last hour in the groups that this node led, with the age of each response. */
-  slowCommands(): (Omit<SlowCommand, 'at'> & { readonly since_ms: number })[] {
+  slowCommands(): (Omit<SlowCommandRecord, 'at'> & { readonly since_ms: number })[] {
     const now = this.#host.now();
-    return this.#slowest.list(now).map(({ at, ...rest }) => ({ ...rest, since_ms: now - at }));
+    return this.#slowestCommands.list(now).map(({ at, ...rest }) => ({ ...rest, since_ms: now - at }));
   }
 
   roleDuration_ms(group: GroupId): number {
@@ -258,12 +258,13 @@ export class Groups {
 
   /** Proposes the queued commands, and the entries of leader tasks that are due. */
   propose(now: number): void {
-    this.#tasks.runNodeTasks(now);
+    this.#leaderTasks.runNodeTasks(now);
     if (this.#isAllDue || now >= this.#dueAt)
-      for (const hosted of this.#hosted) if (this.#isAllDue || now >= hosted.dueAt) this.#busyReplicas.add(hosted);
+      for (const hosted of this.#hostedReplicas)
+        if (this.#isAllDue || now >= hosted.dueAt) this.#busyReplicas.add(hosted);
     this.#isAllDue = false;
     for (const { replica } of this.#busyReplicas) {
-      this.#tasks.run(replica, now);
+      this.#leaderTasks.run(replica, now);
       replica.reads.expire(now);
       replica.flush();
     }
@@ -310,16 +311,19 @@ export class Groups {
     const now = this.#host.now();
     for (const hosted of this.#busyReplicas) {
       const { replica } = hosted;
-      hosted.dueAt = Math.min(replica.deadline(), this.#tasks.deadline(replica));
+      hosted.dueAt = Math.min(replica.deadline(), this.#leaderTasks.deadline(replica));
       this.#dueAt = Math.min(this.#dueAt, hosted.dueAt, replica.raft.deadline());
       if (!replica.hasWork) this.#busyReplicas.delete(hosted);
     }
     // A heartbeat round moves the deadlines of all groups led here. Recompute, or an idle node would wake early.
     if (now >= this.#dueAt || (this.#hasSentHeartbeats && this.#dueAt <= this.multiRaft.nextHeartbeatAt))
-      this.#dueAt = this.#hosted.reduce((earliest, { dueAt }) => Math.min(earliest, dueAt), this.multiRaft.nextTickAt);
+      this.#dueAt = this.#hostedReplicas.reduce(
+        (earliest, { dueAt }) => Math.min(earliest, dueAt),
+        this.multiRaft.nextTickAt,
+      );
     return this.#isAllDue
       ? now
-      : Math.min(this.#dueAt, this.multiRaft.nextHeartbeatAt, now + this.sessionWatch.timeUntilCheck());
+      : Math.min(this.#dueAt, this.multiRaft.nextHeartbeatAt, now + this.sessionExpirer.timeUntilCheck());
   }
 
   #addReplica(id: GroupId, machine: GroupMachine, options: GroupsOptions): Replica {
@@ -343,31 +347,31 @@ export class Groups {
       nextHeartbeatRound: () => this.multiRaft.nextRound,
       self: options.self,
       roundTripTime: (member) => this.multiRaft.roundTripTo(member),
-      slowest: this.#slowest,
-      onApplied: (source, { ended }) => this.#tasks.onApplied(source, ended),
+      slowest: this.#slowestCommands,
+      onApplied: (source, { ended }) => this.#leaderTasks.onApplied(source, ended),
     });
     this.#replicas.set(id, replica);
     const hosted: HostedReplica = { replica, dueAt: 0 };
-    this.#hosted.push(hosted);
+    this.#hostedReplicas.push(hosted);
     markBusy();
     return replica;
   }
 
   #groupsIdleFirst(): RaftGroup[] {
     const isBusy = (hosted: HostedReplica) => Number(this.#busyReplicas.has(hosted));
-    return [...this.#hosted].sort((a, b) => isBusy(a) - isBusy(b)).map(({ replica }) => replica.raft);
+    return [...this.#hostedReplicas].sort((a, b) => isBusy(a) - isBusy(b)).map(({ replica }) => replica.raft);
   }
 
   /** Discards a group's state before it is replaced. Until then, the replica applies and serves nothing. */
   discardState(replica: Replica): void {
-    if (replica === this.coordination) this.#tasks.resetRevokers();
+    if (replica === this.coordination) this.#leaderTasks.resetRevokers();
     replica.suspend(this.#machines.reset(replica.raft.id));
   }
 
   /** Called after a group's state was replaced, so that everything derived from that state is refreshed. */
   onStateReplaced(): void {
     this.#hasProgress = true;
-    this.#tasks.onStateReplaced();
+    this.#leaderTasks.onStateReplaced();
   }
 
   /** Makes the next loop iteration visit every Raft group, including idle ones. */

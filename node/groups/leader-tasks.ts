@@ -34,11 +34,11 @@ interface ReplicaTasks {
 }
 
 export class LeaderTasks {
-  readonly sessionWatch: SessionExpirer;
+  readonly sessionExpirer: SessionExpirer;
   readonly #groups: HostedGroups;
   readonly #host: LeaderTasksHost;
   readonly #isolationGuard: IsolationGuard;
-  readonly #byReplica = new Map<Replica, ReplicaTasks>();
+  readonly #tasksByReplica = new Map<Replica, ReplicaTasks>();
   readonly #sweepers: SessionSweeper[] = [];
   readonly #revokers: PermissionRevoker[] = [];
   /** The user changes made by the coordination group's entry that is being applied. */
@@ -48,8 +48,8 @@ export class LeaderTasks {
     const { coordination } = groups;
     this.#groups = groups;
     this.#host = host;
-    this.#byReplica.set(coordination, { tasks: [this.#addRevoker(coordination)], notBefore: 0 });
-    this.sessionWatch = new SessionExpirer(coordination, groups);
+    this.#tasksByReplica.set(coordination, { tasks: [this.#addRevoker(coordination)], notBefore: 0 });
+    this.sessionExpirer = new SessionExpirer(coordination, groups);
     this.#isolationGuard = new IsolationGuard(coordination, () => groups.shards(), election_ms);
   }
 
@@ -57,20 +57,20 @@ export class LeaderTasks {
     const revoker = this.#addRevoker(shard);
     const sweeper = new SessionSweeper(shard, this.#groups.coordination, this.#groups);
     this.#sweepers.push(sweeper);
-    const fenceFloor = new FencePruner(shard, () => this.#lowestFence());
+    const fencePruner = new FencePruner(shard, () => this.#lowestFence());
     const planner = new CronPlanner(shard, this.#host.onScheduleProblem);
-    this.#byReplica.set(shard, { tasks: [revoker, sweeper, fenceFloor, planner], notBefore: 0 });
+    this.#tasksByReplica.set(shard, { tasks: [revoker, sweeper, fencePruner, planner], notBefore: 0 });
   }
 
   /** Runs the tasks that exist once per node. */
   runNodeTasks(now: number): void {
-    this.sessionWatch.onIterationEnd();
+    this.sessionExpirer.onIterationEnd();
     this.#isolationGuard.onIterationEnd(now);
   }
 
   /** Runs the tasks of one replica. Tasks only read the state, so an exception does not stop the replica. */
   run(replica: Replica, now: number): void {
-    const entry = this.#byReplica.get(replica) as ReplicaTasks;
+    const entry = this.#tasksByReplica.get(replica) as ReplicaTasks;
     if (replica.stopped !== null || now < entry.notBefore) return;
     for (const task of entry.tasks) {
       try {
@@ -85,7 +85,7 @@ export class LeaderTasks {
 
   /** Returns the monotonic time at which to call `run` for the replica again. */
   deadline(replica: Replica): number {
-    const { tasks, notBefore } = this.#byReplica.get(replica) as ReplicaTasks;
+    const { tasks, notBefore } = this.#tasksByReplica.get(replica) as ReplicaTasks;
     let deadline = Number.POSITIVE_INFINITY;
     if (replica.stopped === null) for (const task of tasks) deadline = Math.min(deadline, task.deadline());
     return Math.max(notBefore, deadline);
@@ -99,7 +99,7 @@ export class LeaderTasks {
   /** Called after each applied entry, with the sessions that the entry has ended. */
   onApplied(replica: Replica, endedSessions: readonly number[]): void {
     if (endedSessions.length > 0 || replica === this.#groups.coordination)
-      this.sessionWatch.onSessionsChanged(endedSessions);
+      this.sessionExpirer.onSessionsChanged(endedSessions);
     if (endedSessions.length > 0) this.#scheduleSweep();
     if (this.#userChanges.length > 0) this.#publishUserChanges(this.#userChanges.splice(0));
   }
@@ -110,7 +110,7 @@ export class LeaderTasks {
   }
 
   onStateReplaced(): void {
-    this.sessionWatch.onSessionsChanged([]);
+    this.sessionExpirer.onSessionsChanged([]);
     this.#scheduleSweep();
     this.#host.onUsersChanged?.(null);
   }

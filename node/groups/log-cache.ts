@@ -4,7 +4,7 @@ import type { RaftGroup } from '../raft/group.js';
 export class LogCache {
   readonly #bytes_max: number;
   /** The cached bytes of each group's log, as of its last `update`. */
-  readonly #bytesByGroup = new Map<RaftGroup, number>();
+  readonly #cachedBytesByGroup = new Map<RaftGroup, number>();
   #totalBytes = 0;
 
   constructor(bytes_max: number) {
@@ -14,8 +14,8 @@ export class LogCache {
   /** Recounts a group's cached log bytes. Called after each event that may have increased them. */
   update(group: RaftGroup): void {
     const { cachedBytes } = group.log;
-    this.#totalBytes += cachedBytes - (this.#bytesByGroup.get(group) ?? 0);
-    this.#bytesByGroup.set(group, cachedBytes);
+    this.#totalBytes += cachedBytes - (this.#cachedBytesByGroup.get(group) ?? 0);
+    this.#cachedBytesByGroup.set(group, cachedBytes);
   }
 
   /** Evicts entry batches until the total is within the limit, starting with the first of `groups`. */

@@ -21,12 +21,12 @@ export class IntegrityManager {
   /** Number of requests that have failed with an unexpected exception since the node started. */
   internalErrors = 0;
   readonly #host: IntegrityHost;
-  readonly #skipped: SkippedEntries;
+  readonly #skippedEntries: SkippedEntries;
   #lastLoggedAt = Number.NEGATIVE_INFINITY;
 
   constructor(host: IntegrityHost, skipped: SkippedEntries, copyState: StateCopier, compareInterval_ms: number) {
     this.#host = host;
-    this.#skipped = skipped;
+    this.#skippedEntries = skipped;
     this.recovery = new ReplicaRecovery(host, skipped, copyState);
     this.comparer = new ReplicaComparer(host, compareInterval_ms, (group) => this.recovery.stoppedPeers(group));
   }
@@ -55,7 +55,7 @@ export class IntegrityManager {
   /** Skips the entry at which all replicas of a Raft group have stopped. Calls `done` once the skip is durable. */
   skip(replica: Replica, index: number, force: boolean, done: (entry: SkippedEntry) => void): void {
     const entry = this.recovery.entryToSkip(replica, index, force);
-    const added = this.#skipped.add([entry], () => {
+    const added = this.#skippedEntries.add([entry], () => {
       this.#broadcastSkipped();
       done(entry);
     });
@@ -64,7 +64,7 @@ export class IntegrityManager {
 
   /** Sends the list of skipped log entries to a member. On a new link, this must precede every Raft message. */
   sendSkippedEntries(peer: NodeId): void {
-    const entries = [...this.#skipped.all];
+    const entries = [...this.#skippedEntries.all];
     if (entries.length > 0) this.#host.send(peer, { kind: 'skipped', entries });
   }
 
@@ -73,7 +73,7 @@ export class IntegrityManager {
     switch (message.kind) {
       case 'replica_stopped':
         return this.#withReplica(message.group, (replica) =>
-          this.recovery.onPoll(from, replica, this.#isTrusted(replica)),
+          this.recovery.onPoll(from, replica, this.#isLocalStateTrusted(replica)),
         );
       case 'replica_state':
         this.recovery.onReport(from, message);
@@ -104,7 +104,7 @@ export class IntegrityManager {
   }
 
   #onSkippedEntries(from: NodeId, entries: readonly SkippedEntry[]): void {
-    for (const [group, index] of this.#skipped.add(entries, () => this.#broadcastSkipped()))
+    for (const [group, index] of this.#skippedEntries.add(entries, () => this.#broadcastSkipped()))
       this.#withReplica(group, (replica) => {
         this.#host.logEvent('skip received', { group, index, from });
         // This node applied the entry and then went down, and an operator skipped the entry with --force.
@@ -117,7 +117,7 @@ export class IntegrityManager {
     this.#host.notifyChanged();
   }
 
-  #isTrusted({ raft }: Replica): boolean {
+  #isLocalStateTrusted({ raft }: Replica): boolean {
     const { majority = [], nodes = [] } = this.comparer.differenceOf(raft.id) ?? {};
     return majority.length === 0 || !nodes.includes(this.#host.self);
   }

@@ -59,7 +59,7 @@ export class ReplicaComparer {
   readonly #interval_ms: number;
   readonly #stoppedPeers: (group: GroupId) => readonly NodeId[];
   readonly #digester: ReplicaDigester;
-  readonly #groups = new Map<GroupId, ComparisonState>();
+  readonly #stateByGroup = new Map<GroupId, ComparisonState>();
   #nextCheckAt = 0;
 
   /** An `interval_ms` of 0 disables periodic comparisons. */
@@ -75,7 +75,7 @@ export class ReplicaComparer {
       // Stagger the Raft groups' first comparisons over the second half of the interval.
       const nextComparisonAt = host.now() + this.#interval_ms * (0.5 + (0.5 * i) / replicas.length);
       const initial = { round: undefined, difference: undefined, previous: undefined };
-      this.#groups.set(replica.raft.id, {
+      this.#stateByGroup.set(replica.raft.id, {
         replica,
         ...initial,
         lastClosedIndex: 0,
@@ -87,7 +87,7 @@ export class ReplicaComparer {
   }
 
   differenceOf(group: GroupId): ReplicaDifference | undefined {
-    return this.#groups.get(group)?.difference;
+    return this.#stateByGroup.get(group)?.difference;
   }
 
   /** Compares the replicas of a Raft group that this node leads. `deadline` is monotonic ms. @throws ConcordError */
@@ -100,12 +100,12 @@ export class ReplicaComparer {
       respond(null, compareDigests(replica.applied, new Map(), configuration));
       return;
     }
-    this.#groups.get(id)?.requests.push({ afterIndex: log.last, deadline, respond });
-    this.#schedule(id, 0);
+    this.#stateByGroup.get(id)?.requests.push({ afterIndex: log.last, deadline, respond });
+    this.#scheduleComparison(id, 0);
   }
 
   onDigestEntryApplied(replica: Replica, { index, time }: LogPosition): void {
-    const group = this.#groups.get(replica.raft.id);
+    const group = this.#stateByGroup.get(replica.raft.id);
     const round = group && replica.time - time < DIGEST_ENTRY_AGE_MS_MAX ? getOrStartRound(group, index) : undefined;
     if (round === undefined) return;
     round.startedAt = this.#host.now();
@@ -113,7 +113,7 @@ export class ReplicaComparer {
   }
 
   onDigest(from: NodeId, { group: id, index, version, tables }: MessageOf<'digest'>): void {
-    const group = this.#groups.get(id);
+    const group = this.#stateByGroup.get(id);
     if (group !== undefined)
       getOrStartRound(group, index)?.digests.set(from, version === DIGEST_VERSION ? tables : null);
     this.#nextCheckAt = 0;
@@ -121,11 +121,11 @@ export class ReplicaComparer {
 
   /** Rechecks a known difference, because the new leader may be able to repair what the previous one could not. */
   onLeaderChanged(id: GroupId): void {
-    const group = this.#groups.get(id);
+    const group = this.#stateByGroup.get(id);
     this.#nextCheckAt = 0;
     if (group?.difference === undefined) return;
     group.recheck_ms = RETRY_MS;
-    this.#schedule(id, RETRY_MS);
+    this.#scheduleComparison(id, RETRY_MS);
   }
 
   /** Returns the monotonic time at which the next call is due. */
@@ -133,7 +133,7 @@ export class ReplicaComparer {
     const digestsAt = this.#digester.isIdle ? Number.POSITIVE_INFINITY : this.#digester.onIterationEnd(now);
     if (now >= this.#nextCheckAt) {
       this.#nextCheckAt = Number.POSITIVE_INFINITY;
-      for (const group of this.#groups.values())
+      for (const group of this.#stateByGroup.values())
         this.#nextCheckAt = Math.min(this.#advanceGroup(group, now), this.#nextCheckAt);
     }
     return Math.min(digestsAt, this.#nextCheckAt);
@@ -152,7 +152,7 @@ export class ReplicaComparer {
       tables: [...(tables ?? [])],
     };
     for (const peer of otherMembers(replica, this.#host.self)) this.#host.send(peer, { kind: 'digest', ...digest });
-    const round = this.#groups.get(id)?.round;
+    const round = this.#stateByGroup.get(id)?.round;
     if (round?.index !== index) return;
     const now = this.#host.now();
     round.digests.set(this.#host.self, tables);
@@ -218,7 +218,7 @@ export class ReplicaComparer {
     if (result.nodes.length > 0) this.#host.logEvent('replicas differ', { group: raft.id, ...result });
     else if (wasDifferent && group.difference === undefined)
       this.#host.logEvent('replicas agree', { group: raft.id, index });
-    if (raft.isLeader) this.#repair(group, result);
+    if (raft.isLeader) this.#requestRebuildIfNeeded(group, result);
     // If a replica was too busy to compute a digest, retry soon. Otherwise a busy group might never be checked.
     const needsRecheck = group.difference !== undefined || digests.size > usable.size;
     const delay_ms = needsRecheck ? Math.min(group.recheck_ms, this.#interval_ms) : this.#interval_ms;
@@ -231,7 +231,7 @@ export class ReplicaComparer {
     this.#host.notifyChanged();
   }
 
-  #repair(group: ComparisonState, result: ComparisonResult): void {
+  #requestRebuildIfNeeded(group: ComparisonState, result: ComparisonResult): void {
     const { id, term } = group.replica.raft;
     const { previous } = group;
     group.previous = { term, result };
@@ -246,8 +246,8 @@ export class ReplicaComparer {
     group.recheck_ms = RETRY_MS;
   }
 
-  #schedule(id: GroupId, delay_ms: number): void {
-    const group = this.#groups.get(id);
+  #scheduleComparison(id: GroupId, delay_ms: number): void {
+    const group = this.#stateByGroup.get(id);
     if (group !== undefined) group.nextComparisonAt = Math.min(group.nextComparisonAt, this.#host.now() + delay_ms);
     this.#nextCheckAt = 0;
     this.#host.notifyChanged();

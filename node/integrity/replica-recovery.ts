@@ -48,7 +48,7 @@ interface RecoveryState {
 export class ReplicaRecovery {
   rebuildCount = 0;
   readonly #host: IntegrityHost;
-  readonly #skipped: SkippedEntries;
+  readonly #skippedEntries: SkippedEntries;
   readonly #copyState: StateCopier;
   readonly #recoveries = new Map<GroupId, RecoveryState>();
   /** Replicas with a wrong state, to be stopped as soon as they run, and the members to rebuild them from. */
@@ -60,7 +60,7 @@ export class ReplicaRecovery {
 
   constructor(host: IntegrityHost, skipped: SkippedEntries, copyState: StateCopier) {
     this.#host = host;
-    this.#skipped = skipped;
+    this.#skippedEntries = skipped;
     this.#copyState = copyState;
   }
 
@@ -177,13 +177,13 @@ export class ReplicaRecovery {
     }
     let next = Number.POSITIVE_INFINITY;
     for (const recovery of this.#recoveries.values()) {
-      this.#advance(recovery, now);
+      this.#advanceRecovery(recovery, now);
       next = Math.min(next, recovery.nextPollAt);
     }
     return next;
   }
 
-  #advance(recovery: RecoveryState, now: number): void {
+  #advanceRecovery(recovery: RecoveryState, now: number): void {
     const { replica, stop } = recovery;
     const { storage, groups, self } = this.#host;
     const { id: group } = replica.raft;
@@ -192,7 +192,11 @@ export class ReplicaRecovery {
       recovery.needsReload = false;
       storage.reload(replica);
     }
-    if (stop.cause === 'entry' && !recovery.needsReload && this.#skipped.isDurable([group, stop.index, stop.term])) {
+    if (
+      stop.cause === 'entry' &&
+      !recovery.needsReload &&
+      this.#skippedEntries.isDurable([group, stop.index, stop.term])
+    ) {
       this.#host.logEvent('entry skipped', { group, index: stop.index, term: stop.term, operation: stop.operation });
       this.#finishRecovery(recovery);
       return;

@@ -15,7 +15,7 @@ import { RULES_V4 } from '../engine/rules.js';
 import type { UnplannedSchedule } from '../engine/service.js';
 import { compareStrings } from '../engine/tables/table-keys.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
-import { QueueService } from '../services/queues/queues.js';
+import { ShardQueueService } from '../services/queues/queues.js';
 import type { ScheduleDueKey, Schedules } from '../services/queues/schedules.js';
 import { type NextRun, planRun, reviewRun } from './next-run.js';
 
@@ -25,7 +25,7 @@ const REPROPOSE_MS = 2000;
 /** Retry delay if the wall-clock time is unknown, or if no waiting schedule can be planned. */
 const RETRY_MS = 100;
 /** The planner yields after computing for this long, and continues in a later loop iteration. */
-const WORK_MS_MAX = 5;
+const PLANNING_SLICE_MS = 5;
 /** Limits the total length of the queue names, schedule names and problem texts in one plan entry. */
 const ENTRY_CHARACTERS_MAX = 100_000;
 /** The planner reviews all plans if the logged wall-clock time moves back by more than this. */
@@ -35,7 +35,7 @@ const LOGGED_PROBLEMS_MAX = 100;
 /** A schedule counts as frequent, and is planned before the others, if its runs are at most this far apart. */
 const FREQUENT_PERIOD_MS = 2000;
 /** Limits the frequent schedules that are planned first, so that most of a plan entry is left for the others. */
-const FREQUENT_MAX = 50;
+const FREQUENT_SCHEDULES_MAX = 50;
 const FIRST_KEY: ScheduleDueKey = [0, '', ''];
 
 /** Logs that a schedule cannot run, or may run at unintended times. */
@@ -52,7 +52,7 @@ class PlanBatch {
   constructor(shard: Replica, plans_max: number) {
     this.#shard = shard;
     this.#plans_max = plans_max;
-    this.#deadline = shard.time + WORK_MS_MAX;
+    this.#deadline = shard.time + PLANNING_SLICE_MS;
   }
 
   get isClosed(): boolean {
@@ -74,12 +74,15 @@ export class CronPlanner {
   #lastCheckedIndex = -1;
   #nextCheckAt = Number.POSITIVE_INFINITY;
   /** The shard's plan counters when the in-flight entry was proposed, and the key at which its review started. */
-  #inFlight:
+  #planInFlight:
     | { readonly applied: number; readonly cut: number; readonly review: ScheduleDueKey | undefined }
     | undefined;
   #lastVisited: UnplannedSchedule | undefined;
   /** Frequent schedules and their next run, keyed by `made`. They cannot wait behind thousands of other schedules. */
-  readonly #frequent = new Map<number, { readonly queue: string; readonly name: string; readonly next: number }>();
+  readonly #frequentSchedules = new Map<
+    number,
+    { readonly queue: string; readonly name: string; readonly next: number }
+  >();
   /** The schedule key at which the review of existing plans continues. Undefined if all plans are reviewed. */
   #reviewCursor: ScheduleDueKey | undefined;
   /** The planner alternates between reviewing and planning, so that neither starves the other. */
@@ -107,7 +110,7 @@ export class CronPlanner {
     const schedules = applied === this.#lastCheckedIndex ? undefined : this.#schedules;
     if (schedules === undefined) return this.#nextCheckAt;
     this.#lastCheckedIndex = applied;
-    const inFlight = this.#inFlight;
+    const inFlight = this.#planInFlight;
     if (inFlight?.applied === schedules.plansApplied) return this.#nextCheckAt;
     if (inFlight !== undefined) this.#clearInFlight(inFlight.cut === schedules.plansTruncated);
     this.#detectClockSetBack();
@@ -118,7 +121,7 @@ export class CronPlanner {
 
   /** Not cached, because a snapshot replaces the state machine. */
   get #schedules(): Schedules | undefined {
-    return this.#shard.machine.service(QueueService)?.schedules;
+    return this.#shard.machine.service(ShardQueueService)?.schedules;
   }
 
   get #usesWallClock(): boolean {
@@ -133,7 +136,7 @@ export class CronPlanner {
     this.#term = term;
     this.#lastCheckedIndex = -1;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
-    this.#inFlight = undefined;
+    this.#planInFlight = undefined;
     this.#reviewCursor = FIRST_KEY;
     this.#highestWallOffset = Number.NEGATIVE_INFINITY;
     this.#loggedProblems.clear();
@@ -141,8 +144,8 @@ export class CronPlanner {
 
   /** If the plan entry was lost or only partly applied (`isComplete` is false), its part of the review is repeated. */
   #clearInFlight(isComplete: boolean): void {
-    if (!isComplete) this.#reviewCursor = this.#inFlight?.review;
-    this.#inFlight = undefined;
+    if (!isComplete) this.#reviewCursor = this.#planInFlight?.review;
+    this.#planInFlight = undefined;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
   }
 
@@ -157,7 +160,7 @@ export class CronPlanner {
   }
 
   #proposePlans(schedules: Schedules, now: number): void {
-    if (this.#inFlight !== undefined) this.#clearInFlight(false);
+    if (this.#planInFlight !== undefined) this.#clearInFlight(false);
     if (this.#isReviewing && !schedules.hasPlanned) this.#reviewCursor = undefined;
     this.#nextCheckAt = schedules.hasUnplanned || this.#isReviewing ? now + RETRY_MS : Number.POSITIVE_INFINITY;
     const shard = this.#shard;
@@ -178,7 +181,7 @@ export class CronPlanner {
       else if (!schedules.hasUnplanned) this.#nextCheckAt = Number.POSITIVE_INFINITY;
       return;
     }
-    this.#inFlight = { applied: schedules.plansApplied, cut: schedules.plansTruncated, review };
+    this.#planInFlight = { applied: schedules.plansApplied, cut: schedules.plansTruncated, review };
     this.#nextCheckAt = now + REPROPOSE_MS;
     if (this.#usesWallClock) shard.propose(toProposal(encodeWallPlanEntry(batch.plans), RULES_V4), null);
     else {
@@ -189,12 +192,12 @@ export class CronPlanner {
 
   #planUnplanned(schedules: Schedules, wall: number, batch: PlanBatch): void {
     const planned = new Set<number>();
-    for (const [made, { queue, name, next }] of [...this.#frequent]) {
+    for (const [made, { queue, name, next }] of [...this.#frequentSchedules]) {
       const schedule = schedules.findUnplanned(queue, name);
       if (schedule?.made === made) {
         planned.add(made);
         this.#planSchedule(schedule, wall, batch);
-      } else if (Math.abs(wall - next) > 2 * FREQUENT_PERIOD_MS) this.#frequent.delete(made);
+      } else if (Math.abs(wall - next) > 2 * FREQUENT_PERIOD_MS) this.#frequentSchedules.delete(made);
     }
     for (const schedule of roundRobin(schedules, this.#lastVisited)) {
       this.#lastVisited = schedule;
@@ -211,15 +214,15 @@ export class CronPlanner {
     const run = planRun(usesWallClock || last > wall ? schedule : { ...schedule, last: 0 }, wall);
     if (usesWallClock || !run.isBlocked) batch.add(schedule, run);
     this.#reportProblem(schedule, run.problem);
-    this.#frequent.delete(made);
+    this.#frequentSchedules.delete(made);
     const { next } = run;
     if (
       usesWallClock &&
       next !== 0 &&
       next - (last || wall) <= FREQUENT_PERIOD_MS &&
-      this.#frequent.size < FREQUENT_MAX
+      this.#frequentSchedules.size < FREQUENT_SCHEDULES_MAX
     )
-      this.#frequent.set(made, { queue, name, next });
+      this.#frequentSchedules.set(made, { queue, name, next });
   }
 
   #reviewPlans(schedules: Schedules, wall: number, batch: PlanBatch): void {

@@ -93,7 +93,7 @@ export class PermissionRevoker {
     }
     const current = [...byUser].map(([user, ids]) => ({ rights: users.find(user)?.rights ?? [], sessions: ids }));
     // A removed user's sessions may already have ended, in which case their user is no longer known.
-    const violated = machine.filterEffective([...current, { rights: [], sessions: ended }]);
+    const violated = machine.effectiveRevocations([...current, { rights: [], sessions: ended }]);
     this.#replica.proposeFirst(encodeRevokeEntries(violated).map((entry) => toProposal(entry, RULES_V4)));
   }
 }

@@ -26,11 +26,11 @@ export class SessionExpirer {
   /** Number of session expiries that this process has proposed. */
   expiredCount = 0;
   readonly #replica: Replica;
-  readonly #directory: UserDirectory;
+  readonly #userDirectory: UserDirectory;
   /** On the leader: the cluster time of each session's last acknowledged keepalive. */
   readonly #renewedAt = new Map<number, number>();
   /** Sessions for which this leader has acknowledged at least one keepalive. */
-  readonly #acknowledged = new Set<number>();
+  readonly #renewedSessions = new Set<number>();
   /**
    * The cluster time at which each session's expiry was proposed. Keepalives no longer renew such a session. Its client
    * is notified only once the expiry is applied, because a proposal can be lost.
@@ -41,7 +41,7 @@ export class SessionExpirer {
 
   constructor(replica: Replica, directory: UserDirectory) {
     this.#replica = replica;
-    this.#directory = directory;
+    this.#userDirectory = directory;
   }
 
   /** Renews a session. `done` gets null, SESSION_EXPIRED, NOT_LEADER, OVERLOADED, or RETRY if it is being closed. */
@@ -59,13 +59,13 @@ export class SessionExpirer {
       }
       // The keepalive may have waited for the first entry of this term, before which no TTL is tracked.
       this.#startTracking();
-      if (!this.#directory.sessions.isOpen(session))
+      if (!this.#userDirectory.sessions.isOpen(session))
         done(new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
-      else if (this.#expiryProposedAt.has(session) || this.#directory.sessions.isExpiring(session))
+      else if (this.#expiryProposedAt.has(session) || this.#userDirectory.sessions.isExpiring(session))
         done(new ConcordError('RETRY', `session ${session} is being closed`));
       else {
         this.#renewedAt.set(session, Math.max(arrivedAt, this.#renewedAt.get(session) ?? 0));
-        this.#acknowledged.add(session);
+        this.#renewedSessions.add(session);
         done(null);
       }
     };
@@ -74,8 +74,8 @@ export class SessionExpirer {
 
   // Until this leader acknowledges a keepalive, the client does not know if its session is alive, and may be waiting.
   #isUrgent(session: number): boolean {
-    const { ttl_ms = 0 } = this.#directory.sessions.find(session) ?? {};
-    return !this.#acknowledged.has(session) || (this.idleTimeOf(session) ?? ttl_ms) >= ttl_ms * URGENT_TTL_FRACTION;
+    const { ttl_ms = 0 } = this.#userDirectory.sessions.find(session) ?? {};
+    return !this.#renewedSessions.has(session) || (this.idleTimeOf(session) ?? ttl_ms) >= ttl_ms * URGENT_TTL_FRACTION;
   }
 
   /** Returns the cluster time in ms since a session's last keepalive, or undefined if this node does not track it. */
@@ -100,7 +100,7 @@ export class SessionExpirer {
   onSessionsChanged(ended: readonly number[]): void {
     for (const session of ended) {
       this.#renewedAt.delete(session);
-      this.#acknowledged.delete(session);
+      this.#renewedSessions.delete(session);
       this.#expiryProposedAt.delete(session);
     }
     // This runs for every entry of the coordination group, so use the entry's time instead of reading the clock.
@@ -119,14 +119,14 @@ export class SessionExpirer {
     if (this.#isTracking) return;
     this.#isTracking = true;
     const now = this.#replica.time;
-    for (const session of this.#directory.sessions.all()) this.#renewedAt.set(session.id, now);
+    for (const session of this.#userDirectory.sessions.all()) this.#renewedAt.set(session.id, now);
     this.#nextCheckAt = now;
   }
 
   #expireSessions(now: number): void {
     const expired: number[] = [];
     let next = Number.POSITIVE_INFINITY;
-    for (const { id, ttl_ms } of this.#directory.sessions.all()) {
+    for (const { id, ttl_ms } of this.#userDirectory.sessions.all()) {
       const proposedAt = this.#expiryProposedAt.get(id);
       if (proposedAt !== undefined && now - proposedAt < REPROPOSE_MS) {
         next = Math.min(next, proposedAt + REPROPOSE_MS);
@@ -134,7 +134,7 @@ export class SessionExpirer {
       }
       const renewedAt = this.#renewedAt.get(id);
       if (renewedAt === undefined) this.#renewedAt.set(id, now);
-      const expiresAt = this.#isOrphan(id) ? now : (renewedAt ?? now) + ttl_ms;
+      const expiresAt = this.#isUserRemoved(id) ? now : (renewedAt ?? now) + ttl_ms;
       if (expiresAt > now) next = Math.min(next, expiresAt);
       else if (expired.length < ENTRY_SESSIONS_MAX) expired.push(id);
       else next = now;
@@ -150,8 +150,8 @@ export class SessionExpirer {
    * Returns true if the session's user was removed. Release 0.2.0 did not mark such sessions as leaving. A cache's
    * session is exempt and expires by its TTL, because the cache serves hits until its lease ends.
    */
-  #isOrphan(session: number): boolean {
-    const { sessions, users } = this.#directory;
+  #isUserRemoved(session: number): boolean {
+    const { sessions, users } = this.#userDirectory;
     const user = sessions.userOf(session);
     return (
       user !== '' &&
@@ -164,7 +164,7 @@ export class SessionExpirer {
     if (!this.#isTracking) return;
     this.#isTracking = false;
     this.#renewedAt.clear();
-    this.#acknowledged.clear();
+    this.#renewedSessions.clear();
     this.#expiryProposedAt.clear();
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
   }

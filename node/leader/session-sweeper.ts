@@ -13,7 +13,7 @@ const RECHECK_MS = 2000;
 export class SessionSweeper {
   readonly #shard: Replica;
   readonly #coordination: Replica;
-  readonly #directory: SessionsProvider;
+  readonly #sessionsProvider: SessionsProvider;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
   /** The last index that earlier leaders may have committed. Until it is applied, this replica may lack some lanes. */
   #inheritedCommit = Number.POSITIVE_INFINITY;
@@ -21,7 +21,7 @@ export class SessionSweeper {
   constructor(shard: Replica, coordination: Replica, directory: SessionsProvider) {
     this.#shard = shard;
     this.#coordination = coordination;
-    this.#directory = directory;
+    this.#sessionsProvider = directory;
   }
 
   /** Called when sessions have ended in the coordination group, or when this shard has applied a sweep entry. */
@@ -48,7 +48,7 @@ export class SessionSweeper {
     const { readableIndex } = this.#coordination;
     const ended: number[] = [];
     for (const id of this.#shard.machine.sessions()) {
-      if (id <= readableIndex && !this.#directory.sessions.isOpen(id)) ended.push(id);
+      if (id <= readableIndex && !this.#sessionsProvider.sessions.isOpen(id)) ended.push(id);
       if (ended.length === ENTRY_SESSIONS_MAX) break;
     }
     this.#nextCheckAt = ended.length === 0 ? Number.POSITIVE_INFINITY : now + RECHECK_MS;

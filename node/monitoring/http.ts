@@ -8,7 +8,7 @@ import { CONTENT_TYPE, formatPrometheus } from './prometheus-format.js';
 const CONNECTIONS_MAX = 32;
 const REQUEST_TIMEOUT_MS = 5000;
 /** The node yields to the event loop after formatting metrics for this long. */
-const SLICE_MS = 1;
+const FORMAT_SLICE_MS = 1;
 
 export interface MonitoredNode {
   readonly metrics: { readonly series: readonly MetricSeries[] };
@@ -72,7 +72,7 @@ function sendText(response: ServerResponse, status: number, text: string): void 
 
 /** Streams the metrics in time slices, so that formatting thousands of values does not delay clients. */
 function streamMetrics(node: MonitoredNode, response: ServerResponse, parts: Iterator<string>): void {
-  const sliceEnd = performance.now() + SLICE_MS;
+  const sliceEnd = performance.now() + FORMAT_SLICE_MS;
   let text = '';
   do {
     const { done, value } = parts.next();

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { LOG_TO_STDOUT } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
-import { LOG_MODE, LOG_OPEN_FLAGS, LogFile } from './log-file.js';
+import { LOG_FILE_MODE, LOG_OPEN_FLAGS, LogFile } from './log-file.js';
 
 /** After these errors the node starts anyway, and opens its log once space has been freed. */
 const DISK_FULL_CODES: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT']);
@@ -14,7 +14,7 @@ export function openLogDestination(path: string, dataDirectory: string, bytes_ma
   if (path === LOG_TO_STDOUT || (path === '' && isSupervised())) return new LogFile(openStandardOutput());
   const rotation = { path: path || join(dataDirectory, 'node.log'), bytes_max };
   try {
-    return new LogFile(openSync(rotation.path, LOG_OPEN_FLAGS, LOG_MODE), rotation);
+    return new LogFile(openSync(rotation.path, LOG_OPEN_FLAGS, LOG_FILE_MODE), rotation);
   } catch (error) {
     if (DISK_FULL_CODES.has((error as NodeJS.ErrnoException).code)) return new LogFile(null, rotation);
     throw openError(rotation.path, (error as NodeJS.ErrnoException).code, describeSystemError(error));

@@ -9,14 +9,14 @@ import { promisify } from 'node:util';
 const BUFFER_BYTES_MAX = 1 << 20;
 /** Log lines are buffered for this long, so that they are written in batches. */
 const FLUSH_DELAY_MS = 250;
-const EXIT_RETRIES_MAX = 20;
+const EXIT_FLUSH_RETRIES_MAX = 20;
 const EXIT_RETRY_MS = 10;
 const NEWLINE = 0x0a;
 
 const { O_WRONLY, O_APPEND, O_CREAT, O_NONBLOCK, O_NOCTTY } = fs.constants;
 /** The log is opened non-blocking, because a blocked write to a pipe or terminal would prevent process exit. */
 export const LOG_OPEN_FLAGS = O_WRONLY | O_APPEND | O_CREAT | O_NONBLOCK | O_NOCTTY;
-export const LOG_MODE = 0o600;
+export const LOG_FILE_MODE = 0o600;
 
 const open = promisify(fs.open);
 const fstat = promisify(fs.fstat);
@@ -71,7 +71,7 @@ export class LogFile {
     const bytes = this.#takeBuffered();
     try {
       if (this.#mustReopen && this.#rotation !== null)
-        this.#fd = fs.openSync(this.#rotation.path, LOG_OPEN_FLAGS, LOG_MODE);
+        this.#fd = fs.openSync(this.#rotation.path, LOG_OPEN_FLAGS, LOG_FILE_MODE);
     } catch {
       // Fall back to the file that is already open.
     }
@@ -80,7 +80,7 @@ export class LogFile {
         offset += fs.writeSync(this.#fd, bytes, offset);
       } catch (error) {
         // The last lines explain the exit, so wait briefly for the reader of a full pipe to catch up.
-        if ((error as NodeJS.ErrnoException).code !== 'EAGAIN' || ++retries > EXIT_RETRIES_MAX) return;
+        if ((error as NodeJS.ErrnoException).code !== 'EAGAIN' || ++retries > EXIT_FLUSH_RETRIES_MAX) return;
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, EXIT_RETRY_MS);
       }
   }
@@ -127,7 +127,7 @@ export class LogFile {
   }
 
   async #open(path: string): Promise<void> {
-    const fd = await open(path, LOG_OPEN_FLAGS, LOG_MODE);
+    const fd = await open(path, LOG_OPEN_FLAGS, LOG_FILE_MODE);
     if (this.#fd !== null) fs.close(this.#fd, () => {});
     this.#fd = fd;
     this.#mustReopen = false;

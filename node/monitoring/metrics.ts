@@ -19,7 +19,7 @@ import type { RequestCounts } from '../stats/request-counts.js';
 /** Limits a node's series. Label values are bounded by the configuration, except for a few user-chosen names. */
 const SERIES_MAX = 16_384;
 /** Metric rows that safely fit in one response. The first release cannot paginate, and needs the rows of 32 shards. */
-const ROWS_MAX = 4000;
+const RESPONSE_ROWS_MAX = 4000;
 
 /** A metric row takes at most this many bytes, unless its labels are long. */
 const ROW_BYTES = 200;
@@ -72,7 +72,7 @@ export class MetricsRegistry {
 
   /** Registers a counter or gauge whose value is read on demand. */
   add<N extends MetricNameOfKind<'counter' | 'gauge'>>(name: N, labels: MetricLabels<N>, read: () => number): void {
-    this.#register({ name, labels, rows: () => [row(name, '', labels, read())] });
+    this.#register({ name, labels, rows: () => [metricRow(name, '', labels, read())] });
   }
 
   /** Registers a gauge together with a `_limit` row for its limit. */
@@ -82,14 +82,18 @@ export class MetricsRegistry {
     limit: number,
     read: () => number,
   ): void {
-    this.#register({ name, labels, rows: () => [row(name, '', labels, read()), row(name, '_limit', labels, limit)] });
+    this.#register({
+      name,
+      labels,
+      rows: () => [metricRow(name, '', labels, read()), metricRow(name, '_limit', labels, limit)],
+    });
   }
 
   addHistogram<N extends MetricNameOfKind<'histogram'>>(name: N, labels: MetricLabels<N>, histogram: Histogram): void {
     const buckets = () => [
       ...histogram.buckets().map(([bound, count]) => {
         const le = bound === Number.POSITIVE_INFINITY ? '+Inf' : String(bound);
-        return row(name, '_bucket', { ...labels, le }, count);
+        return metricRow(name, '_bucket', { ...labels, le }, count);
       }),
       ...sumAndCountRows(name, labels, histogram),
     ];
@@ -105,9 +109,9 @@ export class MetricsRegistry {
   }
 
   /** Registers a counter for each operation and outcome. Counters that are still zero are omitted. */
-  addTally(name: 'commands_total' | 'reads_total', tally: RequestCounts): void {
+  addRequestCounts(name: 'commands_total' | 'reads_total', tally: RequestCounts): void {
     const rows = () =>
-      tally.rows().map(({ operation, outcome, count }) => row(name, '', { operation, outcome }, count));
+      tally.rows().map(({ operation, outcome, count }) => metricRow(name, '', { operation, outcome }, count));
     this.#register({ name, labels: {}, rows });
   }
 
@@ -120,7 +124,7 @@ export class MetricsRegistry {
     const rows = () =>
       read()
         .slice(0, NAMES_MAX)
-        .map(([value, labelValue]) => row(name, '', { [label]: labelValue }, value));
+        .map(([value, labelValue]) => metricRow(name, '', { [label]: labelValue }, value));
     this.#register({ name, labels: {}, rows, isPrivate: true });
   }
 
@@ -133,7 +137,7 @@ export class MetricsRegistry {
     this.#register({
       name,
       labels: {},
-      rows: () => read().map(([labels, value]) => row(name, '', labels, value)),
+      rows: () => read().map(([labels, value]) => metricRow(name, '', labels, value)),
       ...traits,
     });
   }
@@ -141,7 +145,7 @@ export class MetricsRegistry {
   /** Returns a registrar for metrics with one row per ID that `listIds` currently returns, labelled as `label`. */
   perLabel<L extends string>(label: L, listIds: () => readonly string[]): LabelledMetrics<L> {
     const rowsFor = (name: MetricName, suffix: string, read: (id: string) => number) =>
-      listIds().map((id) => row(name, suffix, { [label]: id }, read(id)));
+      listIds().map((id) => metricRow(name, suffix, { [label]: id }, read(id)));
     return {
       add: (name, read) => this.#register({ name, labels: {}, rows: () => rowsFor(name, '', read) }),
       addWithLimit: (name, limit, read) =>
@@ -164,11 +168,11 @@ export class MetricsRegistry {
       rows: matchingRows(series, matches, pattern.includes('bucket')),
     }));
     const matching = parts.flatMap(({ rows }) => rows);
-    if (weightOf(matching) <= ROWS_MAX) return matching;
+    if (weightedRowCount(matching) <= RESPONSE_ROWS_MAX) return matching;
     // A large number of queues must not break a client that cannot paginate.
     const withoutQueues = parts.flatMap(({ series, rows }) => (series.isPerQueue ? [] : rows));
-    if (withoutQueues.length > 0 && withoutQueues.length <= ROWS_MAX) return withoutQueues;
-    const message = `${matching.length} metric values do not fit in one response (maximum: ${ROWS_MAX}): select fewer with a pattern`;
+    if (withoutQueues.length > 0 && withoutQueues.length <= RESPONSE_ROWS_MAX) return withoutQueues;
+    const message = `${matching.length} metric values do not fit in one response (maximum: ${RESPONSE_ROWS_MAX}): select fewer with a pattern`;
     throw new ConcordError('INVALID', message);
   }
 
@@ -181,8 +185,8 @@ export class MetricsRegistry {
     for (let index = from; index < series.length; index++) {
       const seriesRows = matchingRows(series[index] as MetricSeries, matches, pattern.includes('bucket'));
       // A single series always fits in a page, because the metrics schema bounds its rows.
-      weight += weightOf(seriesRows);
-      if (rows.length > 0 && weight > ROWS_MAX) return { rows, next: index };
+      weight += weightedRowCount(seriesRows);
+      if (rows.length > 0 && weight > RESPONSE_ROWS_MAX) return { rows, next: index };
       rows.push(...seriesRows);
     }
     return { rows, next: null };
@@ -197,7 +201,7 @@ export class MetricsRegistry {
 const SCHEMA_ORDER = new Map(Object.keys(METRICS).map((name, i) => [name, i]));
 
 /** Counts rows for the response limit. A row with a long queue name counts as several. */
-function weightOf(rows: readonly MetricRow[]): number {
+function weightedRowCount(rows: readonly MetricRow[]): number {
   return rows.reduce((sum, [, { queue = '' }]) => sum + 1 + Math.round(Buffer.byteLength(queue) / ROW_BYTES), 0);
 }
 
@@ -214,16 +218,16 @@ function matchingRows(series: MetricSeries, matches: NameMatcher, withBuckets: b
 function quantileRows(name: MetricName, labels: Labels, distribution: Distribution): MetricRow[] {
   const quantiles = distribution.count === 0 ? [] : QUANTILES;
   return [
-    ...quantiles.map((q) => row(name, '', { ...labels, quantile: String(q) }, distribution.quantile(q))),
+    ...quantiles.map((q) => metricRow(name, '', { ...labels, quantile: String(q) }, distribution.quantile(q))),
     ...sumAndCountRows(name, labels, distribution),
   ];
 }
 
 function sumAndCountRows(name: MetricName, labels: Labels, { sum, count }: Distribution): MetricRow[] {
-  return [row(name, '_sum', labels, sum), row(name, '_count', labels, count)];
+  return [metricRow(name, '_sum', labels, sum), metricRow(name, '_count', labels, count)];
 }
 
-function row(name: MetricName, suffix: string, labels: Labels, value: number): MetricRow {
+function metricRow(name: MetricName, suffix: string, labels: Labels, value: number): MetricRow {
   return [`${METRIC_PREFIX}${name}${suffix}`, labels, value];
 }
 

@@ -12,7 +12,7 @@ import type { ProcessProbe } from '../environment/process-probe.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { GroupCommit } from '../groups/group-commit.js';
 import type { Groups } from '../groups/groups.js';
-import type { Network } from '../network/network.js';
+import type { NodeNetwork } from '../network/network.js';
 import { HELD_MESSAGE_KINDS } from '../raft/durability.js';
 import { lastIndexOf } from '../raft/entry-batch.js';
 import type { RaftSettings } from '../raft/types.js';
@@ -21,7 +21,7 @@ import type { Replica } from '../replicas/replica.js';
 import { type CommandHandler, PARKED_BYTES_MAX, PARKED_MAX } from '../requests/commands.js';
 import type { ReadHandler } from '../requests/reads.js';
 import { LastBackup } from '../services/backups/last-backup.js';
-import { CHUNKS_IN_FLIGHT_MAX, CONCURRENT_SNAPSHOTS_MAX } from '../snapshots/sender.js';
+import { CONCURRENT_SNAPSHOTS_MAX, UNACKED_CHUNKS_MAX } from '../snapshots/sender.js';
 import { addLockMetrics } from './lock-metrics.js';
 import { MetricsRegistry } from './metrics.js';
 import type { StatusSources } from './node-status.js';
@@ -54,7 +54,7 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   }
   addStorageMetrics(metrics, sources);
   addIntegrityMetrics(metrics, sources);
-  metrics.add('sessions_expired_total', {}, () => sources.groups.sessionWatch.expiredCount);
+  metrics.add('sessions_expired_total', {}, () => sources.groups.sessionExpirer.expiredCount);
   addLockMetrics(metrics, sources.groups);
   addQueueMetrics(metrics, sources.groups);
   addPerQueueMetrics(metrics, sources.groups, sources.options, sources.now);
@@ -85,8 +85,8 @@ export function addProcessMetrics(metrics: MetricsRegistry, process: ProcessProb
 }
 
 function addRequestMetrics(metrics: MetricsRegistry, { groups, commands, reads, network }: MetricSources): void {
-  metrics.addTally('commands_total', groups.commandCounts);
-  metrics.addTally('reads_total', groups.readCounts);
+  metrics.addRequestCounts('commands_total', groups.commandCounts);
+  metrics.addRequestCounts('reads_total', groups.readCounts);
   // Recomputed once per scrape, because the label values are always listed before the metric values are read.
   let causes = new Map<string, number>();
   const listCauses = () => {
@@ -94,8 +94,8 @@ function addRequestMetrics(metrics: MetricsRegistry, { groups, commands, reads, 
     return [...causes.keys()];
   };
   metrics.perLabel('cause', listCauses).add('slowest_seconds', (cause) => (causes.get(cause) ?? 0) / 1000);
-  metrics.add('keepalives_total', {}, () => reads.keepalives);
-  metrics.add('requests_refused_total', {}, () => commands.misdirected + reads.misdirected);
+  metrics.add('keepalives_total', {}, () => reads.keepaliveCount);
+  metrics.add('requests_refused_total', {}, () => commands.misdirectedCount + reads.misdirectedCount);
   metrics.addWithLimit('client_requests', {}, LIMITS.requests_max, () => network.clients.highestRequestCount);
   metrics.addWithLimit('commands_parked', {}, PARKED_MAX, () => commands.parkedCount);
   metrics.addWithLimit('commands_parked_bytes', {}, PARKED_BYTES_MAX, () => commands.parkedBytes);
@@ -131,7 +131,7 @@ function addReplicaMetrics(
   metrics.add('elections_won_total', labels, () => elections.won);
   metrics.add('leaderships_lost_total', labels, () => elections.lost);
   metrics.add('leader_changes_total', labels, () => elections.leaderChanges);
-  metrics.addHistogram('proposal_entries', labels, counts.proposalSizes);
+  metrics.addHistogram('proposal_entries', labels, counts.entriesPerProposal);
   metrics.add('proposed_bytes_total', labels, () => counts.proposedBytes);
   metrics.add('proposals_refused_total', labels, () => counts.rejectedProposals);
   metrics.add('entries_applied_total', labels, () => counts.appliedEntries);
@@ -153,7 +153,7 @@ function failureTolerance({ raft }: Replica, { groups, network, options, now }: 
   const { voters } = raft.view().configuration;
   // A paused or partitioned node keeps its connections open, so only the leader notices that it is unresponsive.
   const isReachable = (id: string) =>
-    raft.isLeader ? now() - (raft.contactAt(id) ?? 0) < options.raft.election_ms : network.peers.isUp(id);
+    raft.isLeader ? now() - (raft.lastContactAt(id) ?? 0) < options.raft.election_ms : network.peers.isUp(id);
   const reachable = voters.filter((id) => id === groups.multiRaft.self || isReachable(id)).length;
   return reachable - majorityOf(voters.length);
 }
@@ -184,16 +184,16 @@ function addCacheLineMetrics(metrics: MetricsRegistry, groups: Groups): void {
 }
 
 /** Counts the requests that wait for each cache to relinquish a cache line, in the shards that this node leads. */
-function waitersByCache(groups: Groups): (readonly [requests: number, cache: string])[] {
-  const requests = new Map<string, number>();
+function waitersByCache(groups: Groups): (readonly [countByCache: number, cache: string])[] {
+  const countByCache = new Map<string, number>();
   for (const { raft, machine, suspended } of groups.shards()) {
     if (!raft.isLeader || suspended) continue;
     for (const [session, waiting] of machine.blockedRequests()) {
       const cache = groups.sessions.find(session)?.client ?? `session ${session}`;
-      requests.set(cache, (requests.get(cache) ?? 0) + waiting);
+      countByCache.set(cache, (countByCache.get(cache) ?? 0) + waiting);
     }
   }
-  return [...requests].map(([cache, waiting]) => [waiting, cache] as const).sort(([a], [b]) => b - a);
+  return [...countByCache].map(([cache, waiting]) => [waiting, cache] as const).sort(([a], [b]) => b - a);
 }
 
 function addFileMetrics(metrics: MetricsRegistry, files: NodeFiles): void {
@@ -254,7 +254,7 @@ function addStorageMetrics(metrics: MetricsRegistry, { groups, stateStorage }: M
   metrics.addWithLimit(
     'snapshot_chunks',
     {},
-    CONCURRENT_SNAPSHOTS_MAX * CHUNKS_IN_FLIGHT_MAX,
+    CONCURRENT_SNAPSHOTS_MAX * UNACKED_CHUNKS_MAX,
     () => snapshotSender.chunksInFlight,
   );
   metrics.add('snapshots_sent_total', {}, () => snapshotSender.sentCount);
@@ -284,7 +284,7 @@ function addIntegrityMetrics(metrics: MetricsRegistry, { groups, integrity }: Me
   metrics.add('internal_errors_total', {}, () => integrity.internalErrors);
 }
 
-function addClientMetrics(metrics: MetricsRegistry, network: Network): void {
+function addClientMetrics(metrics: MetricsRegistry, network: NodeNetwork): void {
   const { clients } = network;
   const { traffic } = clients;
   metrics.addWithLimit('client_connections', {}, network.clients_max, () => clients.size);

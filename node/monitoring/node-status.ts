@@ -17,11 +17,11 @@ import type { Environment } from '../environment/environment.js';
 import type { Groups } from '../groups/groups.js';
 import type { IntegrityManager } from '../integrity/integrity-manager.js';
 import { clusterName } from '../network/bootstrap.js';
-import type { Network } from '../network/network.js';
+import type { NodeNetwork } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
 import type { Redirects } from '../requests/redirects.js';
 import type { SessionAddresses } from '../requests/session-addresses.js';
-import { QueueService } from '../services/queues/queues.js';
+import { ShardQueueService } from '../services/queues/queues.js';
 import type { SessionService } from '../services/sessions/sessions.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
@@ -37,7 +37,7 @@ export interface StatusSources {
   readonly env: Environment;
   readonly options: NodeOptions;
   readonly groups: Groups;
-  readonly network: Network;
+  readonly network: NodeNetwork;
   readonly redirects: Redirects;
   readonly log: WriteAheadLog;
   readonly stateStorage: StateStorage;
@@ -48,7 +48,7 @@ export interface StatusSources {
 }
 
 /** One session in the output of the `sessions` command. */
-export interface SessionRow {
+export interface SessionListingRow {
   readonly id: number;
   readonly client: string;
   /** Null if the session was opened without a login. */
@@ -104,7 +104,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
   }
   const leadsCoordination = groups.coordination.raft.isLeader;
   const isResponsive = (id: string) =>
-    (groups.coordination.raft.contactAt(id) ?? Number.NEGATIVE_INFINITY) > now - options.raft.election_ms;
+    (groups.coordination.raft.lastContactAt(id) ?? Number.NEGATIVE_INFINITY) > now - options.raft.election_ms;
   return {
     node: options.id,
     cluster: clusterName(network.members.identity.cluster),
@@ -142,7 +142,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
   };
 }
 
-function linkFailureField({ peers }: Network, id: string): Pick<MemberState, 'unreachable'> {
+function linkFailureField({ peers }: NodeNetwork, id: string): Pick<MemberState, 'unreachable'> {
   const linkFailure = peers.failureOf(id);
   return linkFailure === undefined ? {} : { unreachable: linkFailure };
 }
@@ -163,7 +163,7 @@ function roundToTenth(ms: number): number {
 
 /** Returns the most recently active queues of the shards that this node leads, largest first. */
 function busiestQueues(ledMachines: readonly GroupMachine[], allSessions: SessionService): QueueState[] {
-  const views = ledMachines.flatMap((machine) => machine.service(QueueService)?.recentQueues() ?? []);
+  const views = ledMachines.flatMap((machine) => machine.service(ShardQueueService)?.recentQueues() ?? []);
   const messageCount = ({ ready, delayed, taken, dead }: (typeof views)[number]) => ready + delayed + taken + dead;
   return views
     .sort((a, b) => messageCount(b) - messageCount(a) || (a.name < b.name ? -1 : 1))
@@ -190,12 +190,17 @@ function recentLocks(groups: Groups): LockState[] {
 }
 
 /** Returns one page of the sessions whose ID is greater than `after`, in ID order. */
-export function listSessions(groups: Groups, node: string, after = 0, addresses?: SessionAddresses): SessionRow[] {
-  const rows: SessionRow[] = [];
+export function listSessions(
+  groups: Groups,
+  node: string,
+  after = 0,
+  addresses?: SessionAddresses,
+): SessionListingRow[] {
+  const rows: SessionListingRow[] = [];
   const now = groups.coordination.time;
   for (const { id, client, ttl_ms, openedAt } of groups.sessions.all(after + 1)) {
     if (rows.length === SESSION_SERVICE.limits.session_rows_max.value) break;
-    const silence = groups.sessionWatch.idleTimeOf(id);
+    const silence = groups.sessionExpirer.idleTimeOf(id);
     const age = Math.max(0, now - openedAt);
     const listening = groups.locks.isListening(id) ? 1 : 0;
     const inflight = [...groups.replicas()].reduce((sum, { machine }) => sum + machine.pendingCount(id), -listening);

@@ -16,7 +16,7 @@ export interface SelectedQueue {
   readonly shard: MessageStore;
 }
 
-interface Candidate extends SelectedQueue {
+interface QueueCandidate extends SelectedQueue {
   readonly size: number;
 }
 
@@ -51,9 +51,9 @@ export class QueueSelection {
     return { queues: [...this.#selected.values()].sort((a, b) => compareStrings(a.name, b.name)), omitted };
   }
 
-  #findLargest(shards: ReadonlySet<MessageStore>, count: number): Candidate[] {
-    let best: Candidate[] = [];
-    let cutoff: Candidate | undefined;
+  #findLargest(shards: ReadonlySet<MessageStore>, count: number): QueueCandidate[] {
+    let best: QueueCandidate[] = [];
+    let cutoff: QueueCandidate | undefined;
     for (const shard of shards)
       for (const queue of shard.nonEmptyQueues()) {
         if (cutoff !== undefined && compareCandidates(queue, cutoff) > 0) continue;

@@ -6,7 +6,7 @@ import type { WireMessage } from '../../protocol/wire/messages.js';
 export const PUSH_INTERVAL_MS_MIN = 100;
 
 /** The connection of a status subscriber. */
-export interface StatusSink {
+export interface StatusConnection {
   send(message: WireMessage): unknown;
 }
 
@@ -17,7 +17,7 @@ interface Subscriber {
   /** True if the node's state may have changed since it was last compared for this subscriber. */
   isStale: boolean;
   /** The JSON that was last sent for each top-level key and each Raft group, for detecting changes. */
-  readonly sent: Map<string, string>;
+  readonly sentJsonByKey: Map<string, string>;
 }
 
 /** Keys whose values change with time alone. They are sent with a changed Raft group, but never trigger a push. */
@@ -29,7 +29,7 @@ const NOT_SENT = '?';
 export class StatusFeed {
   readonly #getState: () => NodeState;
   readonly #onError: (error: unknown) => void;
-  readonly #subscribers = new Map<StatusSink, Subscriber>();
+  readonly #subscribers = new Map<StatusConnection, Subscriber>();
   /** True if the node's state may have changed and the subscribers have not been marked as stale yet. */
   #hasChanged = false;
 
@@ -40,7 +40,7 @@ export class StatusFeed {
   }
 
   /** Starts or changes a subscription, or ends it if `interval_ms` is 0. The first push contains the full state. */
-  subscribe(sink: StatusSink, interval_ms: number): void {
+  subscribe(sink: StatusConnection, interval_ms: number): void {
     if (interval_ms === 0) this.#subscribers.delete(sink);
     else
       this.#subscribers.set(sink, {
@@ -48,16 +48,16 @@ export class StatusFeed {
         sequence: 0,
         sentAt: Number.NEGATIVE_INFINITY,
         isStale: true,
-        sent: new Map(),
+        sentJsonByKey: new Map(),
       });
   }
 
-  unsubscribe(sink: StatusSink): void {
+  unsubscribe(sink: StatusConnection): void {
     this.#subscribers.delete(sink);
   }
 
   /** Ends a subscription that is no longer permitted. The final push contains only the reason. */
-  revoke(sink: StatusSink, reason: string): void {
+  revoke(sink: StatusConnection, reason: string): void {
     const subscriber = this.#subscribers.get(sink);
     if (subscriber === undefined) return;
     this.#subscribers.delete(sink);
@@ -77,14 +77,14 @@ export class StatusFeed {
       subscriber.isStale = false;
       try {
         fields ??= splitIntoFields(this.#getState());
-        const delta = computeDelta(fields, subscriber.sent);
+        const delta = computeDelta(fields, subscriber.sentJsonByKey);
         if (Object.keys(delta).length === 0) continue;
         const sequence = subscriber.sequence + 1;
         sink.send({ kind: 'status', sequence, whole: sequence === 1, state: delta });
         subscriber.sequence = sequence;
       } catch (error) {
         // The next push must repeat what this one failed to deliver. Keep the keys, to detect removed Raft groups.
-        for (const key of subscriber.sent.keys()) subscriber.sent.set(key, NOT_SENT);
+        for (const key of subscriber.sentJsonByKey.keys()) subscriber.sentJsonByKey.set(key, NOT_SENT);
         this.#onError(error);
       }
       subscriber.sentAt = now;

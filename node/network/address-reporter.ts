@@ -4,7 +4,7 @@ import { encode } from '../../protocol/encoding/codec.js';
 import { parseAddress } from '../../protocol/platform/address.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
-import type { Network, NetworkOptions } from './network.js';
+import type { NetworkOptions, NodeNetwork } from './network.js';
 
 const MEMBER_MOVE = OPERATIONS['member.move'];
 const CHECK_INTERVAL_MS = 1000;
@@ -18,14 +18,14 @@ interface NodeSession {
 
 export class AddressReporter {
   readonly #settings: AddressSettings;
-  readonly #network: Network;
+  readonly #network: NodeNetwork;
   readonly #groups: { readonly clusterMap: ClusterMap };
   readonly #session: NodeSession;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
 
   constructor(
     settings: AddressSettings,
-    network: Network,
+    network: NodeNetwork,
     groups: { readonly clusterMap: ClusterMap },
     session: NodeSession,
   ) {

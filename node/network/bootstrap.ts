@@ -99,7 +99,7 @@ export class Bootstrap {
 
   /** Must be called once, before any other method. A node without peers is bootstrapped immediately. */
   start(): AdmissionResult {
-    return this.#advance(this.#identity);
+    return this.#advancePhase(this.#identity);
   }
 
   /**
@@ -144,14 +144,14 @@ export class Bootstrap {
     const known = ownValue(own.members, peer.id) ?? '';
     if (isComplete(own) && known !== peer.incarnation)
       return rejectPeer('UNKNOWN_MEMBER', lostDataMessage(peer.id, known, peer.incarnation));
-    if (!isComplete(peer)) return this.#advance(withPeer(own, peer));
+    if (!isComplete(peer)) return this.#advancePhase(withPeer(own, peer));
     if (isComplete(own) && own.cluster !== peer.cluster) return rejectWrongCluster(own, peer);
     if (peer.recorded === '')
       return rejectPeer('UNKNOWN_MEMBER', `${peer.id} belongs to a cluster that does not include ${own.node}`);
     if (peer.recorded !== own.incarnation)
       return { action: 'stop', error: unknownMemberError(lostDataMessage(own.node, peer.recorded, own.incarnation)) };
     this.#peerStatus.set(peer.id, { cluster: peer.cluster, bootstrapped: peer.bootstrapped });
-    return this.#advance(withPeer(own, peer));
+    return this.#advancePhase(withPeer(own, peer));
   }
 
   /** The peers that this node accepts: the other initial members until it has met them all, then the known members. */
@@ -160,7 +160,7 @@ export class Bootstrap {
     return isComplete({ cluster }) ? Object.keys(members) : this.#initialMembers.filter((id) => id !== node);
   }
 
-  #advance(next: Identity): AdmissionResult {
+  #advancePhase(next: Identity): AdmissionResult {
     let identity = next;
     if (!isComplete(identity) && this.#expectedPeers.every((id) => ownValue(identity.members, id) !== undefined))
       identity = this.#completeIdentity(identity);

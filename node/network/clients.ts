@@ -36,13 +36,13 @@ export class ClientConnection implements Client {
   readonly #share: UserShare | undefined;
   /** The number of requests that the fair scheduler has started for this connection. */
   #runningCount = 0;
-  readonly #runningBytes = new Map<number, number>();
+  readonly #runningBytesByRequest = new Map<number, number>();
   #isClosed = false;
   #inFlight = 0;
   readonly #largeRequestBytes = new Map<number, number>();
   #isAtRequestLimit = false;
   #isOverBudget = false;
-  readonly #wake = () => this.#checkBudgets();
+  readonly #onBudgetAvailable = () => this.#checkBudgets();
   #largeResponseCount = 0;
   readonly #largeResponseQueue: ((done: () => void) => void)[] = [];
   /** Request traces by correlation number. Allocated lazily, because few connections trace requests. */
@@ -111,12 +111,13 @@ export class ClientConnection implements Client {
 
   #markRunning(correlation: number, bytes: number): void {
     this.#runningCount++;
-    if (bytes > 0) this.#runningBytes.set(correlation, (this.#runningBytes.get(correlation) ?? 0) + bytes);
+    if (bytes > 0)
+      this.#runningBytesByRequest.set(correlation, (this.#runningBytesByRequest.get(correlation) ?? 0) + bytes);
   }
 
   #releaseShare(correlation: number): void {
-    const bytes = this.#runningBytes.get(correlation) ?? 0;
-    if (bytes > 0) this.#runningBytes.delete(correlation);
+    const bytes = this.#runningBytesByRequest.get(correlation) ?? 0;
+    if (bytes > 0) this.#runningBytesByRequest.delete(correlation);
     this.#runningCount--;
     this.#share?.release(1, bytes);
   }
@@ -135,7 +136,7 @@ export class ClientConnection implements Client {
   }
 
   #checkBudgets(): void {
-    this.#isOverBudget = this.#budgets.some((budget) => !budget.hasCapacity(this.#wake));
+    this.#isOverBudget = this.#budgets.some((budget) => !budget.hasCapacity(this.#onBudgetAvailable));
     this.#updateReading();
   }
 
@@ -148,7 +149,7 @@ export class ClientConnection implements Client {
   close(): void {
     for (const correlation of [...this.#largeRequestBytes.keys()]) this.#releaseBudgets(correlation);
     this.#isClosed = true;
-    const bytes = [...this.#runningBytes.values()].reduce((sum, size) => sum + size, 0);
+    const bytes = [...this.#runningBytesByRequest.values()].reduce((sum, size) => sum + size, 0);
     this.#share?.release(this.#runningCount, bytes);
   }
 
@@ -272,7 +273,7 @@ export class ClientRegistry {
   openedCount = 0;
   readonly #clients = new Set<ClientConnection>();
   readonly budget = new ByteBudget(LIMITS.node_request_bytes_max);
-  readonly #users = new Map<string, UserUsage>();
+  readonly #usageByUser = new Map<string, UserUsage>();
   readonly #fairScheduler: FairScheduler;
   /** Number of connections from caches, or from nodes that transfer file chunks. */
   #internalCount = 0;
@@ -305,27 +306,27 @@ export class ClientRegistry {
     if (!this.#clients.delete(client)) return;
     client.close();
     if (isInternalClient(client.name)) this.#internalCount--;
-    const user = client.user === undefined ? undefined : this.#users.get(client.user);
-    if (user !== undefined && --user.connections === 0) this.#users.delete(client.user ?? '');
+    const user = client.user === undefined ? undefined : this.#usageByUser.get(client.user);
+    if (user !== undefined && --user.connections === 0) this.#usageByUser.delete(client.user ?? '');
   }
 
   connectionCountOf(user: string): number {
-    return this.#users.get(user)?.connections ?? 0;
+    return this.#usageByUser.get(user)?.connections ?? 0;
   }
 
   #getOrCreateUsage(name: string): UserUsage {
-    const user = this.#users.get(name) ?? {
+    const user = this.#usageByUser.get(name) ?? {
       connections: 0,
       budget: new ByteBudget(LIMITS.user_request_bytes_max),
       share: new UserShare(this.#fairScheduler),
     };
-    this.#users.set(name, user);
+    this.#usageByUser.set(name, user);
     return user;
   }
 
   /** The highest connection count and the highest in-flight request bytes of any user. */
   get highestUserUsage(): { readonly connections: number; readonly bytes: number } {
-    const users = [...this.#users.values()];
+    const users = [...this.#usageByUser.values()];
     return {
       connections: Math.max(0, ...users.map(({ connections }) => connections)),
       bytes: Math.max(0, ...users.map(({ budget }) => budget.used)),

@@ -20,7 +20,7 @@ const IN_FLIGHT_BYTES_MAX = 32 << 10;
 /** Each user is guaranteed `IN_FLIGHT_MAX` requests or `IN_FLIGHT_BYTES_MAX` bytes per interval of this length. */
 const RATE_INTERVAL_MS = 10;
 /** Large requests postpone a user's next guaranteed start by at most this time. */
-const DEBT_MS_MAX = 50;
+const RATE_DEBT_MS_MAX = 50;
 
 interface QueuedRequest {
   readonly bytes: number;
@@ -66,8 +66,8 @@ export class FairScheduler {
 /** Limits and queues the requests of one user. */
 export class UserShare {
   readonly #fairScheduler: FairScheduler;
-  #requests = 0;
-  #bytes = 0;
+  #inFlightCount = 0;
+  #inFlightBytes = 0;
   readonly #queue: QueuedRequest[] = [];
   #isDraining = false;
   /** The monotonic time after which the guaranteed rate allows another request. Every started request advances it. */
@@ -92,9 +92,9 @@ export class UserShare {
 
   release(requests: number, bytes: number): void {
     if (requests === 0) return;
-    this.#requests -= requests;
-    this.#bytes -= bytes;
-    if (this.#requests === 0) this.#fairScheduler.markIdle(this);
+    this.#inFlightCount -= requests;
+    this.#inFlightBytes -= bytes;
+    if (this.#inFlightCount === 0) this.#fairScheduler.markIdle(this);
     if (this.#queue.length > 0 && !this.#isDraining) this.#drainQueue();
   }
 
@@ -120,16 +120,19 @@ export class UserShare {
   }
 
   #charge(bytes: number): void {
-    if (this.#requests === 0) this.#fairScheduler.markBusy(this);
-    this.#requests++;
-    this.#bytes += bytes;
+    if (this.#inFlightCount === 0) this.#fairScheduler.markBusy(this);
+    this.#inFlightCount++;
+    this.#inFlightBytes += bytes;
     const now = this.#fairScheduler.scheduler.now();
     const cost_ms = RATE_INTERVAL_MS * Math.max(1 / IN_FLIGHT_MAX, bytes / IN_FLIGHT_BYTES_MAX);
-    this.#guaranteedAt = Math.min(Math.max(this.#guaranteedAt, now - RATE_INTERVAL_MS) + cost_ms, now + DEBT_MS_MAX);
+    this.#guaranteedAt = Math.min(
+      Math.max(this.#guaranteedAt, now - RATE_INTERVAL_MS) + cost_ms,
+      now + RATE_DEBT_MS_MAX,
+    );
   }
 
   #hasCapacity(): boolean {
-    if (this.#requests < IN_FLIGHT_MAX && this.#bytes < IN_FLIGHT_BYTES_MAX) return true;
+    if (this.#inFlightCount < IN_FLIGHT_MAX && this.#inFlightBytes < IN_FLIGHT_BYTES_MAX) return true;
     return this.#guaranteedAt < this.#fairScheduler.scheduler.now() || this.#fairScheduler.isOnlyActiveUser(this);
   }
 }

@@ -30,7 +30,7 @@ export class MemberFeatures {
   readonly #identity: () => Identity;
   readonly #election_ms: number;
   /** The features in each member's last `hello` or `welcome`. */
-  readonly #received = new Map<string, readonly string[]>();
+  readonly #featuresByPeer = new Map<string, readonly string[]>();
   readonly #announcedVersions = new Map<string, number>();
   /** Entry versions that peers have relayed, for members to which this node may never have connected. */
   #relayedVersions: ReadonlyMap<string, number> = new Map();
@@ -58,19 +58,19 @@ export class MemberFeatures {
   }
 
   record(peer: string, features: readonly string[]): void {
-    this.#received.set(peer, features);
+    this.#featuresByPeer.set(peer, features);
     // The first release does not send the `entries` feature.
     this.#announcedVersions.set(peer, Number(featureValue(features, 'entries')) || 1);
-    this.#relayedVersions = new Map([...this.#received.values()].flatMap(parseRelayedVersions));
+    this.#relayedVersions = new Map([...this.#featuresByPeer.values()].flatMap(parseRelayedVersions));
   }
 
   has(peer: string): boolean {
-    return this.#received.has(peer);
+    return this.#featuresByPeer.has(peer);
   }
 
   /** Returns '' if the member has not sent the feature. */
   get(peer: string, name: Feature): string {
-    return featureValue(this.#received.get(peer) ?? [], name);
+    return featureValue(this.#featuresByPeer.get(peer) ?? [], name);
   }
 
   /** Returns a member's election timeout in ms, or Infinity if it is unknown. */

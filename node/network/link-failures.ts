@@ -14,8 +14,8 @@ export interface LinkFailureHandlers {
 export class LinkFailures {
   readonly #scheduler: Scheduler;
   readonly #handlers: LinkFailureHandlers;
-  readonly #current = new Map<string, LinkFailure>();
-  readonly #logged = new Map<string, { readonly failure: LinkFailure | null; readonly at: number }>();
+  readonly #failureByPeer = new Map<string, LinkFailure>();
+  readonly #lastLoggedByPeer = new Map<string, { readonly failure: LinkFailure | null; readonly at: number }>();
 
   constructor(scheduler: Scheduler, handlers: LinkFailureHandlers) {
     this.#scheduler = scheduler;
@@ -23,28 +23,28 @@ export class LinkFailures {
   }
 
   failureOf(peer: string): LinkFailure | undefined {
-    return this.#current.get(peer);
+    return this.#failureByPeer.get(peer);
   }
 
   record(peer: string, failure: LinkFailure): void {
-    const previous = this.#current.get(peer);
+    const previous = this.#failureByPeer.get(peer);
     if (!isSameFailure(previous, failure) || previous?.message !== failure.message) {
-      this.#current.set(peer, failure);
+      this.#failureByPeer.set(peer, failure);
       this.#handlers.onLinkFailureChanged();
     }
     const now = this.#scheduler.now();
-    const logged = this.#logged.get(peer);
+    const logged = this.#lastLoggedByPeer.get(peer);
     if (logged !== undefined && (isSameFailure(logged.failure, failure) || now - logged.at < LOG_INTERVAL_MS_MIN))
       return;
-    this.#logged.set(peer, { failure, at: now });
+    this.#lastLoggedByPeer.set(peer, { failure, at: now });
     this.#handlers.onUnreachable(peer, failure);
   }
 
   /** Call when the member has connected or has left the cluster. */
   clear(peer: string): void {
-    this.#current.delete(peer);
-    const logged = this.#logged.get(peer);
-    if (logged !== undefined) this.#logged.set(peer, { failure: null, at: logged.at });
+    this.#failureByPeer.delete(peer);
+    const logged = this.#lastLoggedByPeer.get(peer);
+    if (logged !== undefined) this.#lastLoggedByPeer.set(peer, { failure: null, at: logged.at });
   }
 }
 

@@ -29,7 +29,7 @@ export class LinkWatchdog {
   /** Monitors a connection until it closes, and pings it whenever it is idle. */
   watch(connection: Connection, idle_ms_max: number, onTimeout: (idle_ms: number) => void): void {
     this.#links.set(connection, { idle_ms_max, onTimeout, receivedBytes: -1, idle_ms: 0 });
-    this.#schedule();
+    this.#scheduleCheck();
   }
 
   stop(): void {
@@ -37,14 +37,14 @@ export class LinkWatchdog {
     this.#links.clear();
   }
 
-  #schedule(): void {
+  #scheduleCheck(): void {
     if (this.#timer !== null || this.#links.size === 0) return;
     this.#timer = startDeadline(this.#scheduler, CHECK_INTERVAL_MS, () => {
       this.#timer = null;
       for (const [connection, link] of this.#links)
         if (connection.isOpen) checkIdle(connection, link);
         else this.#links.delete(connection);
-      this.#schedule();
+      this.#scheduleCheck();
     });
   }
 }

@@ -20,7 +20,7 @@ const STARTUP_WAIT_MS = 3000;
 const JUMP_THRESHOLD_MS = 1000;
 
 /** Clocks this close count as equal. The wrong one can use up half of the permitted 1 s error, sampling the rest. */
-const TOLERANCE_MS = 500;
+const CLOCK_TOLERANCE_MS = 500;
 
 /** Clock errors are reported in whole minutes, because the report would otherwise change constantly. */
 const MINUTE_MS = 60_000;
@@ -46,7 +46,7 @@ export class MemberClocks {
   readonly #self: string;
   readonly #host: MemberClocksHost;
   /** Each member's wall-clock time minus this node's monotonic time, in ms. */
-  readonly #offsets = new Map<string, number>();
+  readonly #offsetByMember = new Map<string, number>();
   /** When to sample each clock next: the local clock, and those of connected members that support `clock_ask`. */
   readonly #nextSampleAt = new Map<string, number>();
   #earliestSampleAt = Number.NEGATIVE_INFINITY;
@@ -90,7 +90,7 @@ export class MemberClocks {
     const now = this.#host.now();
     if ((offset === undefined || spread > 0) && now < this.#startupWaitUntil) {
       const voters = [...configuration.voters, ...configuration.outgoing];
-      if (!voters.every((id) => this.#offsets.has(id))) return undefined;
+      if (!voters.every((id) => this.#offsetByMember.has(id))) return undefined;
     }
     return offset === undefined ? 0 : Math.max(0, Math.floor(now + offset));
   }
@@ -105,10 +105,10 @@ export class MemberClocks {
 
   /** Returns the members whose clocks appear wrong to this node, or null if there are none. */
   findWrongClocks(members: readonly string[]): WrongClocks | null {
-    const agreed = quorumTime({ voters: members, outgoing: [], learners: [] }, (id) => this.#offsets.get(id));
-    const reference = agreed ?? this.#offsets.get(this.#self) ?? 0;
+    const agreed = quorumTime({ voters: members, outgoing: [], learners: [] }, (id) => this.#offsetByMember.get(id));
+    const reference = agreed ?? this.#offsetByMember.get(this.#self) ?? 0;
     const deviations = members.flatMap((id): [string, number][] => {
-      const minutes = Math.trunc(((this.#offsets.get(id) ?? reference) - reference) / MINUTE_MS);
+      const minutes = Math.trunc(((this.#offsetByMember.get(id) ?? reference) - reference) / MINUTE_MS);
       return minutes === 0 ? [] : [[id, minutes * MINUTE_MS]];
     });
     return deviations.length === 0 ? null : { agreed: agreed !== undefined, ahead_ms: Object.fromEntries(deviations) };
@@ -117,11 +117,11 @@ export class MemberClocks {
   #agreement(configuration: Configuration): ClockAgreement {
     let agreement = this.#agreements.get(configuration);
     if (agreement === undefined) {
-      const earliest = quorumTime(configuration, (id) => this.#offsets.get(id));
+      const earliest = quorumTime(configuration, (id) => this.#offsetByMember.get(id));
       // Applied to negated offsets, `quorumTime` yields the earliest time that a majority has not passed.
-      const latest = negate(quorumTime(configuration, (id) => negate(this.#offsets.get(id))));
+      const latest = negate(quorumTime(configuration, (id) => negate(this.#offsetByMember.get(id))));
       const spread = earliest === undefined || latest === undefined ? 0 : Math.ceil(latest - earliest);
-      agreement = { offset: earliest, spread: spread > TOLERANCE_MS ? spread : 0 };
+      agreement = { offset: earliest, spread: spread > CLOCK_TOLERANCE_MS ? spread : 0 };
       this.#agreements.set(configuration, agreement);
     }
     return agreement;
@@ -143,10 +143,10 @@ export class MemberClocks {
   }
 
   #recordSample(member: string, wall: number, now: number): void {
-    const previous = this.#offsets.get(member);
+    const previous = this.#offsetByMember.get(member);
     const offset = wall - now;
     this.#scheduleSample(member, now + SAMPLE_INTERVAL_MS);
-    this.#offsets.set(member, offset);
+    this.#offsetByMember.set(member, offset);
     this.#agreements = new WeakMap();
     if (previous === undefined || Math.abs(offset - previous) > JUMP_THRESHOLD_MS) this.#host.onClockJump();
   }

@@ -31,7 +31,7 @@ export interface MembershipOptions {
   readonly identity: Identity;
   readonly raft: { readonly election_ms: number };
   /** Present only if the node allows fault injection. */
-  readonly faults?: { readonly peerHandlers: LinkFaultInjector };
+  readonly faults?: { readonly links: LinkFaultInjector };
 }
 
 export interface MembershipHandlers extends LinkFailureHandlers {
@@ -61,9 +61,9 @@ export class Membership {
   readonly #address: () => string;
   readonly #handlers: MembershipHandlers;
   /** The last reason for which each member rejected this node or was rejected by it. */
-  readonly #lastRejections = new Map<string, string>();
+  readonly #lastRejectionByPeer = new Map<string, string>();
   /** The number of messages received from each member, excluding pings and pongs. */
-  readonly #messageCounts = new Map<string, number>();
+  readonly #messageCountByPeer = new Map<string, number>();
   readonly #bootstrap: Bootstrap;
   readonly #faultInjector: LinkFaultInjector | null;
   #hasReportedBootstrap = false;
@@ -74,13 +74,13 @@ export class Membership {
     this.#address = address;
     this.#handlers = handlers;
     this.#bootstrap = new Bootstrap(options.identity, options.initialMembers, options.shards);
-    this.#faultInjector = options.faults?.peerHandlers ?? null;
+    this.#faultInjector = options.faults?.links ?? null;
     this.features = new MemberFeatures(() => this.identity, options.raft.election_ms);
     const peerHandlers: PeerLinkHandlers = {
       createHello: (peer) => this.#createHello(peer),
       acceptWelcome: (peer, welcome, connection) => this.#acceptWelcome(peer, welcome, connection),
       onLinkUp: (peer) => {
-        this.#lastRejections.delete(peer);
+        this.#lastRejectionByPeer.delete(peer);
         // The state that was sent in `hello` or `welcome` may be stale by now.
         this.#sendIntroduction(peer);
         this.gossip.onLinkUp(peer, this.identity.bootstrapped);
@@ -170,12 +170,12 @@ export class Membership {
 
   /** Returns the number of messages received from a member, excluding pings and pongs. */
   messageCountFrom(peer: string): number {
-    return this.#messageCounts.get(peer) ?? 0;
+    return this.#messageCountByPeer.get(peer) ?? 0;
   }
 
   receive(peer: string, message: WireMessage): void {
     if (message.kind === 'pong') return;
-    this.#messageCounts.set(peer, this.messageCountFrom(peer) + 1);
+    this.#messageCountByPeer.set(peer, this.messageCountFrom(peer) + 1);
     if (message.kind === 'introduction') {
       const error = this.#admitPeer({ ...message, id: peer });
       if (error !== null) this.peers.disconnect(peer, error);
@@ -337,8 +337,8 @@ export class Membership {
 
   // Report only a changed reason, because the next attempt follows soon and usually fails in the same way.
   #reportRejection(peer: string, error: ConcordError): void {
-    if (this.#lastRejections.get(peer) === error.message) return;
-    this.#lastRejections.set(peer, error.message);
+    if (this.#lastRejectionByPeer.get(peer) === error.message) return;
+    this.#lastRejectionByPeer.set(peer, error.message);
     this.#handlers.onRejection(peer, error);
   }
 

@@ -26,7 +26,7 @@ const FEATURE_APPENDS = 'appends:1';
 /** Advertises to clients that every member supports `queue.batch`. */
 const FEATURE_BATCHES = 'batches:1';
 /** Advertises to clients that this node sends pongs while a large frame arrives and while it has paused reading. */
-const FEATURE_RECEIPTS = 'receipts:1';
+const FEATURE_PONGS = 'receipts:1';
 /** The lowest connection limit, however few file descriptors there are: enough for all members and some clients. */
 const CONNECTIONS_MIN = LIMITS.members_max + 16;
 
@@ -62,7 +62,7 @@ export interface NetworkHandlers extends MembershipHandlers {
   authenticate(secret: Buffer, done: (result: Login | ConcordError) => void): void;
 }
 
-export class Network {
+export class NodeNetwork {
   readonly clients: ClientRegistry;
   readonly members: Membership;
   readonly peers: PeerLinks;
@@ -280,7 +280,7 @@ export class Network {
 
   #clientFeatures(): string[] {
     const outdated = this.members.features.findOutdated(OPERATIONS['queue.batch'].since);
-    return outdated === '' ? [FEATURE_APPENDS, FEATURE_BATCHES, FEATURE_RECEIPTS] : [FEATURE_APPENDS, FEATURE_RECEIPTS];
+    return outdated === '' ? [FEATURE_APPENDS, FEATURE_BATCHES, FEATURE_PONGS] : [FEATURE_APPENDS, FEATURE_PONGS];
   }
 
   #proxyToMember(hello: MessageOf<'hello'>, connection: Connection, login: Login | null): ConcordError | null {

@@ -4,9 +4,9 @@
  */
 export class PeerAddresses {
   /** The member's address from the `peers` setting. */
-  readonly #configured: string;
+  readonly #fromSettings: string;
   /** The member's address from the cluster map. */
-  #recorded: string;
+  #fromClusterMap: string;
   /** The address from the member's last `hello` or `welcome`, or from a later change of the cluster map. */
   #announced = '';
   /** The address at which another node reported finding the member. */
@@ -17,18 +17,18 @@ export class PeerAddresses {
 
   /** Pass '' for an unknown address. */
   constructor(configured: string, recorded: string) {
-    this.#configured = configured;
-    this.#recorded = recorded;
+    this.#fromSettings = configured;
+    this.#fromClusterMap = recorded;
   }
 
   /** The member's address as it is given to clients. */
   get advertised(): string {
-    return this.#announced || this.#configured || this.#recorded;
+    return this.#announced || this.#fromSettings || this.#fromClusterMap;
   }
 
   /** All distinct candidate addresses, the most likely first. */
   get all(): string[] {
-    const all = [this.#lastReached, this.#configured, this.#recorded, this.#announced, this.#hinted];
+    const all = [this.#lastReached, this.#fromSettings, this.#fromClusterMap, this.#announced, this.#hinted];
     return [...new Set(all)].filter((address) => address !== '');
   }
 
@@ -48,9 +48,9 @@ export class PeerAddresses {
 
   /** Sets the address from the cluster map. While the member is connected, its announced address takes precedence. */
   setRecorded(address: string, isConnected: boolean): void {
-    if (address === this.#recorded) return;
-    const isFirst = this.#recorded === '';
-    this.#recorded = address;
+    if (address === this.#fromClusterMap) return;
+    const isFirst = this.#fromClusterMap === '';
+    this.#fromClusterMap = address;
     if (isFirst || isConnected) return;
     this.#announced = address;
     this.#lastReached = '';
@@ -58,7 +58,7 @@ export class PeerAddresses {
 
   /** Records the addresses of a new link. `dialled` is '' if the member opened the connection. */
   onConnected(announced: string, dialled: string): void {
-    const hasMoved = announced !== '' && announced !== (this.#announced || this.#recorded || announced);
+    const hasMoved = announced !== '' && announced !== (this.#announced || this.#fromClusterMap || announced);
     if (dialled !== '') this.#lastReached = dialled;
     else if (hasMoved) this.#lastReached = announced;
     this.#announced = announced || this.#announced;

@@ -12,7 +12,7 @@ const REPLICATION_POLL_MS = 1000;
 export class LastCopyGuard {
   readonly #files: () => FileService;
   /** For each leaving member, the last file version that is safe without it, valid while the same members remain. */
-  readonly #progress = new Map<string, { readonly staying: string; readonly upTo: number }>();
+  readonly #progressByMember = new Map<string, { readonly staying: string; readonly upTo: number }>();
 
   constructor(files: () => FileService) {
     this.#files = files;
@@ -23,7 +23,7 @@ export class LastCopyGuard {
     const files = this.#files();
     const quorum = files.quorumOf(staying);
     const key = [quorum.nodes, quorum.zones, ...staying].join();
-    const previous = this.#progress.get(leaving);
+    const previous = this.#progressByMember.get(leaving);
     let upTo = previous?.staying === key ? previous.upTo : 0;
     let budget = VERSIONS_PER_CHECK_MAX;
     let stay_ms = 0;
@@ -34,7 +34,7 @@ export class LastCopyGuard {
       if (stay_ms > 0) break;
       upTo = version.number;
     }
-    this.#progress.set(leaving, { staying: key, upTo });
+    this.#progressByMember.set(leaving, { staying: key, upTo });
     return stay_ms;
   }
 }

@@ -15,7 +15,7 @@ import {
 import { allMembers } from '../raft/quorum.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
-import type { Member } from '../services/cluster/members.js';
+import type { ClusterMember } from '../services/cluster/members.js';
 import type { Placement } from '../services/cluster/placements.js';
 import { planPlacements } from '../shards/plan.js';
 import { chooseVoters } from '../shards/voters.js';
@@ -130,17 +130,17 @@ export class PlacementController {
    * other member, so it waits for a leaving member that is down, whose removal in turn waits until others have taken
    * its replicas. Plans therefore exclude both until the leaving member is removed.
    */
-  #findBlockedMembers(members: readonly Member[]): ReadonlySet<string> {
+  #findBlockedMembers(members: readonly ClusterMember[]): ReadonlySet<string> {
     const isLost = members.some(({ id, state }) => state === 'leaving' && !this.#host.isConnected(id));
     const waiting = members.filter(({ id }) => isLost && this.#host.repairDuration(id) > REPAIR_STALL_MS);
     return new Set(waiting.map(({ id }) => id));
   }
 
   /** Returns the members that are unresponsive for `replace_ms`. An open link does not prove that one replicates. */
-  #findLostMembers(members: readonly Member[], now: number): ReadonlySet<string> {
+  #findLostMembers(members: readonly ClusterMember[], now: number): ReadonlySet<string> {
     const lost = new Set<string>();
     for (const { id } of members) {
-      const remaining_ms = (this.#coordination.raft.contactAt(id) ?? now) + this.#settings.replace_ms - now;
+      const remaining_ms = (this.#coordination.raft.lastContactAt(id) ?? now) + this.#settings.replace_ms - now;
       if (remaining_ms <= 0) lost.add(id);
       // Poll, because no event signals that a lost member is responding again.
       this.#recheckIn(remaining_ms <= 0 ? RECHECK_MS : remaining_ms);
@@ -151,8 +151,8 @@ export class PlacementController {
   /** Every member replicates the coordination group. A leaving member does so until it has no data left to move. */
   #configureCoordinationGroup(
     map: ClusterMap,
-    members: readonly Member[],
-    staying: readonly Member[],
+    members: readonly ClusterMember[],
+    staying: readonly ClusterMember[],
     lost: ReadonlySet<string>,
   ): void {
     const { raft } = this.#coordination;
@@ -172,7 +172,7 @@ export class PlacementController {
     raft.setTargetMembers({ voters, learners }, this.#host.now());
   }
 
-  #hasLastCopies(leaving: string, members: readonly Member[]): boolean {
+  #hasLastCopies(leaving: string, members: readonly ClusterMember[]): boolean {
     if (this.#isUnresponsive(leaving)) return false;
     const staying = members.filter(({ state }) => state === 'member').map(({ id }) => id);
     const stay_ms = this.#host.requiredStay(leaving, staying);
@@ -181,7 +181,7 @@ export class PlacementController {
   }
 
   #isUnresponsive(id: string): boolean {
-    const lastContactAt = this.#coordination.raft.contactAt(id) ?? Number.NEGATIVE_INFINITY;
+    const lastContactAt = this.#coordination.raft.lastContactAt(id) ?? Number.NEGATIVE_INFINITY;
     return !this.#host.isConnected(id) && this.#host.now() >= lastContactAt + UNRESPONSIVE_MS;
   }
 
@@ -194,7 +194,7 @@ export class PlacementController {
     return replicas.filter((id) => !awaited.includes(id) || !this.#isUnresponsive(id));
   }
 
-  #proposeMoves(map: ClusterMap, nodes: readonly Member[], copies: number): void {
+  #proposeMoves(map: ClusterMap, nodes: readonly ClusterMember[], copies: number): void {
     const placements = [...map.placements()].sort((a, b) => shardNumber(a.group) - shardNumber(b.group));
     const current = placements.map((placement) => ({
       replicas: this.#expectedReplicas(placement),
@@ -223,7 +223,7 @@ export class PlacementController {
     if (moves.length > 0) this.#propose(encodePlaceEntry(moves));
   }
 
-  #removeDrainedMembers(map: ClusterMap, members: readonly Member[]): void {
+  #removeDrainedMembers(map: ClusterMap, members: readonly ClusterMember[]): void {
     const { raft } = this.#coordination;
     const configuration = raft.configurationAt(raft.commit);
     // A voter that becomes a learner is briefly neither, so also check directly that the member has no data left.

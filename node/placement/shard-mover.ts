@@ -35,7 +35,7 @@ export interface ShardMoverHost {
 export class ShardMover {
   readonly #host: ShardMoverHost;
   /** For each shard, the term in which this node, as its leader, has refreshed the cluster map. */
-  readonly #refreshedInTerm = new Map<GroupId, number>();
+  readonly #mapRefreshTermByShard = new Map<GroupId, number>();
   #isRefreshing = false;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
   #nextTransferAt = Number.NEGATIVE_INFINITY;
@@ -63,7 +63,7 @@ export class ShardMover {
       if (!raft.isLeader || placement === undefined) continue;
       led.push({ replica, placement });
       if (placement.settled) continue;
-      if (this.#refreshedInTerm.get(raft.id) !== raft.term) {
+      if (this.#mapRefreshTermByShard.get(raft.id) !== raft.term) {
         needRefresh.push([raft.id, raft.term]);
         continue;
       }
@@ -93,7 +93,7 @@ export class ShardMover {
     this.#isRefreshing = true;
     this.#host.refreshMap((isFresh) => {
       this.#isRefreshing = false;
-      if (isFresh) for (const [group, term] of shards) this.#refreshedInTerm.set(group, term);
+      if (isFresh) for (const [group, term] of shards) this.#mapRefreshTermByShard.set(group, term);
       this.#nextCheckAt = isFresh
         ? Number.NEGATIVE_INFINITY
         : Math.min(this.#nextCheckAt, this.#host.now() + MOVE_POLL_MS);

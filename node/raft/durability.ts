@@ -18,7 +18,7 @@ export function isHardStateDurable(s: RaftState): boolean {
 }
 
 export function hasUnsavedChanges(s: RaftState): boolean {
-  return s.isHardStateDirty || s.unsavedStart !== null || s.unsaved.length > 0;
+  return s.isHardStateDirty || s.unsavedStart !== null || s.unsavedBatches.length > 0;
 }
 
 /** Returns the next disk write, or null if none is needed. Afterwards every entry is durable or being written. */
@@ -30,8 +30,8 @@ export function takeWrite(s: RaftState, now: number): LogWrite | null {
   s.isHardStateDirty = false;
   const start = s.unsavedStart;
   s.unsavedStart = null;
-  const batches = s.unsaved;
-  s.unsaved = [];
+  const batches = s.unsavedBatches;
+  s.unsavedBatches = [];
   s.pendingWrites.push({ sequence, term: s.term, last: s.log.last, startedAt: now });
   return { sequence, hardState, start, batches };
 }
@@ -42,7 +42,7 @@ export function takeWrite(s: RaftState, now: number): LogWrite | null {
  * entries are not in memory, this call only requests that they be loaded.
  */
 export function rewriteUnapplied(s: RaftState, bytes_max: number): void {
-  if (s.unsaved.length > 0 || s.pendingWrites.length > 0) return;
+  if (s.unsavedBatches.length > 0 || s.pendingWrites.length > 0) return;
   const { missing, batches } = s.log.batchesAfter(s.applied);
   if (batches.reduce((sum, { size }) => sum + size, 0) > bytes_max) return;
   for (const batch of missing)
@@ -50,7 +50,7 @@ export function rewriteUnapplied(s: RaftState, bytes_max: number): void {
       s.loadingBatches.add(batch);
       s.out.loads.push(batch);
     }
-  if (missing.length === 0) s.unsaved = batches;
+  if (missing.length === 0) s.unsavedBatches = batches;
 }
 
 /**

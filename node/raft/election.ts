@@ -38,7 +38,7 @@ export function campaign(s: RaftState): void {
   s.out.changed ||= s.role !== 'precandidate';
   s.role = 'precandidate';
   s.isTransferTarget = false;
-  startRound(s);
+  startVoteRound(s);
   // A replica's pre-vote for itself counts immediately. Its real vote counts only once it is durable.
   s.votes.set(s.self, true);
   advanceIfWon(s);
@@ -80,9 +80,9 @@ export function resendVoteRequest(s: RaftState, id: NodeId): void {
   if (isCampaigning(s) && !s.votes.has(id) && isVoter(configurationOf(s), id)) requestVote(s, id);
 }
 
-export function retryIfLost(s: RaftState): void {
+export function retryIfElectionLost(s: RaftState): void {
   if (!isCampaigning(s)) return;
-  if (tallyVotes(configurationOf(s), (id) => voteOf(s, id)) === 'lost') retrySoon(s);
+  if (tallyVotes(configurationOf(s), (id) => voteOf(s, id)) === 'lost') scheduleElectionRetry(s);
 }
 
 export function onVoteRequest(s: RaftState, from: NodeId, request: VoteRequest): void {
@@ -136,14 +136,14 @@ export function onVoteReply(s: RaftState, from: NodeId, reply: VoteReply): void 
     const wasCampaigning = isCampaigning(s);
     becomeFollower(s, reply.term, '', `${from} is in term ${reply.term}`);
     // The election round failed only because its term was outdated, so a round in the next term may succeed.
-    if (wasCampaigning) retrySoon(s);
+    if (wasCampaigning) scheduleElectionRetry(s);
     return;
   }
   // A granted pre-vote is not a vote, so only replies to the current kind of request count.
   if (s.role !== (reply.pre ? 'precandidate' : 'candidate')) return;
   if (!reply.granted) {
     if (!s.votes.has(from)) s.votes.set(from, false);
-    retryIfLost(s);
+    retryIfElectionLost(s);
   } else if (reply.term === campaignTerm(s)) {
     s.votes.set(from, true);
     advanceIfWon(s);
@@ -156,7 +156,7 @@ export function onVoteDurable(s: RaftState, write_ms: number): void {
   resetElectionTimer(s);
   if (s.role !== 'candidate') return;
   s.electionAt += SLOW_VOTER_FACTOR * write_ms;
-  startRound(s);
+  startVoteRound(s);
   s.votes.set(s.self, true);
   advanceIfWon(s);
 }
@@ -204,7 +204,7 @@ function becomeCandidate(s: RaftState): void {
   s.votes.clear();
 }
 
-function startRound(s: RaftState): void {
+function startVoteRound(s: RaftState): void {
   s.votes.clear();
   for (const id of otherMembers(s)) if (isVoter(configurationOf(s), id)) requestVote(s, id);
 }
@@ -241,7 +241,7 @@ function advanceIfWon(s: RaftState): void {
   }
 }
 
-function retrySoon(s: RaftState): void {
+function scheduleElectionRetry(s: RaftState): void {
   const backoff_ms_max = Math.min(s.settings.election_ms, ELECTION_BACKOFF_MS * 2 ** Math.min(s.electionAttempts, 10));
   s.electionAt = Math.min(s.electionAt, s.now + ELECTION_BACKOFF_MS / 2 + randomDelay(s, backoff_ms_max));
 }

@@ -8,20 +8,23 @@ import { invariant } from './types.js';
 export function appendBatch(s: RaftState, batch: EntryBatch): void {
   s.log.append(batch);
   s.appendTimes.record(s.log.last, s.now);
-  s.unsaved.push(batch);
+  s.unsavedBatches.push(batch);
   adoptLeaderTime(s, batch.term, batch.time);
   activateConfiguration(s, batch);
 }
 
 export function truncateLog(s: RaftState, index: number): void {
   invariant(index > s.commit, `entry ${index} is committed (${s.commit}) and must not be truncated`);
-  invariant(index > s.verified, `entry ${index} matches the leader's log (${s.verified}) and must not be truncated`);
+  invariant(
+    index > s.verifiedIndex,
+    `entry ${index} matches the leader's log (${s.verifiedIndex}) and must not be truncated`,
+  );
   s.log.truncate(index);
   s.appendTimes.truncate(index);
   s.durableTimes.truncate(index);
   // Later writes may overwrite the pending ones, which therefore no longer make entries from `index` on durable.
   for (const write of s.pendingWrites) write.last = Math.min(write.last, index - 1);
-  s.unsaved = s.unsaved.filter((batch) => batch.first < index);
+  s.unsavedBatches = s.unsavedBatches.filter((batch) => batch.first < index);
   if (activeConfiguration(s).index < index) return;
   while (activeConfiguration(s).index >= index) s.configurations.pop();
   onConfigurationChanged(s);

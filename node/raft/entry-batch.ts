@@ -37,7 +37,7 @@ export const ENTRIES_VERSION = 4;
 
 // Offsets of the header fields, relative to the end of the group name.
 const TERM_OFFSET = 0;
-const FIRST_OFFSET = 6;
+const FIRST_INDEX_OFFSET = 6;
 const TIME_OFFSET = 12;
 const VERSION_OFFSET = 18;
 const COUNT_OFFSET = 20;
@@ -69,7 +69,7 @@ export function encodeEntryBatch(
   bytes[1] = group.length;
   bytes.write(group, 2, 'latin1');
   bytes.writeUIntBE(term, fieldsAt + TERM_OFFSET, 6);
-  bytes.writeUIntBE(first, fieldsAt + FIRST_OFFSET, 6);
+  bytes.writeUIntBE(first, fieldsAt + FIRST_INDEX_OFFSET, 6);
   bytes.writeUIntBE(time, fieldsAt + TIME_OFFSET, 6);
   bytes.writeUInt16BE(batchVersion, fieldsAt + VERSION_OFFSET);
   bytes.writeUInt32BE(count, fieldsAt + COUNT_OFFSET);
@@ -92,7 +92,7 @@ export function decodeEntryBatch(bytes: Buffer): EntryBatch {
   if (bytes.length < offset) throw new EntryBatchError('the entry batch is shorter than its header');
   const group = bytes.toString('latin1', 2, fieldsAt);
   const term = bytes.readUIntBE(fieldsAt + TERM_OFFSET, 6);
-  const first = bytes.readUIntBE(fieldsAt + FIRST_OFFSET, 6);
+  const first = bytes.readUIntBE(fieldsAt + FIRST_INDEX_OFFSET, 6);
   const time = bytes.readUIntBE(fieldsAt + TIME_OFFSET, 6);
   const version = bytes.readUInt16BE(fieldsAt + VERSION_OFFSET);
   const count = bytes.readUInt32BE(fieldsAt + COUNT_OFFSET);
@@ -129,7 +129,7 @@ export function forEachEntry(
   visit: (index: number, entry: Buffer, time: number, version: number) => void,
 ): void {
   const fieldsAt = fixedFieldsOffset(bytes);
-  const first = bytes.readUIntBE(fieldsAt + FIRST_OFFSET, 6);
+  const first = bytes.readUIntBE(fieldsAt + FIRST_INDEX_OFFSET, 6);
   const time = bytes.readUIntBE(fieldsAt + TIME_OFFSET, 6);
   const version = bytes.readUInt16BE(fieldsAt + VERSION_OFFSET);
   const count = bytes.readUInt32BE(fieldsAt + COUNT_OFFSET);
@@ -164,7 +164,7 @@ export function sliceBatch(batch: EntryBatch, from: number, to: number): EntryBa
   for (let i = 0; i < count; i++) bodyBytes += bytes.readUInt32BE(lengthsAt + 4 * i);
   const sliced = allocateBatch(batch.group, fieldsAt + LENGTHS_OFFSET + 4 * count + bodyBytes);
   bytes.copy(sliced, 0, 0, fieldsAt + LENGTHS_OFFSET);
-  sliced.writeUIntBE(from, fieldsAt + FIRST_OFFSET, 6);
+  sliced.writeUIntBE(from, fieldsAt + FIRST_INDEX_OFFSET, 6);
   sliced.writeUInt32BE(count, fieldsAt + COUNT_OFFSET);
   bytes.copy(sliced, fieldsAt + LENGTHS_OFFSET, lengthsAt, lengthsAt + 4 * count);
   bytes.copy(sliced, fieldsAt + LENGTHS_OFFSET + 4 * count, bodyAt, bodyAt + bodyBytes);

@@ -21,7 +21,7 @@ import {
 import { onLinkDown, onLinkUp } from './links.js';
 import { advanceMembership, informRemovedNode, setTargetMembers } from './membership.js';
 import { allMembers, isQuorum, isVoter } from './quorum.js';
-import type { LogView } from './raft-log.js';
+import type { RaftLogView } from './raft-log.js';
 import { confirmReads, onReadIndex, onReadIndexReply, requestReadIndex } from './reads.js';
 import { checkRepairComplete, endRepair, enterRepairTerm } from './repair.js';
 import { appendAsLeader, commitQuorumIndex, onAppendReply, onBatchLoaded, replicateAll } from './replication.js';
@@ -263,7 +263,7 @@ export class RaftGroup {
   endRepair(): void {
     endRepair(this.#state);
     // If the leader has verified any entries, notify it that this replica can now be a voter or transfer target.
-    this.#state.ackOwed = this.#state.verified > 0;
+    this.#state.ackOwed = this.#state.verifiedIndex > 0;
     acknowledgeEntries(this.#state);
   }
 
@@ -333,7 +333,7 @@ export class RaftGroup {
   }
 
   /** On a leader, the send time of the last heartbeat that the member answered; undefined for a non-member. */
-  contactAt(id: NodeId): number | undefined {
+  lastContactAt(id: NodeId): number | undefined {
     return this.#state.progress.get(id)?.contactAt;
   }
 
@@ -444,14 +444,14 @@ export class RaftGroup {
   clusterTimeAt(now: number): number {
     return clusterTime(this.#stateAt(now));
   }
-  get log(): LogView {
+  get log(): RaftLogView {
     return this.#state.log;
   }
 
   // Entries that await a write stay in memory, even if an older record on disk has them too (`rewriteUnapplied`).
   #evict(evictUpTo: number, cache_bytes_max?: number): void {
-    const { log, unsaved } = this.#state;
-    log.evict(Math.min(evictUpTo, (unsaved[0]?.first ?? Number.POSITIVE_INFINITY) - 1), cache_bytes_max);
+    const { log, unsavedBatches } = this.#state;
+    log.evict(Math.min(evictUpTo, (unsavedBatches[0]?.first ?? Number.POSITIVE_INFINITY) - 1), cache_bytes_max);
   }
 
   #beginEvent(now: number): RaftState {

@@ -32,7 +32,7 @@ export function onHeartbeat(s: RaftState, from: NodeId, term: number, commit: nu
   s.knownCommit = Math.max(s.knownCommit, commit);
   if (s.repair !== null) {
     // The leader may rely on acknowledgements of lost entries, so commit only what was verified since the loss.
-    advanceCommit(s, Math.min(commit, s.verified));
+    advanceCommit(s, Math.min(commit, s.verifiedIndex));
     retryRepairTarget(s);
   } else {
     // A heartbeat's commit index never exceeds what this replica acknowledged, so a shorter log means data loss.

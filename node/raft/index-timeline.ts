@@ -10,28 +10,28 @@ const RETENTION_MS = 1000;
 
 export class IndexTimeline {
   /** Ring buffer, indexed by row number modulo its length. It is allocated on first use. */
-  #values = new Float64Array(0);
+  #indexes = new Float64Array(0);
   #times = new Float64Array(0);
   #firstRow = 0;
   #nextRow = 0;
 
   /** Records that the index has reached `value`. Does nothing if it had already reached that value. */
   record(value: number, now: number): void {
-    const size = this.#values.length;
-    if (this.#nextRow > this.#firstRow && value <= (this.#values[(this.#nextRow - 1) % size] ?? 0)) return;
+    const size = this.#indexes.length;
+    if (this.#nextRow > this.#firstRow && value <= (this.#indexes[(this.#nextRow - 1) % size] ?? 0)) return;
     if (this.#nextRow - this.#firstRow === size) {
       const isOldestRecent = size === 0 || now - (this.#times[this.#firstRow % size] ?? 0) < RETENTION_MS;
       if (isOldestRecent && size < ROWS_MAX) this.#grow();
       else this.#firstRow++;
     }
-    const slot = this.#nextRow++ % this.#values.length;
-    this.#values[slot] = value;
+    const slot = this.#nextRow++ % this.#indexes.length;
+    this.#indexes[slot] = value;
     this.#times[slot] = now;
   }
 
   /** Discards the rows at or above `value`, after the log was truncated there. */
   truncate(value: number): void {
-    while (this.#nextRow > this.#firstRow && (this.#values[(this.#nextRow - 1) % this.#values.length] ?? 0) >= value)
+    while (this.#nextRow > this.#firstRow && (this.#indexes[(this.#nextRow - 1) % this.#indexes.length] ?? 0) >= value)
       this.#nextRow--;
   }
 
@@ -41,7 +41,7 @@ export class IndexTimeline {
     let high = this.#nextRow;
     while (low < high) {
       const middle = (low + high) >> 1;
-      if ((this.#values[middle % this.#values.length] ?? 0) >= value) high = middle;
+      if ((this.#indexes[middle % this.#indexes.length] ?? 0) >= value) high = middle;
       else low = middle + 1;
     }
     // If the match is the oldest row, an overwritten row may have reached the value earlier.
@@ -50,14 +50,14 @@ export class IndexTimeline {
   }
 
   #grow(): void {
-    const size = this.#values.length;
+    const size = this.#indexes.length;
     const values = new Float64Array(Math.max(ROWS_MIN, 2 * size));
     const times = new Float64Array(values.length);
     for (let row = this.#firstRow; row < this.#nextRow; row++) {
-      values[row % values.length] = this.#values[row % size] ?? 0;
+      values[row % values.length] = this.#indexes[row % size] ?? 0;
       times[row % times.length] = this.#times[row % size] ?? 0;
     }
-    this.#values = values;
+    this.#indexes = values;
     this.#times = times;
   }
 }

@@ -4,7 +4,7 @@ import type { EntryBatch } from './entry-batch.js';
 import { IndexTimeline } from './index-timeline.js';
 import { isQuorum } from './quorum.js';
 import { INITIAL_LOG_START, RaftLog } from './raft-log.js';
-import { newRepair } from './repair.js';
+import { createRepairState } from './repair.js';
 import type { RaftCheckpoint } from './snapshots.js';
 import {
   becomeFollower,
@@ -96,7 +96,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     timeUpdatedAt: now,
     electionAt: 0,
     leaderContactAt: Number.NEGATIVE_INFINITY,
-    verified: 0,
+    verifiedIndex: 0,
     knownCommit: 0,
     ackOwed: false,
     forwardedReads: new Map(),
@@ -121,14 +121,14 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     // The log on disk may have conflicted with the checkpoint, so write a new start record before any entry.
     unsavedStart:
       checkpoint !== null && options.batches.length === 0 ? { index: checkpoint.index, term: checkpoint.term } : null,
-    unsaved: [],
+    unsavedBatches: [],
     writeSequence: 0,
     durableSequence: 0,
     pendingWrites: [],
     lastWrite_ms: 0,
     heldMessages: new Map(),
     loadingBatches: new Set(),
-    repair: repairing ? newRepair() : null,
+    repair: repairing ? createRepairState() : null,
     out: { messages: [], reads: [], loads: [], snapshots: [], repaired: false, changed: true, stepDownReason: '' },
   };
   becomeFollower(s, s.term, '', '');

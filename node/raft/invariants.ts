@@ -20,8 +20,8 @@ export function checkInvariants(s: RaftState): void {
   );
   invariant(s.durableTerm <= s.term, `the term on disk, ${s.durableTerm}, exceeds the current term ${s.term}`);
   invariant(
-    s.verified <= log.last,
-    `the log is recorded as matching the leader's up to entry ${s.verified}, but ends at entry ${log.last}`,
+    s.verifiedIndex <= log.last,
+    `the log is recorded as matching the leader's up to entry ${s.verifiedIndex}, but ends at entry ${log.last}`,
   );
   invariant(
     log.lastTerm <= s.term,

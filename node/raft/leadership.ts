@@ -26,7 +26,7 @@ const SLOW_DISK_FACTOR = 4;
  * A quorum check is postponed only if it is due within this fraction of an election timeout. That is early enough for
  * an idle group's next heartbeat round, and rare when reads cause many rounds.
  */
-const POSTPONE_FRACTION = 2 / 3;
+const CHECK_POSTPONE_FRACTION = 2 / 3;
 
 /** The new leader's no-op commits the entries of earlier terms, and reads wait for it (Raft paper 5.4.2, 8). */
 export function becomeLeader(s: RaftState): void {
@@ -115,7 +115,7 @@ export function checkLeadership(s: RaftState): void {
 /** After a heartbeat reply, postpones a quorum check that would pass, so that an idle leader need not wake for it. */
 export function postponeQuorumCheck(s: RaftState): void {
   const { election_ms } = s.settings;
-  if (s.pendingWrites.length > 0 || s.quorumCheckAt - s.now > election_ms * POSTPONE_FRACTION) return;
+  if (s.pendingWrites.length > 0 || s.quorumCheckAt - s.now > election_ms * CHECK_POSTPONE_FRACTION) return;
   s.quorumCheckAt = Math.max(s.quorumCheckAt, quorumContactAt(s) + election_ms);
 }
 

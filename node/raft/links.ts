@@ -1,5 +1,5 @@
 /** A replica's reaction to peer links opening and closing. A closed link is stronger evidence than a timeout. */
-import { expediteElection, resendVoteRequest, retryIfLost, scheduleFailover } from './election.js';
+import { expediteElection, resendVoteRequest, retryIfElectionLost, scheduleFailover } from './election.js';
 import { isQuorum } from './quorum.js';
 import { dropReadsOf } from './reads.js';
 import { sendProbe } from './replication.js';
@@ -34,7 +34,7 @@ export function onLinkDown(s: RaftState, peer: NodeId): void {
   // A transfer target that was sent TimeoutNow may already be campaigning, so keep waiting for it.
   if (s.transfer?.to === peer && !s.transfer.isTimeoutNowSent) s.transfer = null;
   dropReadsOf(s, peer);
-  retryIfLost(s);
+  retryIfElectionLost(s);
   if (peer === s.firstCandidate && s.term === 0) resetElectionTimer(s);
   if (s.leader !== peer) return;
   clearLeader(s);

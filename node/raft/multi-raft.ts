@@ -33,12 +33,12 @@ export class MultiRaft {
   readonly #settings: RaftSettings;
   readonly #groups = new Map<GroupId, RaftGroup>();
   /** The election timeout of each connected peer, in ms. */
-  readonly #peers = new Map<NodeId, number>();
+  readonly #electionTimeoutByPeer = new Map<NodeId, number>();
   #round = 0;
   #lastHeartbeatAt = Number.NEGATIVE_INFINITY;
   #nextHeartbeatAt = Number.POSITIVE_INFINITY;
   /** The Raft groups that this node leads, each with its commit index at the last check. */
-  readonly #ledGroups = new Map<RaftGroup, number>();
+  readonly #commitByLedGroup = new Map<RaftGroup, number>();
   readonly #sendingGroups = new Set<RaftGroup>();
   /** True if a commit index or a leadership has changed since the last heartbeat round. */
   #hasChanges = false;
@@ -91,12 +91,12 @@ export class MultiRaft {
 
   /** `election_ms` is the peer's election timeout, if the peer has announced it. */
   onConnected(peer: NodeId, now: number, election_ms = Number.POSITIVE_INFINITY): void {
-    this.#peers.set(peer, election_ms);
+    this.#electionTimeoutByPeer.set(peer, election_ms);
     for (const group of this.#groups.values()) group.onConnected(peer, now);
   }
 
   onDisconnected(peer: NodeId, now: number): void {
-    this.#peers.delete(peer);
+    this.#electionTimeoutByPeer.delete(peer);
     for (const group of this.#groups.values()) group.onDisconnected(peer, now);
   }
 
@@ -115,14 +115,14 @@ export class MultiRaft {
     const { heartbeat_ms, election_ms } = this.#settings;
     let isRoundNeeded = this.#nextHeartbeatAt === Number.POSITIVE_INFINITY;
     for (const group of dirtyGroups) {
-      const previousCommit = this.#ledGroups.get(group) ?? 0;
+      const previousCommit = this.#commitByLedGroup.get(group) ?? 0;
       const { isLeader, commit } = group;
       if (previousCommit !== (isLeader ? commit : 0)) this.#hasChanges = true;
-      if (isLeader) this.#ledGroups.set(group, commit);
-      else this.#ledGroups.delete(group);
+      if (isLeader) this.#commitByLedGroup.set(group, commit);
+      else this.#commitByLedGroup.delete(group);
       isRoundNeeded ||= isLeader && group.needsHeartbeatRound(this.nextRound);
     }
-    if (this.#ledGroups.size === 0) {
+    if (this.#commitByLedGroup.size === 0) {
       this.#nextHeartbeatAt = Number.POSITIVE_INFINITY;
       return;
     }
@@ -135,7 +135,7 @@ export class MultiRaft {
     const idle_ms = Math.max(heartbeat_ms, election_ms * IDLE_HEARTBEAT_FRACTION);
     this.#nextHeartbeatAt = now + Math.min(hasChanges ? heartbeat_ms : idle_ms, this.#intervalLimit_ms());
     this.#sampleRound(now);
-    for (const peer of this.#peers.keys()) {
+    for (const peer of this.#electionTimeoutByPeer.keys()) {
       const groups: Heartbeat['groups'] = [];
       for (const group of this.#groups.values()) {
         const row = group.heartbeatFor(peer, this.#round, now);
@@ -191,7 +191,7 @@ export class MultiRaft {
 
   /** The longest heartbeat interval that is safe for peers whose election timeout is shorter than this node's. */
   #intervalLimit_ms(): number {
-    const shortest = Math.min(...this.#peers.values());
+    const shortest = Math.min(...this.#electionTimeoutByPeer.values());
     return shortest < this.#settings.election_ms ? shortest * IDLE_HEARTBEAT_FRACTION : Number.POSITIVE_INFINITY;
   }
 

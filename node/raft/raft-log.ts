@@ -30,7 +30,7 @@ export interface LogSlice {
 }
 
 /** A read-only view of the log. Only the consensus core changes the log, because it tracks what is unsaved. */
-export type LogView = Pick<
+export type RaftLogView = Pick<
   RaftLog,
   | 'start'
   | 'first'

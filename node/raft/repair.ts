@@ -40,10 +40,10 @@
  *   it has lost its record of the change, so it could elect an old member that missed the change too.
  */
 import { isHardStateDurable } from './durability.js';
-import { becomeFollower, enterTerm, type RaftState, type RepairState, send } from './state.js';
+import { becomeFollower, enterTerm, type RaftRepairState, type RaftState, send } from './state.js';
 import { invariant, type ReadIndexReply } from './types.js';
 
-export function newRepair(): RepairState {
+export function createRepairState(): RaftRepairState {
   return { phase: 'asking', requestTerm: 0, requestedAt: 0, target: Number.POSITIVE_INFINITY };
 }
 
@@ -89,7 +89,7 @@ export function checkRepairComplete(s: RaftState): void {
   if (repair?.phase !== 'filling' || repair.requestTerm !== s.term) return;
   // After a restart the replica trusts the term on disk, so the term must be durable before the repair ends.
   if (s.durableTerm < s.term || !isHardStateDurable(s)) return;
-  if (Math.min(s.log.durable, s.verified) < repair.target) return;
+  if (Math.min(s.log.durable, s.verifiedIndex) < repair.target) return;
   repair.phase = 'full';
   s.out.repaired = true;
   s.out.changed = true;
@@ -102,7 +102,7 @@ export function endRepair(s: RaftState): void {
   s.out.changed = true;
 }
 
-function sendTargetRequest(s: RaftState, repair: RepairState): void {
+function sendTargetRequest(s: RaftState, repair: RaftRepairState): void {
   repair.requestedAt = s.now;
   send(s, s.leader, { kind: 'read_index', group: s.group, term: s.term, context: repairContextOf(s.term) });
 }

@@ -98,10 +98,10 @@ export function installSnapshot(s: RaftState, snapshot: RaftSnapshot): boolean {
   else {
     // The current leader has all committed entries, so no entry that it verified can conflict with the snapshot.
     invariant(
-      s.verified < index,
-      `entry ${index} matches the leader's log (${s.verified}), but conflicts with the snapshot`,
+      s.verifiedIndex < index,
+      `entry ${index} matches the leader's log (${s.verifiedIndex}), but conflicts with the snapshot`,
     );
-    s.unsaved = [];
+    s.unsavedBatches = [];
     // Pending writes contain discarded entries, so they must not make indexes after the snapshot durable.
     for (const write of s.pendingWrites) write.last = Math.min(write.last, index);
   }
@@ -123,9 +123,9 @@ export function installSnapshot(s: RaftState, snapshot: RaftSnapshot): boolean {
 
 // Entries that the snapshot covers must not be written, because they would follow the new start record on disk.
 function trimUnsavedToStart(s: RaftState): void {
-  s.unsaved = s.unsaved.filter((batch) => s.log.contains(batch));
-  const [firstBatch] = s.unsaved;
-  if (firstBatch !== undefined && firstBatch.first < s.log.first) s.unsaved[0] = s.log.trimFirstBatch();
+  s.unsavedBatches = s.unsavedBatches.filter((batch) => s.log.contains(batch));
+  const [firstBatch] = s.unsavedBatches;
+  if (firstBatch !== undefined && firstBatch.first < s.log.first) s.unsavedBatches[0] = s.log.trimFirstBatch();
 }
 
 // Of the configurations up to the log's start, only the last can become active again.

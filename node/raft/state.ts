@@ -27,7 +27,7 @@ export interface RandomSource {
  * Progress of a replica's resync after data loss. `asking`: it is inactive until it knows the highest term. `filling`:
  * it follows without voting. `full`: it again has every entry that it may have acknowledged.
  */
-export interface RepairState {
+export interface RaftRepairState {
   phase: 'asking' | 'filling' | 'full';
   /** The term in which `target` was requested from the leader, or 0. Only a request in the current term counts. */
   requestTerm: number;
@@ -163,7 +163,7 @@ export interface RaftState {
   /** Time of the last contact with the leader. Votes are refused for `election_ms` afterwards (thesis 4.2.3). */
   leaderContactAt: number;
   /** Highest index up to which this log is known to match the log of the current term's leader. */
-  verified: number;
+  verifiedIndex: number;
   /** Highest commit index seen since startup, or 0. The local log may not have reached it yet. */
   knownCommit: number;
   /** True while the leader is waiting for an acknowledgement of entries that are not durable yet. */
@@ -204,7 +204,7 @@ export interface RaftState {
   durableTerm: number;
   /** A new log start that has not been included in a disk write yet. */
   unsavedStart: LogStart | null;
-  unsaved: EntryBatch[];
+  unsavedBatches: EntryBatch[];
   writeSequence: number;
   durableSequence: number;
   readonly pendingWrites: PendingLogWrite[];
@@ -213,7 +213,7 @@ export interface RaftState {
   readonly heldMessages: Map<string, HeldMessage>;
   readonly loadingBatches: Set<EntryBatch>;
   /** Null unless the replica is recovering from data loss. */
-  repair: RepairState | null;
+  repair: RaftRepairState | null;
 
   readonly out: RaftOutbox;
 }
@@ -292,7 +292,7 @@ export function enterTerm(s: RaftState, term: number, vote: NodeId): void {
   s.term = term;
   s.vote = vote;
   s.isHardStateDirty = true;
-  s.verified = 0;
+  s.verifiedIndex = 0;
   s.ackOwed = false;
 }
 

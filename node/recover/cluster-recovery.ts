@@ -19,7 +19,7 @@ import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/ch
 import { ChunkReader } from './chunk-reader.js';
 import { identifyDirectories, requireStopped } from './directories.js';
 import { type ReplayResult, replayReplica } from './replay-replica.js';
-import { isDataLossError, type SurvivingReplica, Survivor } from './survivor.js';
+import { isDataLossError, SurvivingNode, type SurvivingReplica } from './survivor.js';
 
 export interface ClusterRecoveryOptions {
   readonly directories: readonly string[];
@@ -31,7 +31,7 @@ export interface ClusterRecoveryOptions {
 
 export interface ReplayedGroup {
   readonly group: string;
-  readonly survivor: Survivor;
+  readonly survivor: SurvivingNode;
   readonly metadata: CheckpointMetadata;
   /** When the last entry was logged, in ms since 1970, or 0 if unknown. */
   readonly lastEntryAt: number;
@@ -46,7 +46,7 @@ export class ClusterRecovery {
   missingChunks = 0;
   readonly #env: Environment;
   readonly #options: ClusterRecoveryOptions;
-  readonly #survivors: Survivor[] = [];
+  readonly #survivors: SurvivingNode[] = [];
   readonly #chunkReaders: ChunkReader[] = [];
 
   constructor(env: Environment, options: ClusterRecoveryOptions) {
@@ -58,7 +58,7 @@ export class ClusterRecovery {
   async prepare(): Promise<void> {
     const { directories, scratch, allowMissingShards, warn } = this.#options;
     for (const [i, { directory, identity }] of (await identifyDirectories(directories, warn)).entries()) {
-      const survivor = new Survivor(this.#env, directory, identity, `${scratch}/${i}`);
+      const survivor = new SurvivingNode(this.#env, directory, identity, `${scratch}/${i}`);
       this.#survivors.push(survivor);
       await survivor.open();
       for (const problem of survivor.problems) warn(`${directory}: ${problem}`);
@@ -92,14 +92,14 @@ export class ClusterRecovery {
     for (const shard of this.missingShards) yield writer.addMissingShard(shard);
     for (const { group, survivor, metadata } of [...shards, coordination]) {
       yield writer.add(RECORD_KIND.group, encode([group, encodeCheckpointMetadata(metadata)]));
-      const chunks = new SnapshotChunker(survivor.store.read(metadata.space, null));
+      const chunks = new SnapshotChunker(survivor.scratchStore.read(metadata.space, null));
       try {
         for (let rows = chunks.next(); rows !== null; rows = chunks.next()) yield writer.add(RECORD_KIND.rows, rows);
       } finally {
         chunks.close();
       }
     }
-    const files = listFileRoots(coordination.survivor.store, coordination.metadata.space);
+    const files = listFileRoots(coordination.survivor.scratchStore, coordination.metadata.space);
     for await (const chunk of readChunks(files, (hash) => this.#readChunk(hash))) {
       if (chunk === null) this.missingChunks++;
       else yield writer.add(RECORD_KIND.chunk, chunk);

@@ -19,7 +19,7 @@ import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 const CACHE_BYTES = 8 << 20;
 const FLUSH_BATCH_BYTES = 1 << 20;
 
-export class OfflineMachine {
+export class OfflineStateMachine {
   readonly machine: GroupMachine;
   readonly #store: StateStore;
   readonly #space: number;
@@ -54,8 +54,8 @@ export class OfflineMachine {
     store: StateStore,
     group: string,
     metadata: CheckpointMetadata,
-  ): Promise<OfflineMachine> {
-    const loaded = new OfflineMachine(store, group, metadata.space);
+  ): Promise<OfflineStateMachine> {
+    const loaded = new OfflineStateMachine(store, group, metadata.space);
     const source = { scheduler: env.scheduler, store, isClosed: () => false };
     if (metadata.index > 0)
       await fromCallback<void>((done) => restoreCheckpoint(source, loaded.machine, metadata, done));

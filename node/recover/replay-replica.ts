@@ -7,7 +7,7 @@ import { errorText, isContainable } from '../replicas/stop.js';
 import { operationNameOf } from '../state-machine/explain.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
-import { OfflineMachine } from './offline-machine.js';
+import { OfflineStateMachine } from './offline-machine.js';
 import type { SurvivingReplica } from './survivor.js';
 
 /** Entries of lower kinds belong to the consensus core, not to the state machine. */
@@ -63,7 +63,7 @@ export async function replayReplica(
 
   /** Replays from the last flush. Returns null if an entry threw. */
   const tryReplay = async (): Promise<GroupMachine | null> => {
-    const offline = await OfflineMachine.load(env, survivor.store, group, metadata);
+    const offline = await OfflineStateMachine.load(env, survivor.scratchStore, group, metadata);
     const { machine } = offline;
     for (const batch of batches) {
       const { term } = batch;

@@ -11,7 +11,7 @@ import { fromCallback, fromCallbackNonNull } from '../startup/join.js';
 import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { StorageError } from '../storage/errors.js';
 import type { Identity } from '../storage/identity.js';
-import { DATA_FILE } from '../storage/lmdb.js';
+import { LMDB_DATA_FILE } from '../storage/lmdb.js';
 import { inspectStore } from '../storage/lmdb-store.js';
 import { decodeRecord, type LogLocation, RECORD_KIND } from '../storage/log-format.js';
 import { type LogRecovery, recoverLog } from '../storage/log-recovery.js';
@@ -24,7 +24,7 @@ import { readOnlyFiles } from './read-only-files.js';
 const UNUSED_KEY_SPACE = 0;
 
 export interface SurvivingReplica {
-  readonly survivor: Survivor;
+  readonly survivor: SurvivingNode;
   readonly group: string;
   /** Its index is 0 if the replica has no checkpoint. */
   readonly checkpoint: CheckpointMetadata;
@@ -35,7 +35,7 @@ export interface SurvivingReplica {
   readonly configuration: Configuration;
 }
 
-export class Survivor {
+export class SurvivingNode {
   readonly directory: string;
   readonly identity: Identity;
   /** The intact replicas that have at least one entry, by Raft group. */
@@ -45,7 +45,7 @@ export class Survivor {
   readonly #env: Environment;
   readonly #scratch: string;
   readonly #segments: SegmentFiles;
-  #store: StateStore | null = null;
+  #scratchStore: StateStore | null = null;
 
   /** `scratch` is the path of a directory that does not exist yet. */
   constructor(env: Environment, directory: string, identity: Identity, scratch: string) {
@@ -57,9 +57,9 @@ export class Survivor {
   }
 
   /** The scratch copy of the state store. */
-  get store(): StateStore {
-    if (this.#store === null) throw new Error(`the state store of ${this.directory} is not open`);
-    return this.#store;
+  get scratchStore(): StateStore {
+    if (this.#scratchStore === null) throw new Error(`the state store of ${this.directory} is not open`);
+    return this.#scratchStore;
   }
 
   /** Finds the replicas, and lists corruption in `problems`. @throws on an unknown format or a permission error */
@@ -69,13 +69,13 @@ export class Survivor {
     if (repairing.length > 0) this.problems.push(`${describeGroups(repairing)} under repair, and not used`);
     if (groups.length === 0) return;
     const corrupt = await this.#openStore();
-    const checkpoints = readCheckpointMetadata(this.store);
+    const checkpoints = readCheckpointMetadata(this.scratchStore);
     const recovered = await this.#readLog(checkpoints);
     if (recovered === null) return;
     // Allocate above all existing key spaces, because one without metadata can hold a partly received snapshot.
     let space = Math.max(
       UNUSED_KEY_SPACE,
-      ...this.store.spaces(),
+      ...this.scratchStore.spaces(),
       ...[...checkpoints.values()].map((metadata) => metadata.space),
     );
     for (const group of groups.filter((name) => !corrupt.includes(name))) {
@@ -109,13 +109,13 @@ export class Survivor {
     // A corrupt page can crash the process that reads it, so a child process reads all rows first.
     const isIntact = (space?: number) => fromCallback<boolean>((done) => inspectStore(this.#scratch, done, space));
     const open = async () => {
-      this.#store = await fromCallback<StateStore | null>((done) => this.#env.stores.open(this.#scratch, done));
+      this.#scratchStore = await fromCallback<StateStore | null>((done) => this.#env.stores.open(this.#scratch, done));
     };
     const corrupt: string[] = [];
     if (!isCopied || !(await isIntact())) {
       if (isCopied && (await isIntact(UNUSED_KEY_SPACE))) {
         await open();
-        const checkpoints = readCheckpointMetadata(this.store);
+        const checkpoints = readCheckpointMetadata(this.scratchStore);
         await this.#closeStore();
         for (const [group, { space }] of checkpoints) if (!(await isIntact(space))) corrupt.push(group);
         if (corrupt.length > 0) this.problems.push(`${describeGroups(corrupt)} corrupt, and not used`);
@@ -129,9 +129,9 @@ export class Survivor {
   }
 
   async #copyStore(): Promise<boolean> {
-    const copy = `${this.#scratch}/${DATA_FILE}`;
+    const copy = `${this.#scratch}/${LMDB_DATA_FILE}`;
     try {
-      await copyFile(`${this.directory}/base/${DATA_FILE}`, copy, constants.COPYFILE_FICLONE);
+      await copyFile(`${this.directory}/base/${LMDB_DATA_FILE}`, copy, constants.COPYFILE_FICLONE);
     } catch (error) {
       if (isDataLossError(error)) return false;
       throw error;
@@ -141,8 +141,8 @@ export class Survivor {
   }
 
   async #closeStore(): Promise<void> {
-    const store = this.#store;
-    this.#store = null;
+    const store = this.#scratchStore;
+    this.#scratchStore = null;
     if (store !== null) await new Promise<void>((resolve) => store.close(resolve));
   }
 

@@ -13,11 +13,17 @@ import { fromCallbackNonNull } from '../startup/join.js';
 import { restoreBackup } from '../startup/restore-backup.js';
 import { type CheckpointMetadata, readCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { ChunkReader } from './chunk-reader.js';
-import { OfflineMachine } from './offline-machine.js';
+import { OfflineStateMachine } from './offline-machine.js';
 
 /** `data` must be an empty directory, which the caller deletes afterwards. @throws ConcordError LOCAL_FILE */
 export async function trialRestore(env: Environment, from: string, data: string): Promise<BackupContents> {
-  const restored = await restoreBackup(env, { id: 'n1', cluster: 'trial', address: '127.0.0.1:1', data, from });
+  const restored = await restoreBackup(env, {
+    id: 'n1',
+    cluster: 'trial',
+    advertisedAddress: '127.0.0.1:1',
+    data,
+    from,
+  });
   if (restored === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);
   const store = await fromCallbackNonNull<StateStore>((done) => env.stores.open(`${data}/base`, done));
   try {
@@ -54,7 +60,7 @@ export async function trialRestore(env: Environment, from: string, data: string)
 
 async function loadGroup(env: Environment, store: StateStore, group: string, metadata: CheckpointMetadata) {
   try {
-    const offline = await OfflineMachine.load(env, store, group, metadata);
+    const offline = await OfflineStateMachine.load(env, store, group, metadata);
     offline.decodeRows();
     return offline.machine;
   } catch (error) {

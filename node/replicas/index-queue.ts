@@ -25,7 +25,7 @@ export class IndexQueue<T> {
       throw new Error(`log indexes must be added in increasing order, but ${index} came after ${this.#lastIndex}`);
     this.#lastIndex = index;
     if (this.#size === this.#values.length) this.#grow();
-    const slot = this.#slot(this.#size);
+    const slot = this.#slotAt(this.#size);
     this.#values[slot] = value;
     this.#indexes[slot] = index;
     this.#size++;
@@ -37,7 +37,7 @@ export class IndexQueue<T> {
       const value = this.#values[this.#firstSlot];
       const valueIndex = this.#indexes[this.#firstSlot];
       this.#values[this.#firstSlot] = undefined;
-      this.#firstSlot = this.#slot(1);
+      this.#firstSlot = this.#slotAt(1);
       this.#size--;
       if (valueIndex === index) return value;
     }
@@ -48,7 +48,7 @@ export class IndexQueue<T> {
   clear(): T[] {
     const values: T[] = [];
     for (let i = 0; i < this.#size; i++) {
-      const value = this.#values[this.#slot(i)];
+      const value = this.#values[this.#slotAt(i)];
       if (value !== undefined) values.push(value);
     }
     this.#values = new Array<T | undefined>(SLOTS_MIN).fill(undefined);
@@ -59,7 +59,7 @@ export class IndexQueue<T> {
     return values;
   }
 
-  #slot(position: number): number {
+  #slotAt(position: number): number {
     return (this.#firstSlot + position) & (this.#values.length - 1);
   }
 
@@ -67,7 +67,7 @@ export class IndexQueue<T> {
     const values = new Array<T | undefined>(2 * this.#size).fill(undefined);
     const indexes = new Float64Array(2 * this.#size);
     for (let i = 0; i < this.#size; i++) {
-      const slot = this.#slot(i);
+      const slot = this.#slotAt(i);
       values[i] = this.#values[slot];
       indexes[i] = this.#indexes[slot] ?? 0;
     }

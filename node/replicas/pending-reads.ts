@@ -11,12 +11,12 @@ const CATCH_UP_MS_MAX = 200;
 /** Called once, with null if the read can be served from the applied state, and otherwise with an error. */
 export type ReadCallback = (error: ConcordError | null) => void;
 
-interface PendingRead {
+interface WaitingRead {
   readonly done: ReadCallback;
   readonly deadline: number;
 }
 
-interface ConfirmedRead extends PendingRead {
+interface ConfirmedRead extends WaitingRead {
   readonly index: number;
   /** True if `deadline` is the client's own, so that no time is left to retry on another node. */
   readonly isClientDeadline: boolean;
@@ -39,12 +39,12 @@ export class PendingReads {
   readonly #replica: ReadSource;
   readonly #host: PendingReadsHost;
   /** The reads that arrived in this loop iteration. They share one read index request. */
-  #incoming: PendingRead[] = [];
+  #incoming: WaitingRead[] = [];
   #isUrgent = false;
   /** The reads that wait for a read index, by the ID (context) of the read index request. */
-  readonly #requested = new Map<number, readonly PendingRead[]>();
+  readonly #awaitingIndex = new Map<number, readonly WaitingRead[]>();
   #requestedCount = 0;
-  #confirmed: ConfirmedRead[] = [];
+  #awaitingApply: ConfirmedRead[] = [];
   #nextExpiryAt = Number.POSITIVE_INFINITY;
 
   constructor(replica: ReadSource, host: PendingReadsHost) {
@@ -53,7 +53,7 @@ export class PendingReads {
   }
 
   get size(): number {
-    return this.#incoming.length + this.#requestedCount + this.#confirmed.length;
+    return this.#incoming.length + this.#requestedCount + this.#awaitingApply.length;
   }
 
   get hasNew(): boolean {
@@ -73,7 +73,7 @@ export class PendingReads {
   requestIndex(): void {
     if (this.#incoming.length === 0) return;
     const context = this.#host.nextContext();
-    this.#requested.set(context, this.#incoming);
+    this.#awaitingIndex.set(context, this.#incoming);
     this.#requestedCount += this.#incoming.length;
     this.#trackDeadlines(this.#incoming);
     this.#replica.raft.requestReadIndex(context, this.#host.nextHeartbeatRound(), this.#host.now(), this.#isUrgent);
@@ -83,9 +83,9 @@ export class PendingReads {
 
   onReadIndexResults(results: readonly ReadIndexResult[]): void {
     for (const { context, index, refused } of results) {
-      const reads = this.#requested.get(context);
+      const reads = this.#awaitingIndex.get(context);
       if (reads === undefined) continue;
-      this.#requested.delete(context);
+      this.#awaitingIndex.delete(context);
       this.#requestedCount -= reads.length;
       for (const read of reads) {
         if (refused) read.done(this.#unconfirmedError(read));
@@ -97,24 +97,25 @@ export class PendingReads {
 
   /** Completes the confirmed reads whose read index is at most `applied`. */
   release(applied: number): void {
-    while ((this.#confirmed[0]?.index ?? Number.POSITIVE_INFINITY) <= applied) this.#confirmed.shift()?.done(null);
+    while ((this.#awaitingApply[0]?.index ?? Number.POSITIVE_INFINITY) <= applied)
+      this.#awaitingApply.shift()?.done(null);
   }
 
   expire(now: number): void {
     if (now < this.#nextExpiryAt) return;
     this.#nextExpiryAt = Number.POSITIVE_INFINITY;
-    const isExpired = ({ deadline }: PendingRead) => deadline <= now;
-    for (const [context, reads] of this.#requested) {
+    const isExpired = ({ deadline }: WaitingRead) => deadline <= now;
+    for (const [context, reads] of this.#awaitingIndex) {
       const remaining = reads.filter((read) => !isExpired(read));
-      if (remaining.length === 0) this.#requested.delete(context);
-      else this.#requested.set(context, remaining);
+      if (remaining.length === 0) this.#awaitingIndex.delete(context);
+      else this.#awaitingIndex.set(context, remaining);
       this.#requestedCount -= reads.length - remaining.length;
       this.#trackDeadlines(remaining);
       for (const read of reads.filter(isExpired)) read.done(this.#unconfirmedError(read));
     }
-    const expired = this.#confirmed.filter(isExpired);
-    this.#confirmed = this.#confirmed.filter((read) => !isExpired(read));
-    this.#trackDeadlines(this.#confirmed);
+    const expired = this.#awaitingApply.filter(isExpired);
+    this.#awaitingApply = this.#awaitingApply.filter((read) => !isExpired(read));
+    this.#trackDeadlines(this.#awaitingApply);
     for (const { index, isClientDeadline, done } of expired) {
       const message = `this node has not applied entry ${index} of Raft group ${this.#replica.raft.id} yet`;
       done(new ConcordError(isClientDeadline ? 'DEADLINE' : 'NO_LEADER', message));
@@ -122,23 +123,27 @@ export class PendingReads {
   }
 
   failAll(error: ConcordError): void {
-    const reads = [...this.#incoming.splice(0), ...[...this.#requested.values()].flat(), ...this.#confirmed.splice(0)];
-    this.#requested.clear();
+    const reads = [
+      ...this.#incoming.splice(0),
+      ...[...this.#awaitingIndex.values()].flat(),
+      ...this.#awaitingApply.splice(0),
+    ];
+    this.#awaitingIndex.clear();
     this.#requestedCount = 0;
     for (const { done } of reads) done(error);
   }
 
-  #awaitApplied({ done, deadline: clientDeadline }: PendingRead, index: number): void {
+  #awaitApplied({ done, deadline: clientDeadline }: WaitingRead, index: number): void {
     const deadline = Math.min(clientDeadline, this.#host.now() + CATCH_UP_MS_MAX);
-    this.#confirmed.push({ index, done, deadline, isClientDeadline: deadline === clientDeadline });
+    this.#awaitingApply.push({ index, done, deadline, isClientDeadline: deadline === clientDeadline });
     this.#nextExpiryAt = Math.min(this.#nextExpiryAt, deadline);
   }
 
-  #trackDeadlines(reads: readonly PendingRead[]): void {
+  #trackDeadlines(reads: readonly WaitingRead[]): void {
     for (const { deadline } of reads) this.#nextExpiryAt = Math.min(this.#nextExpiryAt, deadline);
   }
 
-  #unconfirmedError({ deadline }: PendingRead): ConcordError {
+  #unconfirmedError({ deadline }: WaitingRead): ConcordError {
     return this.#host.now() >= deadline
       ? new ConcordError('DEADLINE', 'the read timed out before a majority of replicas confirmed the leader')
       : new ConcordError('NOT_LEADER');

@@ -41,16 +41,16 @@ export class ProposalBatcher {
   #targetSize = 0;
   #hasWaited = false;
   /** The size of the in-flight batch if it filled up by waiting, otherwise 0. */
-  #filledSize = 0;
+  #filledBatchSize = 0;
   /** The number of batches that skip waiting after a wasted wait. */
   #skipCount = 0;
   #skipsLeft = 0;
 
   shouldWait({ commands, bytes, inFlight, isSyncing }: LeaderLoad, now: number): boolean {
     this.#targetSize = Math.max(this.#targetSize, commands + inFlight);
-    if (this.#filledSize > 0 && commands > this.#filledSize * LATE_FRACTION) this.#onWastedWait();
+    if (this.#filledBatchSize > 0 && commands > this.#filledBatchSize * LATE_FRACTION) this.#onWastedWait();
     if (commands >= this.#targetSize) {
-      if (this.#hasWaited) this.#filledSize = commands;
+      if (this.#hasWaited) this.#filledBatchSize = commands;
       return false;
     }
     if (bytes >= BATCH_BYTES_MAX) return false;
@@ -76,12 +76,12 @@ export class ProposalBatcher {
   onResponse(now: number): void {
     this.#lastProgressAt = now;
     this.#lastLatency_ms = now - this.#proposedAt;
-    if (this.#filledSize > 0) this.#skipCount >>= 1;
-    this.#filledSize = 0;
+    if (this.#filledBatchSize > 0) this.#skipCount >>= 1;
+    this.#filledBatchSize = 0;
   }
 
   #onWastedWait(): void {
-    this.#filledSize = 0;
+    this.#filledBatchSize = 0;
     this.#skipCount = Math.min(2 * this.#skipCount + 1, SKIPPED_WAITS_MAX);
     this.#skipsLeft = this.#skipCount;
   }

@@ -27,7 +27,7 @@ import { IndexQueue } from './index-queue.js';
 import { PENDING_READS_MAX, PendingReads, type PendingReadsHost, type ReadCallback } from './pending-reads.js';
 import { type LeaderLoad, ProposalBatcher } from './proposal-batcher.js';
 import { SessionConnections } from './session-connections.js';
-import { isForegroundOperation, longestWaits, type SlowCommand } from './slow-command.js';
+import { isForegroundOperation, longestWaits, type SlowCommandRecord } from './slow-command.js';
 import { createReplicaStop, isContainable, replicaStoppedError } from './stop.js';
 import { type ClockReading, TimestampProposer } from './timestamp-proposer.js';
 
@@ -95,7 +95,7 @@ export interface ReplicaHost extends PendingReadsHost {
   /** Returns the round-trip time to a member, in ms. */
   roundTripTime(member: string): number;
   /** The slowest recent commands of all Raft groups on this node. */
-  readonly slowest: SlowestItems<SlowCommand>;
+  readonly slowest: SlowestItems<SlowCommandRecord>;
 }
 
 export class Replica {
@@ -111,15 +111,15 @@ export class Replica {
   /** True while the state is being replaced. The replica then applies no entries and serves no reads. */
   #isLoadingState = false;
   /** Set while the replica is stopped. It then applies no new entries, serves no reads and accepts no proposals. */
-  #stop: ReplicaStop | null = null;
+  #stopInfo: ReplicaStop | null = null;
   /** The applied index of a discarded state. The new state is unusable until it is replayed to this index. */
-  #replayTo = 0;
+  #replayToIndex = 0;
   /** No entry is applied before this monotonic time. 0 if the replica is not paused. */
   #pausedUntil = 0;
   #loadingBatches = new Set<EntryBatch>();
   /** While true, proposals stay queued and no tick is proposed. A new leader sets this while it checks permissions. */
   holdsProposals = false;
-  #queue: QueuedProposal[] = [];
+  #proposalQueue: QueuedProposal[] = [];
   #queuedBytes = 0;
   /** The client that waits for each log index. All of these entries were proposed in the current leadership. */
   readonly #waiters = new IndexQueue<CommandWaiter>();
@@ -144,12 +144,12 @@ export class Replica {
 
   /** Index of the last applied entry. */
   get applied(): number {
-    return Math.max(this.#applied, this.#replayTo);
+    return Math.max(this.#applied, this.#replayToIndex);
   }
 
   /** True if the replica has work for the end of the loop iteration. */
   get hasWork(): boolean {
-    const hasRequests = this.#queue.length > 0 || this.reads.hasNew;
+    const hasRequests = this.#proposalQueue.length > 0 || this.reads.hasNew;
     return hasRequests || this.raft.isDirty || this.#applied < this.#applyLimit;
   }
 
@@ -191,7 +191,7 @@ export class Replica {
   }
 
   get suspended(): boolean {
-    return this.#isLoadingState || this.#applied < this.#replayTo;
+    return this.#isLoadingState || this.#applied < this.#replayToIndex;
   }
 
   /** True once this replica has applied everything that was committed before its process started. */
@@ -215,15 +215,16 @@ export class Replica {
   }
 
   get stopped(): ReplicaStop | null {
-    return this.#stop;
+    return this.#stopInfo;
   }
 
   /** Stops the state machine and fails all requests. The consensus core continues to replicate and to vote. */
   stop(stop: ReplicaStop, error?: unknown): void {
-    this.#stop = stop;
-    this.#replayTo = this.applied;
+    this.#stopInfo = stop;
+    this.#replayToIndex = this.applied;
     const definiteError = replicaStoppedError(this.raft.id, stop, true);
-    for (const { waiter } of this.#queue.splice(0)) if (waiter !== null) this.#rejectWaiter(waiter, definiteError);
+    for (const { waiter } of this.#proposalQueue.splice(0))
+      if (waiter !== null) this.#rejectWaiter(waiter, definiteError);
     this.#queuedBytes = 0;
     this.#failAllWaiters(replicaStoppedError(this.raft.id, stop, false));
     this.reads.failAll(definiteError);
@@ -243,7 +244,7 @@ export class Replica {
 
   /** Restarts a stopped replica after its state was replaced or the failed entry was skipped. */
   restart(): void {
-    this.#stop = null;
+    this.#stopInfo = null;
     this.#host.wake();
   }
 
@@ -255,11 +256,11 @@ export class Replica {
 
   /** The highest log index that can be applied now. */
   get #applyLimit(): number {
-    return this.#stop === null ? this.raft.commit : this.#replayTo;
+    return this.#stopInfo === null ? this.raft.commit : this.#replayToIndex;
   }
 
   get #isRunning(): boolean {
-    return this.#stop === null && !this.suspended;
+    return this.#stopInfo === null && !this.suspended;
   }
 
   #injectFaults(): void {
@@ -271,18 +272,18 @@ export class Replica {
 
   /** Queues a proposal until the end of the loop iteration. */
   propose(proposal: Proposal, waiter: CommandWaiter | null): void {
-    if (this.#stop !== null) {
-      if (waiter !== null) this.#rejectWaiter(waiter, replicaStoppedError(this.raft.id, this.#stop, true));
+    if (this.#stopInfo !== null) {
+      if (waiter !== null) this.#rejectWaiter(waiter, replicaStoppedError(this.raft.id, this.#stopInfo, true));
       return;
     }
-    this.#queue.push({ proposal, waiter });
+    this.#proposalQueue.push({ proposal, waiter });
     this.#queuedBytes += proposal.payload.length;
     if (waiter !== null && waiter.session !== 0) this.#connections.add(waiter.session, waiter.client);
     this.#host.wake();
   }
 
   proposeFirst(proposals: readonly Proposal[]): void {
-    this.#queue.unshift(...proposals.map((proposal) => ({ proposal, waiter: null })));
+    this.#proposalQueue.unshift(...proposals.map((proposal) => ({ proposal, waiter: null })));
     for (const { payload } of proposals) this.#queuedBytes += payload.length;
   }
 
@@ -299,7 +300,7 @@ export class Replica {
     const { id, isLeader } = this.raft;
     if (this.reads.size >= PENDING_READS_MAX)
       done(new ConcordError('OVERLOADED', `too many reads are waiting in Raft group ${id}: retry shortly`));
-    else if (this.#stop !== null) done(replicaStoppedError(id, this.#stop, true));
+    else if (this.#stopInfo !== null) done(replicaStoppedError(id, this.#stopInfo, true));
     // Only the leader queues reads while suspended, as their last resort. Other reads are faster on another replica.
     else if (this.suspended && !isLeader)
       done(new ConcordError('NO_LEADER', `this node has not loaded the state of Raft group ${id} yet`));
@@ -325,12 +326,12 @@ export class Replica {
     this.reads.requestIndex();
     if (this.holdsProposals || this.#isWaitingForClocks()) return;
     const isTickDue = this.#isTickDue();
-    if (this.#queue.length === 0 && !isTickDue) return;
+    if (this.#proposalQueue.length === 0 && !isTickDue) return;
     const now = this.#host.now();
     if (!isTickDue && this.#batcher.shouldWait(this.#leaderLoad(), now)) return;
     this.#batcher.onProposed(now);
-    const queue = this.#queue;
-    this.#queue = [];
+    const queue = this.#proposalQueue;
+    this.#proposalQueue = [];
     this.#queuedBytes = 0;
     const timestamp = this.#timestampForBatch(isTickDue);
     if (timestamp !== undefined) {
@@ -346,7 +347,7 @@ export class Replica {
     );
     if (typeof first === 'number') {
       if (timestamp !== undefined) this.#timestamps.onProposed(timestamp);
-      this.counts.proposalSizes.record(queue.length);
+      this.counts.entriesPerProposal.record(queue.length);
       queue.forEach(({ proposal, waiter }, i) => {
         this.counts.proposedBytes += proposal.payload.length;
         if (waiter !== null) this.#waiters.add(first + i, waiter);
@@ -370,7 +371,7 @@ export class Replica {
     const { log } = this.raft;
     const inFlight = this.#waiters.size;
     const isSyncing = inFlight > 0 && log.durable < log.last;
-    return { commands: this.#queue.length, bytes: this.#queuedBytes, inFlight, isSyncing };
+    return { commands: this.#proposalQueue.length, bytes: this.#queuedBytes, inFlight, isSyncing };
   }
 
   /** Handles a change of role, term or leader. If this node has lost leadership, waiting commands fail immediately. */
@@ -395,7 +396,8 @@ export class Replica {
       if (due < Number.POSITIVE_INFINITY)
         deadline = Math.min(deadline, this.#host.now() + Math.max(TICK_MS_MIN, due - this.time));
     }
-    if (this.#queue.length > 0) deadline = Math.min(deadline, this.#batcher.waitUntil, this.#host.now() + TICK_MS_MIN);
+    if (this.#proposalQueue.length > 0)
+      deadline = Math.min(deadline, this.#batcher.waitUntil, this.#host.now() + TICK_MS_MIN);
     return this.#pausedUntil > this.#host.now() ? Math.min(deadline, this.#pausedUntil) : deadline;
   }
 
@@ -440,7 +442,7 @@ export class Replica {
       this.appliedBytes += (batch.size * count) / batch.count;
     }
     this.raft.onApplied(this.#applied);
-    if (this.#stop !== null && this.#applied === this.#replayTo) this.deferApply();
+    if (this.#stopInfo !== null && this.#applied === this.#replayToIndex) this.deferApply();
     if (!this.suspended) this.reads.release(this.#applied);
     return this.#canApply();
   }
@@ -476,7 +478,7 @@ export class Replica {
     if (applied === undefined) return;
     this.#applied = position.index;
     // A replayed entry has already had all its effects outside the state machine.
-    if (position.index <= this.#replayTo) return;
+    if (position.index <= this.#replayToIndex) return;
     this.#isTickInFlight = false;
     if (entry[0] === ENTRY_KINDS.digest) this.#host.integrity?.onDigestEntryApplied(this, position);
     // Notify a client that was granted a lock first, because it is blocked, unlike the client that released the lock.
@@ -511,7 +513,7 @@ export class Replica {
       return isSkipped ? this.#machine.skipEntry(entry, position) : this.#machine.applyEntry(entry, position);
     } catch (error) {
       // Skipping is no remedy for an entry that is already skipped, and must not undo one that has succeeded before.
-      if (isSkipped || position.index <= this.#replayTo || !isContainable(error)) this.fail('state', error);
+      if (isSkipped || position.index <= this.#replayToIndex || !isContainable(error)) this.fail('state', error);
       else {
         this.suspend(this.#machine);
         this.stop(createReplicaStop('entry', position, error, operationNameOf(entry)), error);

@@ -5,7 +5,7 @@ import type { SlowWait } from '../../protocol/schema/node-state.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { EntryTimes } from '../raft/view.js';
 
-export interface SlowCommand {
+export interface SlowCommandRecord {
   /** The command as the `log` command describes it. */
   readonly command: string;
   readonly group: string;
@@ -21,9 +21,9 @@ export interface SlowCommand {
 const REPORTED_WAITS_MAX = 3;
 
 /** Housekeeping commands of clients and caches, for which no application waits. */
-const HOUSEKEEPING = /^(?:session|lane)\.|^lock\.news$|^line\.(?:watch|give|recover|save)$/;
+const HOUSEKEEPING_PATTERN = /^(?:session|lane)\.|^lock\.news$|^line\.(?:watch|give|recover|save)$/;
 const FOREGROUND_OPERATIONS: ReadonlySet<number> = new Set(
-  Object.entries(OPERATIONS).flatMap(([name, { number }]) => (HOUSEKEEPING.test(name) ? [] : [number])),
+  Object.entries(OPERATIONS).flatMap(([name, { number }]) => (HOUSEKEEPING_PATTERN.test(name) ? [] : [number])),
 );
 
 export function isForegroundOperation(operation: number): boolean {

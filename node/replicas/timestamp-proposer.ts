@@ -7,7 +7,7 @@ import { encodeTimestampEntry } from '../engine/log-entries.js';
 import { RULES_V4 } from '../engine/rules.js';
 
 /** The leader logs a new timestamp once the time derived from the last one is wrong by this much. */
-const ERROR_MS_MAX = 100;
+const TIME_ERROR_MS_MAX = 100;
 /**
  * A larger jump against the leader's monotonic clock means that the clocks were set. Following a forward jump would
  * make deadlines fire early, so its limit is just above the sampling error. A backward jump only delays them.
@@ -27,7 +27,7 @@ export interface ClockReading {
 
 export class TimestampProposer {
   /** The Raft term for which this object's state is valid. */
-  #term = 0;
+  #sampledInTerm = 0;
   /** The majority's last known wall-clock time minus the monotonic time. Undefined if it was never known. */
   #wallOffset: number | undefined;
   /** The uncertainty of `#wallOffset`, in ms. */
@@ -37,7 +37,7 @@ export class TimestampProposer {
   hasJumped = false;
 
   isFirstInTerm(term: number): boolean {
-    return this.#lastProposed === undefined || term !== this.#term;
+    return this.#lastProposed === undefined || term !== this.#sampledInTerm;
   }
 
   /**
@@ -45,8 +45,8 @@ export class TimestampProposer {
    * majority's reading (`wall` is 0 if no majority agrees), and `now` is the monotonic time.
    */
   sample(term: number, clocks: ClockReading, now: number): ClockReading {
-    if (term !== this.#term) {
-      this.#term = term;
+    if (term !== this.#sampledInTerm) {
+      this.#sampledInTerm = term;
       this.#wallOffset = undefined;
       this.#lastProposed = undefined;
       this.hasJumped = false;
@@ -79,7 +79,8 @@ export class TimestampProposer {
     if (last === undefined || this.hasJumped) return true;
     if (last.wall === 0 || wall === 0) return last.wall !== wall;
     return (
-      Math.abs(wall - last.wall - (time - last.time)) >= ERROR_MS_MAX || Math.abs(spread - last.spread) >= ERROR_MS_MAX
+      Math.abs(wall - last.wall - (time - last.time)) >= TIME_ERROR_MS_MAX ||
+      Math.abs(spread - last.spread) >= TIME_ERROR_MS_MAX
     );
   }
 

@@ -84,6 +84,6 @@ export function checkPermissions(
   );
 }
 
-function userRemovedError(user: string, known: number): ConcordError {
-  return new ConcordError('LOGIN_FAILED', `user ${user} was removed`, { details: { removedAt: known } });
+function userRemovedError(user: string, knownIndex: number): ConcordError {
+  return new ConcordError('LOGIN_FAILED', `user ${user} was removed`, { details: { removedAt: knownIndex } });
 }

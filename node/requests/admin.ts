@@ -26,12 +26,12 @@ const LOG_ROWS_MAX = 500;
 const TRANSFER_WAIT_MS_MAX = 5000;
 
 /** Longest time for which admin requests are handled back to back. */
-const BURST_MS = 250;
+const ADMIN_BURST_MS = 250;
 
-type AdminArgument = Readonly<Record<string, unknown>>;
+type AdminRequestArgument = Readonly<Record<string, unknown>>;
 
 /** Sends the response to an admin request. `value` is ignored if there is an error. */
-export type Respond = (error: Error | null, value: unknown) => void;
+export type AdminResponder = (error: Error | null, value: unknown) => void;
 
 export interface ReplicaSource {
   replica(group: string): Replica | undefined;
@@ -63,15 +63,20 @@ export interface AdminHost extends ReplicaSource {
   /** Describes the placement of all shards, or explains that of the named queue. @throws ConcordError NOT_FOUNDED */
   ring(name: string): unknown;
   /** Handles an admin request for this node's cache. @throws FieldError */
-  handleCache(command: string, argument: AdminArgument, deadline_ms: number, done: (value: unknown) => void): void;
+  handleCache(
+    command: string,
+    argument: AdminRequestArgument,
+    deadline_ms: number,
+    done: (value: unknown) => void,
+  ): void;
   /** Handles an admin request that checks or repairs the file contents on this node. */
-  handleFiles(command: string, argument: AdminArgument, done: Respond): void;
+  handleFiles(command: string, argument: AdminRequestArgument, done: AdminResponder): void;
   /** Handles the request of an invited machine for the certificate and settings that it needs to join. */
-  handleInvitation(argument: AdminArgument, done: Respond): void;
+  handleInvitation(argument: AdminRequestArgument, done: AdminResponder): void;
   /** Returns this node's certificate files, including the private key, or replaces them. */
-  handleCertificate(argument: AdminArgument, done: Respond): void;
+  handleCertificate(argument: AdminRequestArgument, done: AdminResponder): void;
   /** Returns a piece of a backup: state of a Raft group, or a chunk of a file. */
-  handleBackup(argument: AdminArgument, deadline_ms: number, done: Respond): void;
+  handleBackup(argument: AdminRequestArgument, deadline_ms: number, done: AdminResponder): void;
   wake(): void;
   /** Undefined unless the node was started with `--faults`. */
   readonly faults?: FaultInjection | undefined;
@@ -81,11 +86,11 @@ export interface AdminHost extends ReplicaSource {
 interface PendingTransfer {
   readonly replica: Replica;
   readonly to: string;
-  readonly respond: Respond;
+  readonly respond: AdminResponder;
   readonly deadline: number;
 }
 
-interface LogRow {
+interface LogEntryRow {
   readonly index: number;
   readonly term: number;
   readonly kind: string;
@@ -101,7 +106,7 @@ const groupField = text(LIMITS.group_length_max);
 
 export class AdminHandler {
   readonly #host: AdminHost;
-  readonly #budget = new WorkBudget(() => this.#host.now(), BURST_MS);
+  readonly #budget = new WorkBudget(() => this.#host.now(), ADMIN_BURST_MS);
   #transfers: PendingTransfer[] = [];
 
   constructor(host: AdminHost) {
@@ -111,7 +116,7 @@ export class AdminHandler {
   /** Always responds to the client, immediately or later. */
   handle(client: Client, message: MessageOf<'admin'>): void {
     const { word: command, correlation } = message;
-    const respond: Respond = (error, value) => {
+    const respond: AdminResponder = (error, value) => {
       if (error === null) client.respond({ kind: 'answer', correlation, value });
       else sendFailure(client, correlation, this.#errorFor(command, error));
     };
@@ -128,7 +133,7 @@ export class AdminHandler {
   #dispatch(
     client: Client,
     { word: command, argument: rawArgument, deadline_ms }: MessageOf<'admin'>,
-    respond: Respond,
+    respond: AdminResponder,
   ): void {
     const host = this.#host;
     const argument = asRecord(rawArgument);
@@ -175,7 +180,7 @@ export class AdminHandler {
     return this.#transfers.reduce((earliest, { deadline }) => Math.min(earliest, deadline), Number.POSITIVE_INFINITY);
   }
 
-  #handleFault(command: FaultCommand, argument: AdminArgument, respond: Respond): void {
+  #handleFault(command: FaultCommand, argument: AdminRequestArgument, respond: AdminResponder): void {
     const { faults, self } = this.#host;
     if (faults === undefined)
       throw new ConcordError('FAULTS_OFF', `${self} was started without --faults`, { details: { node: self } });
@@ -185,7 +190,7 @@ export class AdminHandler {
     });
   }
 
-  #compare(argument: AdminArgument, deadline_ms: number, respond: Respond): void {
+  #compare(argument: AdminRequestArgument, deadline_ms: number, respond: AdminResponder): void {
     const replica = requireLeader(this.#host, groupField.check(argument['group']));
     const notLeader = () => this.#host.notLeaderError(replica);
     this.#host.compare(replica, this.#host.now() + deadline_ms, (error, result) =>
@@ -193,7 +198,7 @@ export class AdminHandler {
     );
   }
 
-  #skip(argument: AdminArgument, respond: Respond): void {
+  #skip(argument: AdminRequestArgument, respond: AdminResponder): void {
     const replica = requireReplica(this.#host, groupField.check(argument['group']));
     const operation = replica.stopped?.operation;
     const entryIndex = u53.check(argument['index']);
@@ -203,7 +208,7 @@ export class AdminHandler {
     );
   }
 
-  #transfer(argument: AdminArgument, deadline_ms: number, respond: Respond): void {
+  #transfer(argument: AdminRequestArgument, deadline_ms: number, respond: AdminResponder): void {
     const replica = requireLeader(this.#host, groupField.check(argument['group']));
     const to = idField.check(argument['to']);
     if (to === this.#host.self) throw new ConcordError('ALREADY', `${to} is already the leader of ${replica.raft.id}`);
@@ -216,7 +221,7 @@ export class AdminHandler {
     this.#host.wake();
   }
 
-  #readLog(argument: AdminArgument, respond: Respond): void {
+  #readLog(argument: AdminRequestArgument, respond: AdminResponder): void {
     const replica = requireReplica(this.#host, groupField.check(argument['group']));
     const count = Math.min(LOG_ROWS_MAX, u53.check(argument['count']));
     const { log } = replica.raft;
@@ -228,7 +233,7 @@ export class AdminHandler {
       Object.keys(matches)
         .filter((id) => (ownValue(matches, id) ?? 0) >= index)
         .sort();
-    const rows: LogRow[] = [];
+    const rows: LogEntryRow[] = [];
     const end = () => {
       const retained = rows.filter(({ index }) => index >= log.first);
       respond(null, from < log.first ? [this.#compactedRow(replica), ...retained] : retained);
@@ -252,7 +257,7 @@ export class AdminHandler {
     next(Math.max(from, log.first));
   }
 
-  #compactedRow({ raft }: Replica): LogRow {
+  #compactedRow({ raft }: Replica): LogEntryRow {
     const { start } = raft.log;
     const checkpoint = this.#host.checkpointIndex(raft.id);
     const command = `entries up to ${start.index} were compacted; the checkpoint at ${checkpoint} replaces them`;
@@ -263,7 +268,7 @@ export class AdminHandler {
    * Reports the timings of a log entry, or of a request that this client is about to send, once it has a response. The
    * times are on this node's clock, so only differences between them are meaningful on other machines.
    */
-  #trace(client: Client, argument: AdminArgument, respond: Respond): void {
+  #trace(client: Client, argument: AdminRequestArgument, respond: AdminResponder): void {
     const { now } = this.#host;
     if (argument['group'] !== undefined) {
       const { raft } = requireReplica(this.#host, groupField.check(argument['group']));
@@ -307,6 +312,6 @@ function describeEntry(entry: Buffer): { kind: string; session: number | null; c
   return { kind, session: session === 0 ? null : session, command, bytes };
 }
 
-function asRecord(value: unknown): AdminArgument {
-  return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as AdminArgument) : {};
+function asRecord(value: unknown): AdminRequestArgument {
+  return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as AdminRequestArgument) : {};
 }

@@ -57,18 +57,28 @@ const EMPTY_FIELDS = { user: null, address: null, target: '', detail: '', reques
 
 export class AuditLog {
   readonly #write: (line: AuditLine) => void;
-  readonly #logins: LogRateLimiter;
-  readonly #relays: LogRateLimiter;
-  readonly #failures: LogRateLimiter;
-  readonly #recent = new Set<string>();
+  readonly #loginLimiter: LogRateLimiter;
+  readonly #relayLimiter: LogRateLimiter;
+  readonly #failureLimiter: LogRateLimiter;
+  readonly #recentCommands = new Set<string>();
 
   constructor(scheduler: Scheduler, event: (event: string, fields: AuditLine) => void) {
     this.#write = (line) => event('audit', line);
     const reportSuppressed = (action: string) => (suppressed: number) =>
       this.#write({ ...EMPTY_FIELDS, action, outcome: 'suppressed', suppressed });
-    this.#logins = new LogRateLimiter(scheduler, RATE_WINDOW_MS, CONNECTION_LINE_LIMITS, reportSuppressed('login'));
-    this.#relays = new LogRateLimiter(scheduler, RATE_WINDOW_MS, CONNECTION_LINE_LIMITS, reportSuppressed('relay'));
-    this.#failures = new LogRateLimiter(
+    this.#loginLimiter = new LogRateLimiter(
+      scheduler,
+      RATE_WINDOW_MS,
+      CONNECTION_LINE_LIMITS,
+      reportSuppressed('login'),
+    );
+    this.#relayLimiter = new LogRateLimiter(
+      scheduler,
+      RATE_WINDOW_MS,
+      CONNECTION_LINE_LIMITS,
+      reportSuppressed('relay'),
+    );
+    this.#failureLimiter = new LogRateLimiter(
       scheduler,
       RATE_WINDOW_MS,
       FAILURE_LINE_LIMITS,
@@ -105,13 +115,13 @@ export class AuditLog {
    * without its certificate, so the member could not trust an address that the relay passed on.
    */
   logRelay(user: string | null, address: string, member: string): void {
-    if (this.#relays.tryAdmit(hostOf(address)))
+    if (this.#relayLimiter.tryAdmit(hostOf(address)))
       this.#write({ ...EMPTY_FIELDS, user, address, action: 'relay', target: member, outcome: 'ok' });
   }
 
   /** Logs the counts of suppressed audit lines that have not been reported yet. */
   close(): void {
-    for (const limiter of [this.#logins, this.#relays, this.#failures]) limiter.flush();
+    for (const limiter of [this.#loginLimiter, this.#relayLimiter, this.#failureLimiter]) limiter.flush();
   }
 
   #watch(client: Client, action: AuditAction | undefined): Client {
@@ -122,7 +132,7 @@ export class AuditLog {
   }
 
   #logLogin(user: string | null, address: string, outcome: string): void {
-    if (this.#logins.tryAdmit(hostOf(address)))
+    if (this.#loginLimiter.tryAdmit(hostOf(address)))
       this.#write({ ...EMPTY_FIELDS, user, address, action: 'login', outcome });
   }
 
@@ -133,14 +143,15 @@ export class AuditLog {
     const [action, target] = [sanitize(audited.action), sanitize(audited.target)];
     const detail = sanitize(audited.detail, isEffective ? DETAIL_LENGTH_MAX : TEXT_LENGTH_MAX);
     if (request !== '' && this.#isRetry(JSON.stringify([user, request, action, target, outcome]))) return;
-    if (isEffective || this.#failures.tryAdmit(user ?? ''))
+    if (isEffective || this.#failureLimiter.tryAdmit(user ?? ''))
       this.#write({ user, address, action, target, detail, outcome, request, suppressed: 0 });
   }
 
   #isRetry(key: string): boolean {
-    if (this.#recent.has(key)) return true;
-    if (this.#recent.size === RECENT_COMMANDS_MAX) this.#recent.delete(this.#recent.values().next().value as string);
-    this.#recent.add(key);
+    if (this.#recentCommands.has(key)) return true;
+    if (this.#recentCommands.size === RECENT_COMMANDS_MAX)
+      this.#recentCommands.delete(this.#recentCommands.values().next().value as string);
+    this.#recentCommands.add(key);
     return false;
   }
 }

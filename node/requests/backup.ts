@@ -4,7 +4,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { HASH_BYTES } from '../../protocol/schema/services/files.js';
 import type { BackupExporter } from '../checkpoints/backup-exporter.js';
 import type { NodeFiles } from '../files/node-files.js';
-import { type ReplicaSource, type Respond, requireLeader } from './admin.js';
+import { type AdminResponder, type ReplicaSource, requireLeader } from './admin.js';
 
 interface BackupHost extends ReplicaSource {
   readonly files: NodeFiles;
@@ -30,7 +30,7 @@ export class BackupHandler {
   handle(
     { probe, group, reading, part, chunk }: Readonly<Record<string, unknown>>,
     deadline: number,
-    done: Respond,
+    done: AdminResponder,
   ): void {
     if (probe !== undefined) this.#confirmReadIndex(groupField.check(probe), deadline, (error) => done(error, null));
     else if (group !== undefined) this.#begin(groupField.check(group), deadline, done);
@@ -38,7 +38,7 @@ export class BackupHandler {
     else done(null, this.#backups.next(u53.check(reading), orNull(u53).check(part ?? null)));
   }
 
-  #begin(group: string, deadline: number, done: Respond): void {
+  #begin(group: string, deadline: number, done: AdminResponder): void {
     this.#confirmReadIndex(group, deadline, (confirmError, applied) => {
       if (confirmError !== null) done(confirmError, null);
       else this.#backups.begin(group, applied, (error, id, head) => done(error, { reading: id, head }));

@@ -5,8 +5,8 @@
 
 import { text } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { NodeCertificate } from '../environment/environment.js';
-import type { Respond } from './admin.js';
+import type { ActiveCertificate } from '../environment/environment.js';
+import type { AdminResponder } from './admin.js';
 
 /** Maximum length of one PEM file, about ten times that of a chain of ten certificates. */
 const PEM_LENGTH_MAX = 200_000;
@@ -18,9 +18,9 @@ const pemField = text(PEM_LENGTH_MAX);
  * @throws FieldError, ConcordError
  */
 export function handleCertificateRequest(
-  certificate: NodeCertificate | undefined,
+  certificate: ActiveCertificate | undefined,
   argument: Readonly<Record<string, unknown>>,
-  done: Respond,
+  done: AdminResponder,
 ): void {
   if (certificate === undefined) throw new ConcordError('INVALID', 'this node has no certificate');
   if (Object.keys(argument).length === 0) {

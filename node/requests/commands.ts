@@ -18,12 +18,12 @@ import { withLeader } from './redirects.js';
 import { encodeUnfencedVoidFor, encodeVoidFor, replaceVoidWith } from './rejection.js';
 import { WorkBudget } from './work-budget.js';
 
-const OPEN = OPERATIONS['session.open'].number;
-const CLOSE = OPERATIONS['session.close'].number;
-const TAKE = OPERATIONS['line.take'].number;
-const GIVE = OPERATIONS['line.give'].number;
-const CONFIRM = OPERATIONS['lane.confirm'].number;
-const SCHEDULE = OPERATIONS['queue.schedule'].number;
+const SESSION_OPEN = OPERATIONS['session.open'].number;
+const SESSION_CLOSE = OPERATIONS['session.close'].number;
+const LINE_TAKE = OPERATIONS['line.take'].number;
+const LINE_GIVE = OPERATIONS['line.give'].number;
+const LANE_CONFIRM = OPERATIONS['lane.confirm'].number;
+const QUEUE_SCHEDULE = OPERATIONS['queue.schedule'].number;
 
 /**
  * How long a `lane.confirm` is delayed so that it shares a log write with the next command. No caller waits for its
@@ -89,8 +89,8 @@ export class CommandHandler {
   readonly #groups: Groups;
   readonly #coordination: Replica;
   /** Number of commands that were malformed, or addressed to the wrong Raft group or to one that this node lacks. */
-  misdirected = 0;
-  #parkedCount: ParkedCommand[] = [];
+  misdirectedCount = 0;
+  #parked: ParkedCommand[] = [];
   /** `lane.confirm` commands that wait to share a log write with the next command. */
   #delayedConfirms: PendingCommand[] = [];
   #delayedUntil = Number.POSITIVE_INFINITY;
@@ -112,7 +112,7 @@ export class CommandHandler {
     try {
       envelope = decodeEnvelope(bytes);
     } catch (error) {
-      this.misdirected++;
+      this.misdirectedCount++;
       sendFailure(
         client,
         correlation,
@@ -124,13 +124,13 @@ export class CommandHandler {
     const { group } = envelope;
     const replica = this.#groups.replica(group);
     if (replica === undefined) {
-      this.misdirected++;
+      this.misdirectedCount++;
       sendFailure(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
       return;
     }
     const routingError = this.#groups.checkRouting(envelope);
     if (routingError !== undefined) {
-      this.misdirected++;
+      this.misdirectedCount++;
       sendFailure(client, correlation, routingError);
       return;
     }
@@ -209,7 +209,7 @@ export class CommandHandler {
       arrivedAt,
       deadline,
     };
-    if (operation === CONFIRM && this.#delayedConfirms.length < DELAYED_CONFIRMS_MAX) {
+    if (operation === LANE_CONFIRM && this.#delayedConfirms.length < DELAYED_CONFIRMS_MAX) {
       this.#delayConfirm(command);
       return;
     }
@@ -220,7 +220,7 @@ export class CommandHandler {
       replica.recallLinesEarly(envelope);
       return;
     }
-    if (this.#parkedCount.length >= PARKED_MAX || this.parkedBytes + bytes.length > PARKED_BYTES_MAX)
+    if (this.#parked.length >= PARKED_MAX || this.parkedBytes + bytes.length > PARKED_BYTES_MAX)
       rejectCommand(
         command,
         new ConcordError(
@@ -234,7 +234,7 @@ export class CommandHandler {
 
   /** Only the leader checks a cron expression, never a state machine, because time zone data differs between nodes. */
   #checkSchedule({ operation, name, body }: Envelope, replica: Replica): ConcordError | undefined {
-    if (operation !== SCHEDULE || !replica.raft.isLeader) return undefined;
+    if (operation !== QUEUE_SCHEDULE || !replica.raft.isLeader) return undefined;
     const argument = readArgument('queue.schedule', body);
     const [, , , cron] = argument ?? [];
     if (argument === undefined || cron === '') return undefined;
@@ -286,9 +286,9 @@ export class CommandHandler {
     if (now >= this.#delayedUntil) this.#flushConfirms();
     const isDue = ({ command: { deadline, replica }, requiredIndex }: ParkedCommand) =>
       requiredIndex <= readableIndex || deadline <= now || !replica.raft.isLeader;
-    if (!this.#parkedCount.some(isDue)) return;
-    const parked = this.#parkedCount;
-    this.#parkedCount = [];
+    if (!this.#parked.some(isDue)) return;
+    const parked = this.#parked;
+    this.#parked = [];
     this.parkedBytes = 0;
     // Retry in order of arrival, because the commands of a session must not overtake each other.
     for (const { command } of parked) {
@@ -300,14 +300,11 @@ export class CommandHandler {
 
   /** Returns the monotonic time in ms at which `retry` next has work. */
   deadline(): number {
-    return this.#parkedCount.reduce(
-      (earliest, { command }) => Math.min(earliest, command.deadline),
-      this.#delayedUntil,
-    );
+    return this.#parked.reduce((earliest, { command }) => Math.min(earliest, command.deadline), this.#delayedUntil);
   }
 
   get parkedCount(): number {
-    return this.#parkedCount.length;
+    return this.#parked.length;
   }
 
   /** Returns 0 if it proposed the command, `REJECTED`, or the index of group `c` that this node must reach first. */
@@ -376,14 +373,14 @@ export class CommandHandler {
   }
 
   #requiredEntryVersion({ client, operation, session, closedSession }: PendingCommand): number {
-    if (operation === OPEN && client.user !== undefined) return SESSION_USER_SINCE;
+    if (operation === SESSION_OPEN && client.user !== undefined) return SESSION_USER_SINCE;
     return closedSession > 0 && this.#groups.sessions.shouldDeferClose(closedSession, session)
       ? DEFERRED_CLOSE_SINCE
       : (findOperation(operation)?.operation.since ?? 1);
   }
 
   #park(command: PendingCommand, requiredIndex: number): void {
-    this.#parkedCount.push({ command, requiredIndex });
+    this.#parked.push({ command, requiredIndex });
     this.parkedBytes += command.bytes.length;
     this.#requestReadIndex(requiredIndex, command.deadline);
   }
@@ -397,17 +394,17 @@ export class CommandHandler {
 }
 
 function closedSessionOf({ operation, body }: Envelope): number {
-  if (operation !== CLOSE) return 0;
+  if (operation !== SESSION_CLOSE) return 0;
   const [session = 0] = readArgument('session.close', body) ?? [];
   return session;
 }
 
 function backupSessionOf({ operation, body }: Envelope): number {
-  if (operation === TAKE) {
+  if (operation === LINE_TAKE) {
     const [, backup = 0] = readArgument('line.take', body) ?? [];
     return backup;
   }
-  if (operation !== GIVE) return 0;
+  if (operation !== LINE_GIVE) return 0;
   return (readArgument('line.give', body) ?? []).reduce((newest, [, , , backup]) => Math.max(newest, backup), 0);
 }
 

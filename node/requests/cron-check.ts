@@ -4,7 +4,7 @@ import type { ArgumentOf } from '../../protocol/schema/operations.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues.js';
 import { RULES_V4 } from '../engine/rules.js';
 import type { Replica } from '../replicas/replica.js';
-import { QueueService } from '../services/queues/queues.js';
+import { ShardQueueService } from '../services/queues/queues.js';
 
 /** Returns the reason to reject the command, or undefined if it can be proposed. */
 export function findCronProblem(
@@ -15,17 +15,21 @@ export function findCronProblem(
   const [, , , cron, timezone] = argument;
   const reason = findScheduleProblem(cron, timezone, shard.wall);
   // Applications set their schedules at each start, and must still start after an upgrade or a leader change.
-  if (reason !== undefined) return isStored(shard, queue || DEFAULT_QUEUE, argument) ? undefined : reason;
+  if (reason !== undefined) return isScheduleUnchanged(shard, queue || DEFAULT_QUEUE, argument) ? undefined : reason;
   const outdated = shard.findOutdated(RULES_V4);
   if (outdated === '' || !usesNewCronSyntax(cron)) return undefined;
   return `cron expression \`${cron}\` needs release 0.3.0, which ${outdated} is not known to run: write a step as \`*/15\` or \`5-59/15\``;
 }
 
 /** True if the schedule exists with the same expression and time zone. */
-function isStored(shard: Replica, queue: string, [name, , , cron, timezone]: ArgumentOf<'queue.schedule'>): boolean {
+function isScheduleUnchanged(
+  shard: Replica,
+  queue: string,
+  [name, , , cron, timezone]: ArgumentOf<'queue.schedule'>,
+): boolean {
   if (shard.suspended || shard.stopped !== null) return false;
   try {
-    const stored = shard.machine.service(QueueService)?.schedules.get(queue, name);
+    const stored = shard.machine.service(ShardQueueService)?.schedules.get(queue, name);
     return stored?.cron === cron && stored.timezone === timezone;
   } catch (error) {
     shard.fail('state', error);

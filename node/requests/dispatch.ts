@@ -157,7 +157,7 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
     case 'read': {
       const notReady = handlers.checkReady();
       if (notReady !== null) {
-        reads.misdirected++;
+        reads.misdirectedCount++;
         sendFailure(client, message.correlation, notReady);
       } else if (message.kind === 'command') commands.submit(client, message);
       else reads.read(handlers.audit.watch(client, message), message);

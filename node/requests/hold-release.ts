@@ -8,8 +8,8 @@ import { findOperation, type OperationName } from '../../protocol/schema/operati
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import { readArgument } from '../engine/fast-codec.js';
-import { LockService } from '../services/locks/locks.js';
-import { QueueService } from '../services/queues/queues.js';
+import { ClusterLockService } from '../services/locks/locks.js';
+import { ShardQueueService } from '../services/queues/queues.js';
 import { SemaphoreService } from '../services/semaphores/semaphores.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 
@@ -39,7 +39,7 @@ export function isReleasingOwnHold(
   // A fencing token would raise the token that the Raft group requires from all other holders of the lock.
   if (fence !== '') return false;
   const holdsMessage = ([id, delivery]: readonly [number, number, ...unknown[]]) =>
-    machine.service(QueueService)?.isHeldBy(session, name || DEFAULT_QUEUE, id, delivery) === true;
+    machine.service(ShardQueueService)?.isHeldBy(session, name || DEFAULT_QUEUE, id, delivery) === true;
   const operationName = findOperation(operation)?.name;
   switch (operationName) {
     case 'queue.ack': {
@@ -56,7 +56,7 @@ export function isReleasingOwnHold(
       const argument = readArgument(operationName, body);
       if (argument === undefined) return false;
       const [owner, lock, mode] = argument;
-      return mode <= (machine.service(LockService)?.heldModeOf(session, owner, lock) ?? 0);
+      return mode <= (machine.service(ClusterLockService)?.heldModeOf(session, owner, lock) ?? 0);
     }
     case 'sem.release': {
       const argument = readArgument(operationName, body);

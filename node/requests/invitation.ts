@@ -6,7 +6,7 @@ import { isAddress } from '../../protocol/platform/address.js';
 import type { Environment } from '../environment/environment.js';
 import type { Groups } from '../groups/groups.js';
 import { clusterName } from '../network/bootstrap.js';
-import type { Respond } from './admin.js';
+import type { AdminResponder } from './admin.js';
 import type { Redirects } from './redirects.js';
 
 const CONNECT_TIMEOUT_MS = 3000;
@@ -40,7 +40,7 @@ export class InvitationHandler {
   }
 
   /** `argument` can contain `reach`, an address to test, or `id`, the node ID that the new node requests. */
-  handle(argument: Readonly<Record<string, unknown>>, done: Respond): void {
+  handle(argument: Readonly<Record<string, unknown>>, done: AdminResponder): void {
     const { certificate } = this.#host.env;
     const { reach, id } = argument;
     if (certificate === undefined)
@@ -64,7 +64,7 @@ export class InvitationHandler {
     return { ...files, tls_name: name, cluster, id: `n${this.#lastNodeNumber}`, nodes };
   }
 
-  #checkReachable(address: string, done: Respond): void {
+  #checkReachable(address: string, done: AdminResponder): void {
     const { id } = this.#host.options;
     let isOpen = false;
     const socket = this.#host.env.network.connect(address, {

@@ -12,7 +12,7 @@ export class LogRateLimiter {
   readonly #window_ms: number;
   readonly #limits: LogRateLimits;
   readonly #report: (suppressed: number) => void;
-  readonly #bySource = new Map<string, number>();
+  readonly #countBySource = new Map<string, number>();
   #admitted = 0;
   #suppressed = 0;
   /** End of the current time window, in monotonic ms. */
@@ -33,12 +33,12 @@ export class LogRateLimiter {
     if (now >= this.#windowEnd) {
       this.flush();
       this.#windowEnd = now + this.#window_ms;
-      this.#bySource.clear();
+      this.#countBySource.clear();
       this.#admitted = 0;
     }
-    const count = this.#bySource.get(source) ?? 0;
+    const count = this.#countBySource.get(source) ?? 0;
     if (count < this.#limits.perSource && this.#admitted < this.#limits.total) {
-      this.#bySource.set(source, count + 1);
+      this.#countBySource.set(source, count + 1);
       this.#admitted++;
       return true;
     }

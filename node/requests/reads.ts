@@ -16,7 +16,7 @@ const LINE_WATCH = CACHE_SERVICE.operations['line.watch'].number;
 const KEEPALIVE_WAIT_MS_MAX = 5000;
 
 /** Longest time for which reads of one operation are served back to back. */
-const BURST_MS = 100;
+const READ_BURST_MS = 100;
 
 export interface ReadHost {
   now(): number;
@@ -26,9 +26,9 @@ export interface ReadHost {
 }
 
 export class ReadHandler {
-  keepalives = 0;
+  keepaliveCount = 0;
   /** Number of requests that reached no Raft group, because the group is unknown here or the node is not ready. */
-  misdirected = 0;
+  misdirectedCount = 0;
   readonly #groups: Groups;
   readonly #host: ReadHost;
   /** One work budget per operation, so that a flood of expensive listings does not delay cheap reads. */
@@ -38,7 +38,9 @@ export class ReadHandler {
     this.#groups = groups;
     this.#host = host;
     const now = () => host.now();
-    this.#budgets = new Map(Object.values(OPERATIONS).map(({ number }) => [number, new WorkBudget(now, BURST_MS)]));
+    this.#budgets = new Map(
+      Object.values(OPERATIONS).map(({ number }) => [number, new WorkBudget(now, READ_BURST_MS)]),
+    );
   }
 
   /** Always responds to the client, immediately or later. */
@@ -46,7 +48,7 @@ export class ReadHandler {
     const { correlation, operation, group } = message;
     const replica = this.#groups.replica(group);
     if (replica === undefined) {
-      this.misdirected++;
+      this.misdirectedCount++;
       sendFailure(client, correlation, new ConcordError('NO_SUCH_GROUP', `this node has no Raft group ${group}`));
       return;
     }
@@ -65,14 +67,15 @@ export class ReadHandler {
       // The member whose confirmation the read waited for: on a leader, the follower that responded last.
       if (traced !== undefined)
         traced.awaitedMember = replica.raft.isLeader ? this.#groups.multiRaft.lastResponder : replica.raft.leader;
-      const failure = error === null ? this.#serve(replica, client, message) : this.#toReadError(replica, error);
+      const failure =
+        error === null ? this.#serveWithinBudget(replica, client, message) : this.#toReadError(replica, error);
       if (failure !== undefined) reject(failure);
       replica.counts.readLatency.recordMs(this.#host.now() - start);
     });
   }
 
   /** Sends the read's response, or returns the error that the caller must send instead. */
-  #serve(replica: Replica, client: Client, message: MessageOf<'read'>): ConcordError | undefined {
+  #serveWithinBudget(replica: Replica, client: Client, message: MessageOf<'read'>): ConcordError | undefined {
     const { operation } = message;
     const budget = this.#budgets.get(operation);
     if (budget?.isExhausted)
@@ -91,9 +94,9 @@ export class ReadHandler {
   }
 
   keepalive(client: Client, { correlation, session }: MessageOf<'keepalive'>): void {
-    this.keepalives++;
-    const { coordination, sessionWatch } = this.#groups;
-    sessionWatch.keepalive(session, this.#host.now() + KEEPALIVE_WAIT_MS_MAX, (error) => {
+    this.keepaliveCount++;
+    const { coordination, sessionExpirer } = this.#groups;
+    sessionExpirer.keepalive(session, this.#host.now() + KEEPALIVE_WAIT_MS_MAX, (error) => {
       if (error === null) client.respond({ kind: 'answer', correlation, value: true });
       else
         sendFailure(

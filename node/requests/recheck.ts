@@ -10,7 +10,7 @@ import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { Groups } from '../groups/groups.js';
 import type { Login } from '../network/client.js';
 import type { ClientConnection } from '../network/clients.js';
-import type { Network } from '../network/network.js';
+import type { NodeNetwork } from '../network/network.js';
 import { type AccessState, accessStateOf, checkLogin, checkPermissions } from './access.js';
 import { requiredAccessOf } from './required-permissions.js';
 
@@ -28,7 +28,7 @@ export interface RecheckHost {
   readonly env: { readonly scheduler: Scheduler };
   readonly status: { revoke(connection: Connection, reason: string): void };
   readonly groups: Groups;
-  readonly network: Network;
+  readonly network: NodeNetwork;
 }
 
 /** Rechecks the logins and permissions of the connections of `users`, or of all users if it is null. */

@@ -2,15 +2,15 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { Groups } from '../groups/groups.js';
-import type { Network } from '../network/network.js';
+import type { NodeNetwork } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
 
 export class Redirects {
   readonly #self: string;
   readonly #groups: Groups;
-  readonly #network: Network;
+  readonly #network: NodeNetwork;
 
-  constructor(self: string, groups: Groups, network: Network) {
+  constructor(self: string, groups: Groups, network: NodeNetwork) {
     this.#self = self;
     this.#groups = groups;
     this.#network = network;

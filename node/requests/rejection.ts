@@ -9,16 +9,16 @@ import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
 import { type Client, toFailureFields } from '../network/client.js';
 
-const VOID = { operation: OPERATIONS['lane.void'].number, body: encode([]) };
+const LANE_VOID = { operation: OPERATIONS['lane.void'].number, body: encode([]) };
 
 /** Encodes the `lane.void` that replaces a command. It keeps the fencing token, as any rejected command does. */
 export function encodeVoidFor(command: Envelope): Buffer {
-  return encodeEnvelope({ ...command, ...VOID });
+  return encodeEnvelope({ ...command, ...LANE_VOID });
 }
 
 /** Encodes the `lane.void` for a forbidden command. It drops the fencing token, which needs a permission too. */
 export function encodeUnfencedVoidFor(command: Envelope): Buffer {
-  return encodeEnvelope({ ...command, ...VOID, fence: '' });
+  return encodeEnvelope({ ...command, ...LANE_VOID, fence: '' });
 }
 
 /**

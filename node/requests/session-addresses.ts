@@ -8,14 +8,14 @@ const STALE_ADDRESSES_MAX = 64;
 
 export class SessionAddresses {
   readonly #provider: SessionsProvider;
-  readonly #addresses = new Map<number, string>();
+  readonly #addressBySession = new Map<number, string>();
 
   constructor(provider: SessionsProvider) {
     this.#provider = provider;
   }
 
   addressOf(session: number): string | null {
-    return this.#addresses.get(session) ?? null;
+    return this.#addressBySession.get(session) ?? null;
   }
 
   /** Wraps the client of a `session.open`. Responding through the wrapper records the new session's address. */
@@ -28,8 +28,8 @@ export class SessionAddresses {
   record(session: number, { address }: Client): void {
     const { sessions } = this.#provider;
     if (!address || !sessions.isOpen(session)) return;
-    this.#addresses.set(session, address);
-    if (this.#addresses.size <= 2 * sessions.size + STALE_ADDRESSES_MAX) return;
-    for (const id of this.#addresses.keys()) if (!sessions.isOpen(id)) this.#addresses.delete(id);
+    this.#addressBySession.set(session, address);
+    if (this.#addressBySession.size <= 2 * sessions.size + STALE_ADDRESSES_MAX) return;
+    for (const id of this.#addressBySession.keys()) if (!sessions.isOpen(id)) this.#addressBySession.delete(id);
   }
 }

@@ -15,7 +15,7 @@ export interface MainLoopHandlers {
 }
 
 /** A timer that is due within this time counts as about to fire. */
-const TIMER_IMMINENT_MS = 10;
+const TIMER_DUE_SOON_MS = 10;
 
 export class MainLoop {
   /** Durations of loop iterations, from the first input to the end of the output. */
@@ -68,7 +68,7 @@ export class MainLoop {
   // timer is kept, unless it is about to wake the process needlessly.
   #armTimer(deadline: number): void {
     this.#deadline = deadline;
-    const wouldFireEarly = deadline > this.#timerDueAt && this.#timerDueAt < this.#scheduler.now() + TIMER_IMMINENT_MS;
+    const wouldFireEarly = deadline > this.#timerDueAt && this.#timerDueAt < this.#scheduler.now() + TIMER_DUE_SOON_MS;
     if (this.#timer !== null && this.#timerDueAt <= deadline && !wouldFireEarly) return;
     this.#timer?.cancel();
     this.#timer = null;

@@ -40,11 +40,11 @@ export class Node {
   readonly metrics: MetricsRegistry;
   readonly #subsystems: Subsystems;
   readonly #requestContext: RequestHandlers;
-  #unflushed: Connection[] = [];
+  #unflushedConnections: Connection[] = [];
   /** True while the end of a loop iteration runs. Outgoing messages are then buffered and flushed together. */
   #isEndingIteration = false;
   /** The next deadline of the Raft groups, in monotonic ms. */
-  #deadline = Number.POSITIVE_INFINITY;
+  #raftDeadline = Number.POSITIVE_INFINITY;
   #isBootstrapped = false;
   #isStopping = false;
   #lastCacheWriteAt = Number.NEGATIVE_INFINITY;
@@ -154,18 +154,18 @@ export class Node {
 
   #onPeersChanged(): void {
     this.cache.onPeersChanged();
-    this.#subsystems.layout.requestCheck();
+    this.#subsystems.placement.requestCheck();
     this.#subsystems.notifyChanged();
   }
 
   #onPeerMessage(peer: string, message: WireMessage): void {
-    const { isHalted, diskGuard, layout, renewalGate, now, wake, wakeIfBusy } = this.#subsystems;
+    const { isHalted, diskGuard, placement, renewalGate, now, wake, wakeIfBusy } = this.#subsystems;
     // A member's first message is its introduction, which bootstraps this node.
     if (isHalted || !this.#isBootstrapped || diskGuard.shouldIgnore(message.kind)) return;
     if (isCachePeerMessage(message)) this.cache.onPeerMessage(peer, message);
-    else if (message.kind === 'room' || message.kind === 'behind') layout.requestCheck();
+    else if (message.kind === 'room' || message.kind === 'behind') placement.requestCheck();
     else if (message.kind === 'overdue') renewalGate.reportOverdue(peer, message.sessions, now());
-    else if (message.kind === 'settled') layout.onShardsSettled(message.shards);
+    else if (message.kind === 'settled') placement.onShardsSettled(message.shards);
     else this.#routeToReplicas(peer, message);
     if (message.kind === 'heartbeat_reply' || message.kind === 'append_reply') wakeIfBusy();
     else wake();
@@ -247,30 +247,30 @@ export class Node {
     const { status, diskGuard } = this.#subsystems;
     this.#isEndingIteration = true;
     if (this.cache.serveReads(now)) status.markChanged();
-    if (this.#isBootstrapped && !(responsesOnly && now < this.#deadline)) {
+    if (this.#isBootstrapped && !(responsesOnly && now < this.#raftDeadline)) {
       diskGuard.poll(now);
-      this.#deadline = this.#advance(now);
+      this.#raftDeadline = this.#advanceGroups(now);
     }
     status.onIterationEnd(now);
     this.#isEndingIteration = false;
-    this.#flush();
-    return Math.max(Math.min(this.#deadline, status.deadline()), diskGuard.earliestWakeTime(now));
+    this.#flushConnections();
+    return Math.max(Math.min(this.#raftDeadline, status.deadline()), diskGuard.earliestWakeTime(now));
   }
 
   // Send messages and write entries first, so that peers and the disk work while this node applies committed entries.
-  #advance(now: number): number {
-    const { network, layout, stateStorage, commands, admin, recallLimit, renewalGate } = this.#subsystems;
+  #advanceGroups(now: number): number {
+    const { network, placement, stateStorage, commands, admin, recallLimit, renewalGate } = this.#subsystems;
     const { clocks, gossip } = network.members;
     clocks.onIterationEnd(now);
-    const haveMembersChanged = layout.onIterationEnd(now);
+    const haveMembersChanged = placement.onIterationEnd(now);
     const recallDeadline = Math.min(recallLimit.poll(now), renewalGate.expireReports(now));
     this.groups.propose(now);
     const output = this.groups.takeOutput();
     const { messages, changes, hasProgress } = output;
-    layout.onRaftOutput(output);
+    placement.onRaftOutput(output);
     for (const { to, message } of messages) network.peers.send(to, message);
     stateStorage.handleOutput(output);
-    this.#flush();
+    this.#flushConnections();
     this.#subsystems.groupCommit.writePending(this.groups.busyGroups());
     for (const change of changes) {
       this.#subsystems.handlers.event('role', { ...change });
@@ -290,7 +290,7 @@ export class Node {
     if (hasProgress) this.#subsystems.status.markChanged();
     const storageDeadline = Math.min(this.integrity.onIterationEnd(now), stateStorage.poll());
     const requestDeadline = Math.min(commands.deadline(), admin.deadline(), recallDeadline);
-    return Math.min(storageDeadline, requestDeadline, this.groups.deadline(), layout.deadline(), clocks.deadline());
+    return Math.min(storageDeadline, requestDeadline, this.groups.deadline(), placement.deadline(), clocks.deadline());
   }
 
   #announceLeaders(): void {
@@ -299,14 +299,14 @@ export class Node {
   }
 
   #scheduleFlush(connection: Connection): void {
-    this.#unflushed.push(connection);
+    this.#unflushedConnections.push(connection);
     if (!this.#isEndingIteration) this.#subsystems.loop.wakeForResponses();
   }
 
-  #flush(): void {
-    if (this.#unflushed.length === 0) return;
-    const connections = this.#unflushed;
-    this.#unflushed = [];
+  #flushConnections(): void {
+    if (this.#unflushedConnections.length === 0) return;
+    const connections = this.#unflushedConnections;
+    this.#unflushedConnections = [];
     for (const connection of connections) connection.flush();
   }
 
@@ -332,7 +332,7 @@ export class Node {
     this.#endIteration(this.#subsystems.now());
     this.#subsystems.loop.stop();
     this.#subsystems.groupCommit.drain(() => {
-      this.#flush();
+      this.#flushConnections();
       this.#closeResources(done);
     });
   }

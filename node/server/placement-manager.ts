@@ -8,7 +8,7 @@ import type { NodeOptions } from '../config/node-options.js';
 import { RULES_V4 } from '../engine/rules.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
 import type { IntegrityManager } from '../integrity/integrity-manager.js';
-import type { Network } from '../network/network.js';
+import type { NodeNetwork } from '../network/network.js';
 import { LastCopyGuard } from '../placement/last-copy-guard.js';
 import { PlacementController } from '../placement/placement-controller.js';
 import { ShardMover } from '../placement/shard-mover.js';
@@ -17,11 +17,11 @@ import type { GroupId } from '../raft/types.js';
 
 const MAP_REFRESH_TIMEOUT_MS = 1000;
 
-const SET_ZONE = CLUSTER_SERVICE.operations['member.zone'].number;
+const SET_ZONE_OPERATION = CLUSTER_SERVICE.operations['member.zone'].number;
 
 export interface PlacementManagerHost {
   readonly groups: Groups;
-  readonly network: Network;
+  readonly network: NodeNetwork;
   readonly stateStorage: StateStorage;
   readonly cache: NodeCache;
   readonly integrity: IntegrityManager;
@@ -31,7 +31,7 @@ export interface PlacementManagerHost {
 export class PlacementManager {
   readonly #self: string;
   readonly #groups: Groups;
-  readonly #network: Network;
+  readonly #network: NodeNetwork;
   readonly #controller: PlacementController;
   readonly #mover: ShardMover;
   readonly #zoneReporter: ZoneReporter;
@@ -76,7 +76,7 @@ export class PlacementManager {
         const { suspended, machine, raft } = groups.coordination;
         return suspended || raft.leader === '' || machine.rules.version < RULES_V4 ? null : groups.clusterMap;
       },
-      report: (done) => cache.host.runCommand(SET_ZONE, encode([self, zone]), done),
+      report: (done) => cache.host.runCommand(SET_ZONE_OPERATION, encode([self, zone]), done),
     });
   }
 

@@ -2,7 +2,7 @@
 import { encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
-import { CACHE_SETTINGS, NodeCache } from '../cache/node-cache.js';
+import { DEFAULT_CACHE_SETTINGS, NodeCache } from '../cache/node-cache.js';
 import { RecallLimit } from '../cache/recall-limit.js';
 import { RenewalGate } from '../cache/renewal-gate.js';
 import { StateStorage } from '../checkpoints/state-storage.js';
@@ -27,7 +27,7 @@ import { buildRingReport } from '../monitoring/ring-report.js';
 import { StatusFeed } from '../monitoring/status-feed.js';
 import { AddressReporter } from '../network/address-reporter.js';
 import type { Membership } from '../network/membership.js';
-import { Network, type NetworkHandlers } from '../network/network.js';
+import { type NetworkHandlers, NodeNetwork } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
 import { accessStateOf, checkPermissions, logIn } from '../requests/access.js';
 import { AdminHandler } from '../requests/admin.js';
@@ -91,9 +91,9 @@ export class Subsystems {
   readonly renewalGate = new RenewalGate();
   readonly recallLimit: RecallLimit;
   readonly files: NodeFiles;
-  readonly network: Network;
+  readonly network: NodeNetwork;
   readonly addressReporter: AddressReporter;
-  readonly layout: PlacementManager;
+  readonly placement: PlacementManager;
   readonly redirects: Redirects;
   readonly metrics: MetricsRegistry;
   /** True once the node has stopped. The node then ignores all input. */
@@ -144,7 +144,7 @@ export class Subsystems {
     this.files = this.#createFiles();
     this.network = this.#createNetwork(input);
     this.addressReporter = new AddressReporter(options, this.network, this.groups, this.cache.host);
-    this.layout = new PlacementManager(options, this);
+    this.placement = new PlacementManager(options, this);
     this.redirects = new Redirects(id, this.groups, this.network);
     this.metrics = createNodeMetrics(this);
   }
@@ -306,7 +306,7 @@ export class Subsystems {
 
   #createCache(): NodeCache {
     const { groups, options } = this;
-    return new NodeCache(options.id, this.env, options.cache ?? CACHE_SETTINGS, {
+    return new NodeCache(options.id, this.env, options.cache ?? DEFAULT_CACHE_SETTINGS, {
       nodes: () => [this.network.localAddress],
       onStatusChanged: this.notifyChanged,
       isLowOnSpace: () => this.#isLowOnSpace() && this.#members.gossip.peersWithSpace().length === 0,
@@ -360,9 +360,9 @@ export class Subsystems {
     });
   }
 
-  #createNetwork(input: NetworkInput): Network {
+  #createNetwork(input: NetworkInput): NodeNetwork {
     const { groups, handlers } = this;
-    return new Network(this.env, this.options, {
+    return new NodeNetwork(this.env, this.options, {
       ...input,
       audit: this.audit,
       stop: this.fatal,

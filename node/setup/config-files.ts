@@ -36,7 +36,7 @@ export function formatConfigFile(settings: NodeSettings): string {
   return `${SETUP_HEADER} All settings: concord-node --help\n${stringify({ version: 1, ...settings })}`;
 }
 
-export function isSetUp(): boolean {
+export function isMachineSetUp(): boolean {
   return existsSync(NODE_CONFIG_FILE);
 }
 

@@ -10,9 +10,9 @@ import { type Identity, identityPath, readIdentity } from '../storage/identity.j
 import type { FileOwner } from './config-files.js';
 
 /** Matches the directories that hold a node's state, including quarantined ones. */
-const STATE_DIRECTORIES = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;
+const STATE_DIRECTORY_NAME = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;
 /** Matches all other names that a node creates in its data directory. */
-const OTHER_NODE_FILES =
+const OTHER_NODE_FILE_NAME =
   /^(identity\.json(\.tmp|\.deleted)?|node\.log(\.old)?|node\.\w+\.(lock|draft|lock\.draft)|room|second-cluster|\.backup-\w+)$/;
 const LOST_AND_FOUND = 'lost+found';
 
@@ -21,7 +21,7 @@ export function readStoredIdentity(data: string): Promise<Identity | null> {
 }
 
 /** @throws ConcordError USAGE if a node is using the directory */
-export async function checkStopped(data: string): Promise<void> {
+export async function checkNodeStopped(data: string): Promise<void> {
   if (existsSync(data) && (await isDirectoryLocked(data, 'node')))
     throw usageError(`a node is running on ${data}: stop it, and run this again`);
 }
@@ -30,19 +30,19 @@ export async function checkStopped(data: string): Promise<void> {
  * Checks a directory that has no identity file. It can hold the files that a node creates before it has any data.
  * @throws ConcordError USAGE if the node would take over unrelated files
  */
-export function checkUnused(data: string): void {
+export function checkDirectoryUnused(data: string): void {
   if (!existsSync(data)) return;
   const conflict = readdirSync(data, { withFileTypes: true }).find((entry) => {
     const { name } = entry;
-    if (STATE_DIRECTORIES.test(name)) return !entry.isDirectory() || readdirSync(join(data, name)).length > 0;
-    return name !== LOST_AND_FOUND && !OTHER_NODE_FILES.test(name);
+    if (STATE_DIRECTORY_NAME.test(name)) return !entry.isDirectory() || readdirSync(join(data, name)).length > 0;
+    return name !== LOST_AND_FOUND && !OTHER_NODE_FILE_NAME.test(name);
   })?.name;
   if (conflict !== undefined)
     throw usageError(`${data} already contains ${conflict}: name a new or empty directory with --data`);
 }
 
 /** Makes `owner` the owner of the data directory and of the node's files in it. */
-export function chownData(data: string, { uid, gid }: FileOwner): void {
+export function chownNodeFiles(data: string, { uid, gid }: FileOwner): void {
   const chownAll = (path: string, isDirectory: boolean) => {
     lchownSync(path, uid, gid);
     if (!isDirectory) return;
@@ -63,11 +63,11 @@ export function isNodeDirectory(data: string, isClaimed: boolean): boolean {
   if ([identityPath(data), deletedIdentityPath(data)].some(isIdentityFile)) return true;
   if (existsSync(restoreMarkerPath(data))) return true;
   const names = readdirSync(data).filter((name) => name !== LOST_AND_FOUND);
-  return names.every((name) => isClaimed && (STATE_DIRECTORIES.test(name) || OTHER_NODE_FILES.test(name)));
+  return names.every((name) => isClaimed && (STATE_DIRECTORY_NAME.test(name) || OTHER_NODE_FILE_NAME.test(name)));
 }
 
 /** Deletes only the node's files. Setup must have claimed the directory, or `isNodeDirectory` must accept it. */
-export function clearData(data: string): void {
+export function deleteNodeFiles(data: string): void {
   if (!existsSync(data) || !isNodeDirectory(data, true)) return;
   // Rename the identity file first, so that a half-deleted directory cannot start as a member. Delete it last, so that
   // the next reset still recognizes the directory.
@@ -90,6 +90,6 @@ function isIdentityFile(path: string): boolean {
 
 function listNodeEntries(data: string) {
   return readdirSync(data, { withFileTypes: true }).filter(
-    ({ name }) => STATE_DIRECTORIES.test(name) || OTHER_NODE_FILES.test(name),
+    ({ name }) => STATE_DIRECTORY_NAME.test(name) || OTHER_NODE_FILE_NAME.test(name),
   );
 }

@@ -11,7 +11,7 @@ import { createRealEnvironment } from '../startup/real-environment.js';
 import { describeRestore, restoreBackup } from '../startup/restore-backup.js';
 import type { Identity } from '../storage/identity.js';
 import { writeNodeFiles } from './config-files.js';
-import { checkStopped, checkUnused, chownData, readStoredIdentity } from './data-directory.js';
+import { checkDirectoryUnused, checkNodeStopped, chownNodeFiles, readStoredIdentity } from './data-directory.js';
 import { findUser, requireUser } from './operator.js';
 import type { SetupPlan } from './plan.js';
 import { type SetupRecord, undoSetup, writeSetupRecord } from './record.js';
@@ -24,9 +24,9 @@ export async function install({ config, settings, certificate }: SetupPlan, from
   const user = hasSystemd() ? SERVICE_USER : 'root';
   for (const directory of [data, dirname(NODE_CONFIG_FILE), ...(hasSystemd() ? [dirname(UNIT_FILE)] : [])])
     checkWritable(directory);
-  await checkStopped(data);
+  await checkNodeStopped(data);
   const stored = await readStoredIdentity(data);
-  if (stored === null) checkUnused(data);
+  if (stored === null) checkDirectoryUnused(data);
   else if (!isFirst || from !== undefined || !isSoleMember(stored, config))
     throw usageError(
       `${data} holds node ${stored.node} of cluster ${clusterName(stored.cluster)}: name an empty directory with --data`,
@@ -42,11 +42,11 @@ export async function install({ config, settings, certificate }: SetupPlan, from
     writeSetupRecord(record);
     // The service user must be able to traverse the parent directories. A recursive mkdir would never return in /proc.
     for (const path of [...record.directories].reverse()) mkdirSync(path, { mode: path === data ? 0o700 : 0o755 });
-    if (from !== undefined) await restore(config, from);
+    if (from !== undefined) await restoreFromBackup(config, from);
     else if (isFirst && stored === null) await createIdentity(config);
     if (record.createsUser) createServiceUser();
     const owner = requireUser(user);
-    chownData(data, owner);
+    chownNodeFiles(data, owner);
     writeNodeFiles(certificate, settings, owner);
   } catch (error) {
     await undoSetup(record);
@@ -68,9 +68,12 @@ async function createIdentity(config: NodeConfig): Promise<void> {
     await fromCallback<Identity | null>((done) => persistIdentity(env.files, config.data, identity, done));
 }
 
-async function restore({ id, cluster, advertise: address, data }: NodeConfig, backup: string): Promise<void> {
+async function restoreFromBackup(
+  { id, cluster, advertise: advertisedAddress, data }: NodeConfig,
+  backup: string,
+): Promise<void> {
   const from = backup === '-' ? backup : resolve(backup);
-  const restored = await restoreBackup(createRealEnvironment(), { id, cluster, address, data, from });
+  const restored = await restoreBackup(createRealEnvironment(), { id, cluster, advertisedAddress, data, from });
   if (restored !== null) process.stdout.write(`${describeRestore(restored)}\n`);
 }
 

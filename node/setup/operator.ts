@@ -37,7 +37,7 @@ export function findUser(name: string): SystemUser | null {
 }
 
 /** @throws ConcordError USAGE if the operator's secret could not be stored for this user */
-export function checkOperator({ name, home }: SystemUser): void {
+export function checkCanStoreSecret({ name, home }: SystemUser): void {
   if (!existsSync(home)) throw usageError(`${name} needs a home directory for the operator's secret: create ${home}`);
   const clusters = join(home, '.config', 'concord', 'clusters.yaml');
   if (!existsSync(clusters)) return;
@@ -92,13 +92,13 @@ export async function createOperator(
   const clusters = join(directory, 'clusters.yaml');
   writePrivateFile(
     'clusters.yaml',
-    withCluster(existsSync(clusters) ? readFileSync(clusters, 'utf8') : '', node.cluster, node.address),
+    addClusterToYaml(existsSync(clusters) ? readFileSync(clusters, 'utf8') : '', node.cluster, node.address),
   );
   return node.cluster;
 }
 
 /** Adds a cluster to the text of a `clusters.yaml`, and preserves other clusters and comments. */
-export function withCluster(text: string, name: string, address: string): string {
+export function addClusterToYaml(text: string, name: string, address: string): string {
   const document = parseDocument(text);
   document.set(name, { nodes: [address], secret_file: `${name}.secret` });
   return document.toString();

@@ -22,8 +22,8 @@ import { DEFAULT_DATA, DEFAULT_PORT, type SetupOptions, toNodeFlags } from './op
 const JOIN_TIMEOUT_MS = 20_000;
 const CONNECT_TIMEOUT_MS = 5000;
 /** A cluster's name is restricted because it is also the DNS name in its certificate, and part of every secret. */
-const CLUSTER_NAME = /^[\w-]+(\.[\w-]+)*$/;
-const WILDCARDS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
+const CLUSTER_NAME_PATTERN = /^[\w-]+(\.[\w-]+)*$/;
+const WILDCARD_HOSTS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 const INVITATION_EXPIRED_MESSAGE =
   'this invitation is no longer valid (invitations expire after an hour); this machine was not changed. Get a new one with `sudo concord invite` on a machine of the cluster';
 
@@ -42,7 +42,8 @@ export async function planFirstNode(options: SetupOptions): Promise<SetupPlan> {
       'a restored cluster keeps its replication factor: omit --replicas, and use `concord replicas N` later',
     );
   const badName = (reason: string) => usageError(`--cluster ${cluster} cannot be the name in a certificate: ${reason}`);
-  if (!CLUSTER_NAME.test(cluster)) throw badName('use ASCII letters, digits, - and _, with single dots between them');
+  if (!CLUSTER_NAME_PATTERN.test(cluster))
+    throw badName('use ASCII letters, digits, - and _, with single dots between them');
   const certificate = createSelfSigned(cluster);
   await Promise.resolve()
     .then(() => checkCredentials(parseCredentials(certificate, '')))
@@ -71,7 +72,7 @@ export async function planJoiningNode(invitation: string, options: SetupOptions)
   );
   const grant = (await cluster.admin(INVITED_COMMAND, options.id === undefined ? {} : { id: options.id }))
     .value as JoinGrant;
-  const advertise = options.advertise || chooseAddress(options.listen, [await findLocalHost(nodes[0] ?? '')]);
+  const advertise = options.advertise || chooseAddress(options.listen, [await findSourceAddress(nodes[0] ?? '')]);
   const listen = options.listen ?? (await wildcardFor(advertise));
   const config = validateOptions({ id: grant.id, ...options, cluster: grant.cluster, advertise, listen });
   await withHttpPort(config, async () => {
@@ -91,7 +92,7 @@ export function validateOptions(options: SetupOptions): NodeConfig {
       throw usageError(`--${name} needs a fixed port`);
   }
   const { advertise } = options;
-  if (advertise && isAddress(advertise) && WILDCARDS.has(parseAddress(advertise).host))
+  if (advertise && isAddress(advertise) && WILDCARD_HOSTS.has(parseAddress(advertise).host))
     throw usageError(
       `--advertise ${advertise} is a wildcard, which other machines cannot connect to: use an address of this machine`,
     );
@@ -110,7 +111,7 @@ function settingsOf(config: NodeConfig, options: SetupOptions): NodeSettings {
 /** Chooses the address to advertise among the `hosts` of this machine. IPv4 is preferred. @throws ConcordError USAGE */
 export function chooseAddress(listen: string | undefined, hosts: readonly string[]): string {
   const { host, port } = listen === undefined ? { host: '::', port: DEFAULT_PORT } : parseAddress(listen);
-  if (listen !== undefined && !WILDCARDS.has(host)) return listen;
+  if (listen !== undefined && !WILDCARD_HOSTS.has(host)) return listen;
   const ipv4 = hosts.filter((address) => net.isIPv4(address));
   const usable = ipv4.length > 0 || host === '0.0.0.0' ? ipv4 : hosts;
   const [only, ...others] = usable.map((address) => formatAddress(address, port));
@@ -171,7 +172,7 @@ function listenWithTls(network: TlsNetwork, address: string): Promise<() => void
 }
 
 /** Returns the local address from which this machine connects to `address`. */
-async function findLocalHost(address: string): Promise<string> {
+async function findSourceAddress(address: string): Promise<string> {
   const socket = net.connect(parseAddress(address));
   await once(socket, 'connect');
   const host = socket.localAddress ?? '';

@@ -8,7 +8,7 @@ import { MEMBER_ADDRESSES_FILE } from '../../protocol/config/member-addresses.js
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
 import { CERTIFICATE_DIRECTORY, replaceFile } from './config-files.js';
-import { checkStopped, clearData } from './data-directory.js';
+import { checkNodeStopped, deleteNodeFiles } from './data-directory.js';
 import { removeService, removeServiceUser } from './systemd-service.js';
 
 const RECORD_FILE = join(dirname(NODE_CONFIG_FILE), 'setup.json');
@@ -35,8 +35,8 @@ export function writeSetupRecord(record: SetupRecord): void {
 export async function undoSetup({ data, directories, createsUser }: Omit<SetupRecord, 'isFinished'>): Promise<void> {
   removeService();
   if (data !== null) {
-    await checkStopped(data);
-    clearData(data);
+    await checkNodeStopped(data);
+    deleteNodeFiles(data);
   }
   const addresses = [MEMBER_ADDRESSES_FILE, `${MEMBER_ADDRESSES_FILE}.draft`];
   for (const path of [...Object.values(pemPathsIn(CERTIFICATE_DIRECTORY)), ...addresses]) rmSync(path, { force: true });

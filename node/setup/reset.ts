@@ -11,8 +11,8 @@ import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { type NodeConfig, readConfig, readHostEnvironment } from '../config/config.js';
 import { usageError } from '../startup/load-identity.js';
-import { isSetUp, isWrittenBySetup } from './config-files.js';
-import { checkStopped, isNodeDirectory, readStoredIdentity } from './data-directory.js';
+import { isMachineSetUp, isWrittenBySetup } from './config-files.js';
+import { checkNodeStopped, isNodeDirectory, readStoredIdentity } from './data-directory.js';
 import { invokingUser, removeOperatorSecret } from './operator.js';
 import { DEFAULT_DATA, parseCommand } from './options.js';
 import { validateOptions } from './plan.js';
@@ -30,7 +30,7 @@ export async function resetMachine(args: readonly string[]): Promise<void> {
   const { yes, force } = parseCommand<{ yes?: true; force?: true }>(command, args);
   if (process.getuid?.() !== 0) throw usageError('reset changes /etc: run it with sudo');
   const record = readSetupRecord();
-  if (record === null && !isSetUp()) {
+  if (record === null && !isMachineSetUp()) {
     process.stdout.write('this machine is not set up: nothing was changed\n');
     return;
   }
@@ -39,7 +39,7 @@ export async function resetMachine(args: readonly string[]): Promise<void> {
       `${NODE_CONFIG_FILE} was not written by \`concord-node setup\`: remove this node's files yourself`,
     );
   // The operator may have moved the data since setup, so the settings take precedence over the setup record.
-  const config = isSetUp() ? readSettings() : null;
+  const config = isMachineSetUp() ? readSettings() : null;
   const configuredData = config?.data ?? record?.data ?? null;
   const data =
     configuredData !== null && isNodeDirectory(configuredData, configuredData === record?.data) ? configuredData : null;
@@ -48,7 +48,7 @@ export async function resetMachine(args: readonly string[]): Promise<void> {
       ? ''
       : `Nothing in ${configuredData} is deleted, because it has no identity.json of a node. `;
   const warning = config === null || force ? '' : await checkRemoved(config);
-  if (configuredData !== null && !hasSystemd()) await checkStopped(configuredData);
+  if (configuredData !== null && !hasSystemd()) await checkNodeStopped(configuredData);
   if (!yes) {
     const targets = `the node's service, settings and certificate${data === null ? '' : `, and its data in ${data}`}`;
     throw usageError(`this deletes ${targets}. ${keptNotice}${warning}Confirm with --yes`);

@@ -27,10 +27,10 @@ import { isComplete } from '../network/bootstrap.js';
 import { checkBootstrap, lostDataError } from '../startup/bootstrap-guard.js';
 import { readCertificates } from '../startup/certificate-reloader.js';
 import { usageError } from '../startup/load-identity.js';
-import { isSetUp, isWrittenBySetup } from './config-files.js';
-import { checkStopped, readStoredIdentity } from './data-directory.js';
+import { isMachineSetUp, isWrittenBySetup } from './config-files.js';
+import { checkNodeStopped, readStoredIdentity } from './data-directory.js';
 import { install } from './install.js';
-import { checkOperator, createOperator, invokingUser } from './operator.js';
+import { checkCanStoreSecret, createOperator, invokingUser } from './operator.js';
 import { parseSetupOptions, SETTING_OPTIONS, type SetupOptions } from './options.js';
 import { planFirstNode, planJoiningNode, validateOptions } from './plan.js';
 import { readSetupRecord, type SetupRecord, undoSetup, writeSetupRecord } from './record.js';
@@ -45,7 +45,7 @@ const INVITATION_TIMEOUT_MS = 2000;
 const POLL_INTERVAL_MS = 500;
 const NODE_ARGS = ['--config', NODE_CONFIG_FILE];
 const RESET_ADVICE = "run `concord-node reset`, which deletes this machine's node and its data";
-const STANDARD_INPUT = /^(-|\/dev\/stdin|\/dev\/fd\/0|\/proc\/self\/fd\/0)$/;
+const STDIN_PATH_PATTERN = /^(-|\/dev\/stdin|\/dev\/fd\/0|\/proc\/self\/fd\/0)$/;
 
 type RunNode = (args: string[]) => void;
 
@@ -54,18 +54,18 @@ export async function setUp(args: readonly string[], run: RunNode): Promise<void
   const options = parseSetupOptions(args);
   if (options.updateService) return updateService();
   const record = readSetupRecord();
-  if (isSetUp() && !isUnfinished(record)) return await handleExistingSetup(options, run);
+  if (isMachineSetUp() && !isUnfinished(record)) return await handleExistingSetup(options, run);
   if (process.getuid?.() !== 0) throw usageError('setup writes to /etc: run it with sudo');
   // The service user must be able to read the settings, whatever the caller's umask is.
   process.umask(0o022);
-  checkOperator(invokingUser());
+  checkCanStoreSecret(invokingUser());
   const requested = validateOptions(options);
   if (record !== null && !record.isFinished && (await canStartOver())) await undoSetup(record);
-  if (isSetUp()) {
+  if (isMachineSetUp()) {
     checkSameSettings(options, requested);
     await readIgnoredInvitation(options);
   } else {
-    const invitation = STANDARD_INPUT.test(options.from ?? '') ? '' : await readInvitationLine(process.stdin);
+    const invitation = STDIN_PATH_PATTERN.test(options.from ?? '') ? '' : await readInvitationLine(process.stdin);
     const plan = invitation === '' ? await planFirstNode(options) : await planJoiningNode(invitation, options);
     if (hasSystemd()) planService(plan.config);
     await install(plan, options.from);
@@ -94,7 +94,7 @@ function isUnfinished(record: SetupRecord | null): boolean {
 
 /** True if the node of an unfinished setup has never run, so that nothing is lost by undoing that setup. */
 async function canStartOver(): Promise<boolean> {
-  if (!isSetUp()) return true;
+  if (!isMachineSetUp()) return true;
   const { config } = readSettings();
   const identity = await readStoredIdentity(config.data);
   return config.peers.has(config.id) && identity !== null && !isComplete(identity);
@@ -133,7 +133,7 @@ async function isNodeRunning(): Promise<boolean> {
  * @throws ConcordError USAGE if the invitation is from another cluster
  */
 async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
-  if (STANDARD_INPUT.test(from ?? '') || process.stdin.isTTY) return false;
+  if (STDIN_PATH_PATTERN.test(from ?? '') || process.stdin.isTTY) return false;
   const timer = setTimeout(() => process.stdin.destroy(), INVITATION_TIMEOUT_MS);
   const invitation = await readInvitationLine(process.stdin).catch(() => '');
   clearTimeout(timer);
@@ -158,7 +158,7 @@ async function isFromOtherCluster(invitation: string): Promise<boolean> {
 
 function updateService(): void {
   if (process.getuid?.() !== 0) throw usageError('setup writes to /etc: run it with sudo');
-  if (!isSetUp() || !existsSync(UNIT_FILE))
+  if (!isMachineSetUp() || !existsSync(UNIT_FILE))
     throw usageError('this machine has no service to update: run `concord-node setup` without the flag');
   writeUnit(planService(readSettings().config));
   printLine(`✓ ${UNIT_FILE} is up to date. It applies from the next start: sudo systemctl restart ${SERVICE_NAME}`);
@@ -173,7 +173,7 @@ async function finishSetup(run: RunNode): Promise<void> {
     writeUnit(planService(config));
     startService();
   } else {
-    await checkStopped(config.data);
+    await checkNodeStopped(config.data);
     run(NODE_ARGS);
   }
   const result = await completeJoin(config, config.peers.has(config.id)).catch((error: Error) => {
@@ -220,10 +220,10 @@ async function completeJoin(config: NodeConfig, isFirst: boolean): Promise<strin
         .map((line) => `  ${line}`),
       `  open the TUI:  concord --connect ${connectName}`,
     ].join('\n');
-  return `✓ ${id} at ${address} is a member. ${await describeSafety(cluster)}`;
+  return `✓ ${id} at ${address} is a member. ${await describeFaultTolerance(cluster)}`;
 }
 
-async function describeSafety(cluster: Cluster): Promise<string> {
+async function describeFaultTolerance(cluster: Cluster): Promise<string> {
   const { replicas = REPLICAS_DEFAULT } = (await cluster.admin('status', {})).value as NodeState;
   if (replicas < 3)
     return `With a replication factor of ${replicas}, the cluster tolerates no node failure: see \`concord replicas\``;

@@ -32,8 +32,8 @@ export function planService(config: NodeConfig): string {
   const unit = renderUnit({
     program,
     user: SERVICE_USER,
-    writable: [...new Set([config.data, CERTIFICATE_DIRECTORY, ...logs].map(resolveLinks))],
-    readable: [config.data, config.cert, config.key, config.ca].flatMap((path) => [path, resolveLinks(path)]),
+    writableDirectories: [...new Set([config.data, CERTIFICATE_DIRECTORY, ...logs].map(resolveLinks))],
+    readableFiles: [config.data, config.cert, config.key, config.ca].flatMap((path) => [path, resolveLinks(path)]),
     hasPrivilegedPort: ports.some((port) => port <= PRIVILEGED_PORT_MAX),
   });
   checkAccess(program, [dirname(config.data), dirname(NODE_CONFIG_FILE)].map(nearestExistingPath));

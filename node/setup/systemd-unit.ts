@@ -7,9 +7,9 @@ export interface UnitOptions {
   readonly program: readonly string[];
   readonly user: string;
   /** The directories that the node writes to. */
-  readonly writable: readonly string[];
+  readonly writableDirectories: readonly string[];
   /** Files outside `writable` that the node reads. */
-  readonly readable?: readonly string[];
+  readonly readableFiles?: readonly string[];
   readonly hasPrivilegedPort?: boolean;
 }
 
@@ -19,8 +19,14 @@ const HOME_DIRECTORIES = ['/home', '/root', '/run/user'];
 const TEMP_DIRECTORIES = ['/tmp', '/var/tmp'];
 
 /** @throws ConcordError USAGE if a path cannot be written into a unit */
-export function renderUnit({ program, user, writable, readable = [], hasPrivilegedPort = false }: UnitOptions): string {
-  const paths = [...program, ...writable, ...readable];
+export function renderUnit({
+  program,
+  user,
+  writableDirectories,
+  readableFiles = [],
+  hasPrivilegedPort = false,
+}: UnitOptions): string {
+  const paths = [...program, ...writableDirectories, ...readableFiles];
   const usesAny = (roots: readonly string[]) =>
     paths.some((path) => roots.some((root) => `${path}/`.startsWith(`${root}/`)));
   const capabilities = hasPrivilegedPort ? 'CAP_NET_BIND_SERVICE' : '';
@@ -29,13 +35,13 @@ export function renderUnit({ program, user, writable, readable = [], hasPrivileg
 Description=Concord node
 Wants=network-online.target
 After=network-online.target
-RequiresMountsFor=${writable.map((path) => quote(path)).join(' ')}
+RequiresMountsFor=${writableDirectories.map((path) => quoteUnitPath(path)).join(' ')}
 StartLimitIntervalSec=0
 
 [Service]
 User=${user}
 Environment=UV_THREADPOOL_SIZE=8 MALLOC_ARENA_MAX=2
-ExecStart=${program.map((path) => quote(path)).join(' ')} --config ${NODE_CONFIG_FILE}
+ExecStart=${program.map((path) => quoteUnitPath(path)).join(' ')} --config ${NODE_CONFIG_FILE}
 # Reloads the certificate and reopens the log file.
 ExecReload=/bin/kill -HUP $MAINPID
 Restart=always
@@ -47,7 +53,7 @@ LimitNOFILE=65536
 
 ProtectSystem=strict
 # With "-", a missing directory is reported by the node, with instructions.
-ReadWritePaths=${writable.map((path) => quote(path, '-')).join(' ')}
+ReadWritePaths=${writableDirectories.map((path) => quoteUnitPath(path, '-')).join(' ')}
 ProtectHome=${usesAny(HOME_DIRECTORIES) ? 'read-only' : 'yes'}
 PrivateTmp=${usesAny(TEMP_DIRECTORIES) ? 'no' : 'yes'}
 PrivateDevices=yes
@@ -80,7 +86,7 @@ WantedBy=multi-user.target
 `;
 }
 
-function quote(path: string, prefix = ''): string {
+function quoteUnitPath(path: string, prefix = ''): string {
   const [unsafe] = UNSAFE_CHARACTERS.exec(path) ?? [];
   if (unsafe !== undefined)
     throw usageError(

@@ -24,7 +24,7 @@ export function hasZoneChoice(nodes: readonly string[], zoneOf: ZoneLookup): boo
   return domains > 1 && domains < nodes.length;
 }
 
-export interface NodeOption {
+export interface CandidateNode {
   readonly node: string;
   /** Must be finite, and can be negative. */
   readonly cost: number;
@@ -67,7 +67,7 @@ interface FlowVertex {
  * problem remains a flow. That layer is not built: it only determines which steps exist.
  */
 export function assignReplicas(
-  shards: readonly (readonly NodeOption[])[],
+  shards: readonly (readonly CandidateNode[])[],
   copies: number,
   loadCost: LoadCost,
   limits: readonly ZoneLimit[] = [],
@@ -111,7 +111,7 @@ function addReplica(shard: readonly FlowEdge[], vertices: readonly FlowVertex[],
     vertex.isSettled = false;
   }
   const isAllowed = zoneFilterOf(shard);
-  for (const edge of shard) if (!edge.isAssigned && isAllowed(edge)) relax(edge, undefined, edge.cost);
+  for (const edge of shard) if (!edge.isAssigned && isAllowed(edge)) relaxEdge(edge, undefined, edge.cost);
 
   // A path that ends at `next`, or at a more distant node, costs at least `reducedDistance(next) + sinkCost`.
   const sinkCost = Math.min(...vertices.map(({ potential, load }) => potential + loadCost(load)));
@@ -143,7 +143,7 @@ function relaxMovesFrom(released: FlowEdge): void {
   const isAllowed = zoneFilterOf(released.shardEdges, released);
   for (const acquired of released.shardEdges)
     if (!acquired.isAssigned && baseDistance + acquired.cost < acquired.vertex.distance && isAllowed(acquired))
-      relax(acquired, released, baseDistance + acquired.cost);
+      relaxEdge(acquired, released, baseDistance + acquired.cost);
 }
 
 const ALLOW_ALL = () => true;
@@ -164,7 +164,7 @@ function zoneFilterOf(shard: readonly FlowEdge[], released?: FlowEdge): (acquire
   return ({ domain }) => (counts.get(domain) ?? 0) < allowed;
 }
 
-function relax(acquired: FlowEdge, released: FlowEdge | undefined, distance: number): void {
+function relaxEdge(acquired: FlowEdge, released: FlowEdge | undefined, distance: number): void {
   acquired.vertex.distance = distance;
   acquired.vertex.acquired = acquired;
   acquired.vertex.released = released;

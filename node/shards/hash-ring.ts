@@ -10,28 +10,28 @@ const POINTS_PER_NODE = 256;
 /** A hash ring does not depend on the order in which its nodes were listed. */
 export interface HashRing {
   /** Node IDs, sorted. */
-  readonly nodes: readonly string[];
+  readonly sortedNodes: readonly string[];
   /** All points in ring order, each encoded as position * `nodes.length` + the node's index in `nodes`. */
   readonly points: Float64Array;
 }
 
 export function createHashRing(ids: Iterable<string>): HashRing {
-  const nodes = [...new Set(ids)].sort();
-  const points = new Float64Array(nodes.length * POINTS_PER_NODE);
-  nodes.forEach((id, node) => {
+  const sortedNodes = [...new Set(ids)].sort();
+  const points = new Float64Array(sortedNodes.length * POINTS_PER_NODE);
+  sortedNodes.forEach((id, node) => {
     for (let i = 0; i < POINTS_PER_NODE; i++)
-      points[node * POINTS_PER_NODE + i] = ringPositionOf(`${id}#${i}`) * nodes.length + node;
+      points[node * POINTS_PER_NODE + i] = ringPositionOf(`${id}#${i}`) * sortedNodes.length + node;
   });
-  return { nodes, points: points.sort() };
+  return { sortedNodes, points: points.sort() };
 }
 
 /** Returns all nodes in the order in which they follow `key` on the hash ring. */
-export function nodesAfter({ nodes, points }: HashRing, key: string): string[] {
-  const start = lowerBound(points, ringPositionOf(key) * nodes.length);
+export function nodesAfter({ sortedNodes, points }: HashRing, key: string): string[] {
+  const start = lowerBound(points, ringPositionOf(key) * sortedNodes.length);
   const seen = new Set<string>();
-  for (let i = start; seen.size < nodes.length; i++) {
+  for (let i = start; seen.size < sortedNodes.length; i++) {
     const point = points[i % points.length] ?? 0;
-    seen.add(nodes[point % nodes.length] ?? '');
+    seen.add(sortedNodes[point % sortedNodes.length] ?? '');
   }
   return [...seen];
 }

@@ -5,7 +5,7 @@
  */
 import { failureDomainOf, NO_ZONES, type ZoneLookup } from '../../protocol/schema/primitives/replication.js';
 import { shardGroupName } from '../../protocol/schema/shards.js';
-import { assignReplicas, hasZoneChoice, type NodeOption, type ZoneLimit, zoneLimitOf } from './assignment.js';
+import { assignReplicas, type CandidateNode, hasZoneChoice, type ZoneLimit, zoneLimitOf } from './assignment.js';
 import { createHashRing, type HashRing, nodesAfter, ringPositionOf } from './hash-ring.js';
 
 export interface ShardPlacement {
@@ -45,12 +45,12 @@ export function planPlacements(
   zoneOf: ZoneLookup = NO_ZONES,
 ): ShardPlacement[] {
   const ring = createHashRing(nodes);
-  const options = current.map((_, shard) => ringOptionsOf(ring, shardGroupName(shard)));
+  const options = current.map((_, shard) => ringCandidatesOf(ring, shardGroupName(shard)));
   const holders = current.map((placement) => placement.replicas);
-  const count = Math.min(copies, ring.nodes.length);
-  const isZoned = hasZoneChoice(ring.nodes, zoneOf);
+  const count = Math.min(copies, ring.sortedNodes.length);
+  const isZoned = hasZoneChoice(ring.sortedNodes, zoneOf);
   const choices = options.map((shardOptions, shard) => {
-    const currentNodes = holders[shard]?.filter((node) => ring.nodes.includes(node)) ?? [];
+    const currentNodes = holders[shard]?.filter((node) => ring.sortedNodes.includes(node)) ?? [];
     const wouldWaitFor = (node: string) =>
       down.includes(node) && (currentNodes.length > count || !currentNodes.includes(node));
     // The zone limit must not force a replica onto a node that is down.
@@ -61,14 +61,14 @@ export function planPlacements(
       domain: failureDomainOf(node, zoneOf),
     }));
   });
-  const limitOf = (choice: readonly NodeOption[]) =>
+  const limitOf = (choice: readonly CandidateNode[]) =>
     zoneLimitOf(
       choice.map(({ node }) => node),
       zoneOf,
       count,
     );
   // Base the load limit on the nodes that are up, because they must be able to take all new replicas.
-  const upNodeCount = ring.nodes.filter((node) => !down.includes(node)).length;
+  const upNodeCount = ring.sortedNodes.filter((node) => !down.includes(node)).length;
   const overloadCost = isZoned ? OVERLOAD_COST : Number.POSITIVE_INFINITY;
   const replicas = assignBalanced(
     { upNodeCount, overloadCost },
@@ -91,7 +91,7 @@ export function planPlacements(
 }
 
 /** Returns each node's base cost for a shard, which is lower the sooner the node follows it on the hash ring. */
-function ringOptionsOf(ring: HashRing, group: string): NodeOption[] {
+function ringCandidatesOf(ring: HashRing, group: string): CandidateNode[] {
   return nodesAfter(ring, group).map((node, position) => ({
     node,
     cost: position * RING_STEP_COST + (ringPositionOf(`${group}/${node}`) % RING_STEP_COST),
@@ -104,7 +104,7 @@ function ringOptionsOf(ring: HashRing, group: string): NodeOption[] {
  */
 function assignBalanced(
   { upNodeCount, overloadCost }: { readonly upNodeCount: number; readonly overloadCost: number },
-  shards: readonly (readonly NodeOption[])[],
+  shards: readonly (readonly CandidateNode[])[],
   copies: number,
   holders: readonly (readonly (string | null)[])[],
   limits: readonly ZoneLimit[] = [],

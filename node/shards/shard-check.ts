@@ -6,13 +6,13 @@ import { type RequestDestination, routeQueue } from '../../protocol/schema/routi
 import { hasFollowUps, QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 
 /** Operations that add messages to a queue. */
-const PRODUCE_OPERATIONS: ReadonlySet<number> = new Set([
+const ENQUEUE_OPERATIONS: ReadonlySet<number> = new Set([
   QUEUE_SERVICE.operations['queue.enqueue'].number,
   QUEUE_SERVICE.operations['queue.produce'].number,
   QUEUE_SERVICE.operations['queue.batch'].number,
 ]);
 /** Operations that cover all queues of a shard, and so name no particular queue. */
-const LIST_OPERATIONS: ReadonlySet<number> = new Set([
+const QUEUE_LIST_OPERATIONS: ReadonlySet<number> = new Set([
   QUEUE_SERVICE.operations['queue.list'].number,
   QUEUE_SERVICE.operations['queue.list_scoped'].number,
 ]);
@@ -35,7 +35,7 @@ export function checkShard(
   messageCountOf: (queue: string) => number,
 ): ConcordError | undefined {
   const service = findOperation(operation)?.service;
-  if (LIST_OPERATIONS.has(operation)) return undefined;
+  if (QUEUE_LIST_OPERATIONS.has(operation)) return undefined;
   if (service !== QUEUE_SERVICE) {
     // A request without a name refers to the shard itself.
     if (name === '' || service?.home !== 'shard') return undefined;
@@ -48,7 +48,7 @@ export function checkShard(
   const destination = routeQueue(name, shardCount);
   if (destination.group === group && operation === ACK_OPERATION.number && body !== undefined)
     return checkFollowUpShards(destination, body, shardCount);
-  if (destination.group === group || (!PRODUCE_OPERATIONS.has(operation) && messageCountOf(destination.name) > 0))
+  if (destination.group === group || (!ENQUEUE_OPERATIONS.has(operation) && messageCountOf(destination.name) > 0))
     return undefined;
   const details = { queue: destination.name, group: destination.group };
   return new ConcordError('INVALID', `queue ${destination.name} belongs to shard ${destination.group}, not ${group}`, {

@@ -37,20 +37,20 @@ export class SnapshotChunker {
 
 export class RowAssembler {
   /** The received bytes of an incomplete row. */
-  #fragments: Buffer[] = [];
+  #partialRow: Buffer[] = [];
   #bufferedBytes = 0;
   #nextRowBytes = 0;
 
   /** Adds a snapshot chunk, and returns the rows that it completes in a new buffer, which can be empty. */
   add(chunk: Buffer): Buffer {
     // Copy the chunk, because the connection reuses the frame's memory.
-    this.#fragments.push(Buffer.from(chunk));
+    this.#partialRow.push(Buffer.from(chunk));
     this.#bufferedBytes += chunk.length;
     if (this.#bufferedBytes < this.#nextRowBytes) return EMPTY;
-    const bytes = Buffer.concat(this.#fragments);
+    const bytes = Buffer.concat(this.#partialRow);
     const completeBytes = completeRowsLength(bytes);
     const rest = Buffer.from(bytes.subarray(completeBytes));
-    this.#fragments = [rest];
+    this.#partialRow = [rest];
     this.#bufferedBytes = rest.length;
     this.#nextRowBytes = rowLengthAt(rest);
     const rows = Buffer.allocUnsafeSlow(completeBytes);

@@ -219,8 +219,8 @@ export class SnapshotReceiver {
     if (notifySender) this.#decline(incoming.from, incoming.group, incoming.transferId);
   }
 
-  #acknowledge(incoming: IncomingSnapshot, again: boolean): void {
-    this.#sendAck(incoming.from, incoming, SNAPSHOT_STATE.coming, again);
+  #acknowledge(incoming: IncomingSnapshot, isOfferResponse: boolean): void {
+    this.#sendAck(incoming.from, incoming, SNAPSHOT_STATE.coming, isOfferResponse);
   }
 
   #decline(to: NodeId, group: GroupId, transferId: number): void {
@@ -231,9 +231,16 @@ export class SnapshotReceiver {
     to: NodeId,
     progress: Pick<IncomingSnapshot, 'group' | 'transferId' | 'receivedChunks'>,
     state: number,
-    again: boolean,
+    isOfferResponse: boolean,
   ): void {
     const { group, transferId, receivedChunks } = progress;
-    this.#host.send(to, { kind: 'snapshot_ack', group, transfer: transferId, received: receivedChunks, again, state });
+    this.#host.send(to, {
+      kind: 'snapshot_ack',
+      group,
+      transfer: transferId,
+      received: receivedChunks,
+      again: isOfferResponse,
+      state,
+    });
   }
 }

@@ -13,7 +13,7 @@ import { SnapshotChunker } from './chunks.js';
 export const REBUILD_TERM = 0;
 
 /** Maximum number of unacknowledged snapshot chunks per transfer. */
-export const CHUNKS_IN_FLIGHT_MAX = 8;
+export const UNACKED_CHUNKS_MAX = 8;
 export const CONCURRENT_SNAPSHOTS_MAX = 2;
 /** Limits the rate at which a node sends snapshots, so that they do not slow down commands. */
 const BYTES_PER_S_MAX = 24 << 20;
@@ -71,10 +71,10 @@ export class SnapshotSender {
   readonly #store: StateStore;
   readonly #host: SnapshotSenderHost;
   /** The active transfers, keyed by Raft group and member. */
-  readonly #transfers = new Map<string, OutgoingSnapshot>();
+  readonly #transfersByKey = new Map<string, OutgoingSnapshot>();
   #lastTransferId = 0;
   /** The rate limiter's token bucket: the number of bytes that can be sent now. */
-  #allowance = 0;
+  #rateLimitAllowanceBytes = 0;
   #refilledAt = 0;
 
   constructor(store: StateStore, host: SnapshotSenderHost) {
@@ -83,35 +83,37 @@ export class SnapshotSender {
   }
 
   get activeCount(): number {
-    return this.#transfers.size;
+    return this.#transfersByKey.size;
   }
 
   get chunksInFlight(): number {
-    return [...this.#transfers.values()].reduce((sum, { unacknowledged }) => sum + unacknowledged.length, 0);
+    return [...this.#transfersByKey.values()].reduce((sum, { unacknowledged }) => sum + unacknowledged.length, 0);
   }
 
   /** Returns the members to which a snapshot of the Raft group is being sent, sorted. */
   recipients(group: GroupId): NodeId[] {
-    return [...this.#transfers.values()].flatMap((transfer) => (transfer.group === group ? [transfer.to] : [])).sort();
+    return [...this.#transfersByKey.values()]
+      .flatMap((transfer) => (transfer.group === group ? [transfer.to] : []))
+      .sort();
   }
 
   /** Returns the index after which active snapshot transfers still need the group's log, or Infinity if none do. */
   retainedIndex(group: GroupId): number {
     let index = Number.POSITIVE_INFINITY;
-    for (const transfer of this.#transfers.values())
+    for (const transfer of this.#transfersByKey.values())
       if (transfer.group === group) index = Math.min(index, transfer.metadata.index);
     return index;
   }
 
   /** Starts sending a snapshot to a member, or repeats the offer of an active transfer (after a reconnect). */
   start(group: GroupId, to: NodeId, isRebuild = false): void {
-    const existing = this.#transfers.get(transferKey(group, to));
+    const existing = this.#transfersByKey.get(transferKey(group, to));
     if (existing !== undefined) {
       this.#sendOffer(existing);
       return;
     }
     const metadata = this.#host.checkpoint(group);
-    if (metadata === undefined || this.#transfers.size >= CONCURRENT_SNAPSHOTS_MAX) {
+    if (metadata === undefined || this.#transfersByKey.size >= CONCURRENT_SNAPSHOTS_MAX) {
       this.#host.onFailed(group, to);
       return;
     }
@@ -134,12 +136,12 @@ export class SnapshotSender {
       probeBackoff_ms: PROBE_MS_MIN,
       lastAckAt: now,
     };
-    this.#transfers.set(transferKey(group, to), transfer);
+    this.#transfersByKey.set(transferKey(group, to), transfer);
     this.#sendOffer(transfer);
   }
 
   onAck(from: NodeId, { group, transfer: id, received, again, state }: MessageOf<'snapshot_ack'>): void {
-    const transfer = this.#transfers.get(transferKey(group, from));
+    const transfer = this.#transfersByKey.get(transferKey(group, from));
     if (transfer?.id !== id) return;
     if (state === SNAPSHOT_STATE.installed) {
       this.#remove(transfer);
@@ -169,19 +171,22 @@ export class SnapshotSender {
 
   /** Aborts the Raft group's transfers, except those for rebuilds. */
   onLeadershipLost(group: GroupId): void {
-    for (const transfer of [...this.#transfers.values()])
+    for (const transfer of [...this.#transfersByKey.values()])
       if (transfer.group === group && !transfer.isRebuild) this.#abort(transfer);
   }
 
   /** Sends what the rate limit and the windows allow. Returns the monotonic time at which the next call is due. */
   onIterationEnd(): number {
-    if (this.#transfers.size === 0) return Number.POSITIVE_INFINITY;
+    if (this.#transfersByKey.size === 0) return Number.POSITIVE_INFINITY;
     const now = this.#host.now();
     const earned = (now - this.#refilledAt) * (BYTES_PER_S_MAX / 1000);
-    this.#allowance = Math.min(this.#allowance + earned, BURST_MS * (BYTES_PER_S_MAX / 1000));
+    this.#rateLimitAllowanceBytes = Math.min(
+      this.#rateLimitAllowanceBytes + earned,
+      BURST_MS * (BYTES_PER_S_MAX / 1000),
+    );
     this.#refilledAt = now;
     let next = Number.POSITIVE_INFINITY;
-    for (const transfer of [...this.#transfers.values()]) {
+    for (const transfer of [...this.#transfersByKey.values()]) {
       const { startedAt, lastAckAt, initialStoreBytes } = transfer;
       const exceedsLimits =
         now - startedAt > TRANSFER_MS_MAX || this.#store.bytes() - initialStoreBytes > STORE_GROWTH_BYTES_MAX;
@@ -200,14 +205,14 @@ export class SnapshotSender {
   }
 
   close(): void {
-    for (const transfer of [...this.#transfers.values()]) this.#remove(transfer);
+    for (const transfer of [...this.#transfersByKey.values()]) this.#remove(transfer);
   }
 
   // Returns true if only the rate limit prevented sending more chunks.
   #sendChunks(transfer: OutgoingSnapshot): boolean {
     const { id, group, to, chunker, unacknowledged } = transfer;
-    while (transfer.isOfferAccepted && !transfer.isFullySent && unacknowledged.length < CHUNKS_IN_FLIGHT_MAX) {
-      if (this.#allowance <= 0) return true;
+    while (transfer.isOfferAccepted && !transfer.isFullySent && unacknowledged.length < UNACKED_CHUNKS_MAX) {
+      if (this.#rateLimitAllowanceBytes <= 0) return true;
       const rows = this.#readChunk(chunker);
       if (rows === undefined) return false;
       transfer.isFullySent = rows === null;
@@ -220,7 +225,7 @@ export class SnapshotSender {
         head: rows === null ? encodeCheckpointMetadata(transfer.metadata) : EMPTY,
       };
       unacknowledged.push(message);
-      this.#allowance -= message.rows.length;
+      this.#rateLimitAllowanceBytes -= message.rows.length;
       transfer.sentBytes += message.rows.length;
       this.sentBytes += message.rows.length;
       this.#host.send(to, message);
@@ -260,7 +265,7 @@ export class SnapshotSender {
   }
 
   #remove(transfer: OutgoingSnapshot): void {
-    this.#transfers.delete(transferKey(transfer.group, transfer.to));
+    this.#transfersByKey.delete(transferKey(transfer.group, transfer.to));
     transfer.chunker.close();
   }
 }

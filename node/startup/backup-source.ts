@@ -13,7 +13,7 @@ const READ_BUFFER_BYTES = 1 << 20;
 
 export class BackupSource {
   /** The archive's name in error messages. */
-  readonly name: string;
+  readonly displayName: string;
   /** The size of the archive, valid once a pass has ended. */
   bytes = 0;
   readonly #path: string;
@@ -22,7 +22,7 @@ export class BackupSource {
   #seekableFile: FileHandle | null = null;
 
   constructor(path: string, spoolDirectory: string) {
-    this.name = path === '-' ? 'standard input' : path;
+    this.displayName = path === '-' ? 'standard input' : path;
     this.#path = path;
     this.#spoolDirectory = spoolDirectory;
   }
@@ -33,8 +33,8 @@ export class BackupSource {
     try {
       yield* readBackupRecords(buffers);
     } catch (error) {
-      if (error instanceof ConcordError) throw new ConcordError('LOCAL_FILE', `${this.name}: ${error.message}`);
-      throw new ConcordError('LOCAL_FILE', `${this.name} cannot be read: ${describeSystemError(error)}`);
+      if (error instanceof ConcordError) throw new ConcordError('LOCAL_FILE', `${this.displayName}: ${error.message}`);
+      throw new ConcordError('LOCAL_FILE', `${this.displayName} cannot be read: ${describeSystemError(error)}`);
     } finally {
       await buffers.return();
     }
@@ -47,21 +47,21 @@ export class BackupSource {
   async *#readBuffers(): AsyncGenerator<Buffer, void, undefined> {
     this.bytes = 0;
     for await (const buffer of this.#seekableFile === null
-      ? this.#firstPass()
+      ? this.#readFirstPass()
       : readFileBuffers(this.#seekableFile, 0)) {
       this.bytes += buffer.length;
       yield buffer;
     }
   }
 
-  async *#firstPass(): AsyncGenerator<Buffer, void, undefined> {
+  async *#readFirstPass(): AsyncGenerator<Buffer, void, undefined> {
     if (isStandardInput(this.#path)) {
       if (process.stdin.isTTY)
         throw new ConcordError(
           'LOCAL_FILE',
           'expected a backup, but found a terminal: pipe the backup into the command',
         );
-      return yield* this.#spool(process.stdin);
+      return yield* this.#copyToSpoolFile(process.stdin);
     }
     const handle = await open(this.#path);
     if ((await handle.stat()).isFile()) {
@@ -69,13 +69,13 @@ export class BackupSource {
       return yield* readFileBuffers(handle, 0);
     }
     try {
-      yield* this.#spool(readFileBuffers(handle, null));
+      yield* this.#copyToSpoolFile(readFileBuffers(handle, null));
     } finally {
       await handle.close();
     }
   }
 
-  async *#spool(buffers: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
+  async *#copyToSpoolFile(buffers: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
     const throwSpoolError = (error: unknown): never => {
       const reason = `cannot store a temporary copy in ${this.#spoolDirectory}: ${describeSystemError(error)}`;
       throw new ConcordError('LOCAL_FILE', reason);

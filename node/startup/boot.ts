@@ -68,7 +68,7 @@ function openNode(
     const quarantineAndReport = () =>
       identityWriter.close(() => prepareRepair(env, data, error, event, (damaged) => handlers.fatal(error, damaged)));
     // Close the data before quarantining it. Also finish the open attempt, because it ended in an error, not a crash.
-    if (node !== null && isCorruption(error))
+    if (node !== null && isCorruptOrRolledBack(error))
       node.halt(() => {
         if (openAttempt === null) quarantineAndReport();
         else openAttempt.finish(quarantineAndReport);
@@ -107,7 +107,7 @@ function openNode(
 }
 
 /** True if the node's data is corrupt or is an older copy. */
-export function isCorruption(error: Error): boolean {
+export function isCorruptOrRolledBack(error: Error): boolean {
   return error instanceof OlderCopyError || (error as FileError).code === 'ROT';
 }
 
@@ -121,7 +121,7 @@ function prepareRepair(
 ): void {
   const { path = '' } = error as FileError & { path?: string };
   // A corrupt log needs no action here, because opening the log detects the corruption again.
-  if (!isCorruption(error) || path.startsWith(`${data}/log/`)) {
+  if (!isCorruptOrRolledBack(error) || path.startsWith(`${data}/log/`)) {
     done(null);
     return;
   }

@@ -11,7 +11,7 @@ import { identityPath } from '../storage/identity.js';
 /** The header of a settings file from `concord-node setup`. Release 0.2.0 wrote it without `bootstrap: false`. */
 export const SETUP_HEADER = '# Written by `concord-node setup`.';
 
-type NodeLocation = Pick<NodeConfig, 'id' | 'data'>;
+type NodeIdAndDirectory = Pick<NodeConfig, 'id' | 'data'>;
 
 export function wouldBootstrap({ id, data, peers, from }: NodeConfig): boolean {
   return (peers.has(id) || from !== '') && !existsSync(identityPath(data));
@@ -34,7 +34,7 @@ export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config
 }
 
 /** Creates the error for a node that has lost its data. `evidence` states why the node cannot be new. */
-export function lostDataError({ id, data }: NodeLocation, evidence: string, advice?: string): ConcordError {
+export function lostDataError({ id, data }: NodeIdAndDirectory, evidence: string, advice?: string): ConcordError {
   const lines = [
     `${id} has no data in ${data}, and ${evidence}. If its disk is not mounted, mount it. If the data is lost:`,
     `  1. On another node, run \`concord remove ${id} --force --yes\`.`,
@@ -47,14 +47,14 @@ export function lostDataError({ id, data }: NodeLocation, evidence: string, advi
 }
 
 /** Adds the replacement procedure to an error with which the cluster rejected a node that lost its data. */
-export function explainLostData(error: Error, location: NodeLocation): Error {
+export function explainLostData(error: Error, location: NodeIdAndDirectory): Error {
   if (!(error instanceof ConcordError)) return error;
   const isLost = error.code === 'NAME_TAKEN' || (error.code === 'UNKNOWN_MEMBER' && /was lost/.test(error.message));
   return isLost ? lostDataError(location, `the cluster rejects it (${error.message})`) : error;
 }
 
 /** Records the restore next to the backup, in case `from` stays configured. Returns false if it cannot write. */
-export function recordRestore(config: NodeLocation & Pick<NodeConfig, 'from'>): boolean {
+export function recordRestore(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): boolean {
   try {
     // A pipe cannot be restored twice by accident, and a deleted backup cannot be restored at all.
     const isFile = statSync(config.from, { throwIfNoEntry: false })?.isFile() === true;
@@ -66,7 +66,7 @@ export function recordRestore(config: NodeLocation & Pick<NodeConfig, 'from'>): 
   }
 }
 
-function wasRestored(config: NodeLocation & Pick<NodeConfig, 'from'>): boolean {
+function wasRestored(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): boolean {
   return readIfPossible(restoreRecordPath(config.from)).includes(restoreRecordLine(config));
 }
 
@@ -74,7 +74,7 @@ function restoreRecordPath(backup: string): string {
   return `${backup}.restored`;
 }
 
-function restoreRecordLine({ id, data }: NodeLocation): string {
+function restoreRecordLine({ id, data }: NodeIdAndDirectory): string {
   return `${JSON.stringify({ id, data })}\n`;
 }
 

@@ -19,7 +19,7 @@ import {
 } from '../../protocol/tls/credentials.js';
 import type { TlsNetwork } from '../../protocol/tls/network.js';
 import { decodePem } from '../../protocol/tls/pem.js';
-import type { NodeCertificate } from '../environment/environment.js';
+import type { ActiveCertificate } from '../environment/environment.js';
 import { isInvitation, type User } from '../services/users/users.js';
 
 const RELOAD_INTERVAL_MS = 60_000;
@@ -61,7 +61,7 @@ function nextValidityChange({ cert, ca }: PemFiles, now: number): number {
   return Math.min(...times.filter((time) => time > now));
 }
 
-export class CertificateReloader implements NodeCertificate {
+export class CertificateReloader implements ActiveCertificate {
   readonly #paths: CertificatePaths;
   readonly #network: TlsNetwork;
   readonly #handlers: CertificateHandlers;
@@ -71,7 +71,7 @@ export class CertificateReloader implements NodeCertificate {
   readonly #previousRoots = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
   /** Checks and replacements run one at a time, so that an older result never overwrites a newer one. */
-  #queue: Promise<unknown> = Promise.resolve();
+  #taskQueue: Promise<unknown> = Promise.resolve();
 
   /** Starts checking the files periodically, for the lifetime of the process. */
   constructor(paths: CertificatePaths, network: TlsNetwork, handlers: CertificateHandlers) {
@@ -79,7 +79,7 @@ export class CertificateReloader implements NodeCertificate {
     this.#network = network;
     this.#handlers = handlers;
     this.#revalidate_at = nextValidityChange(network.files, Date.now());
-    this.#schedule(this.#revalidate_at);
+    this.#scheduleReload(this.#revalidate_at);
   }
 
   get name(): string {
@@ -108,8 +108,8 @@ export class CertificateReloader implements NodeCertificate {
   }
 
   #enqueue(task: () => Promise<void>): Promise<void> {
-    const result = this.#queue.then(task);
-    this.#queue = result.catch(() => {});
+    const result = this.#taskQueue.then(task);
+    this.#taskQueue = result.catch(() => {});
     return result;
   }
 
@@ -134,11 +134,11 @@ export class CertificateReloader implements NodeCertificate {
       if (message !== this.#reloadError) this.#handlers.onInvalid(error as Error);
       this.#reloadError = message;
     }
-    this.#schedule(next_at > now ? next_at : Number.POSITIVE_INFINITY);
+    this.#scheduleReload(next_at > now ? next_at : Number.POSITIVE_INFINITY);
   }
 
   /** Schedules the next check in a minute, or at `time` if that is sooner. */
-  #schedule(time: number): void {
+  #scheduleReload(time: number): void {
     clearTimeout(this.#timer);
     // OpenSSL's clock has a resolution of one second, and can lag behind `Date.now`.
     const delay_ms = Math.min(RELOAD_INTERVAL_MS, Math.max(0, time - Date.now()) + CLOCK_MARGIN_MS);
@@ -156,7 +156,7 @@ export class CertificateReloader implements NodeCertificate {
   }
 
   replace(files: PemFiles, done: (error: ConcordError | null) => void): void {
-    this.#enqueue(() => this.#replace(files)).then(
+    this.#enqueue(() => this.#replaceFiles(files)).then(
       () => {
         done(null);
         // Let the response go out first, because the caller may have connected with the certificate just replaced.
@@ -166,7 +166,7 @@ export class CertificateReloader implements NodeCertificate {
     );
   }
 
-  async #replace(files: PemFiles): Promise<void> {
+  async #replaceFiles(files: PemFiles): Promise<void> {
     // Check write access first, so that either all three files are replaced or none.
     await Promise.all(PEM_FILE_NAMES.map((name) => access(dirname(this.#paths[name]), constants.W_OK)));
     try {
@@ -180,7 +180,7 @@ export class CertificateReloader implements NodeCertificate {
     const directories = new Set<string>();
     for (const name of PEM_FILE_NAMES) {
       if (files[name] === (await readFile(this.#paths[name], 'utf8'))) continue;
-      await replaceFile(this.#paths[name], files[name]);
+      await replaceFileAtomically(this.#paths[name], files[name]);
       directories.add(dirname(this.#paths[name]));
     }
     for (const directory of directories) await syncDirectory(directory);
@@ -197,7 +197,7 @@ export class CertificateReloader implements NodeCertificate {
 }
 
 /** Replaces a file atomically and keeps its permissions. */
-async function replaceFile(path: string, text: string): Promise<void> {
+async function replaceFileAtomically(path: string, text: string): Promise<void> {
   const { mode } = await stat(path);
   const temporary = `${path}.${randomBytes(4).toString('hex')}`;
   try {

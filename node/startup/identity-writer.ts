@@ -13,7 +13,7 @@ export class IdentityWriter {
   readonly #directory: string;
   readonly #handlers: IdentityWriterHandlers;
   /** Identities that are not yet durable. Only the newest has to be written. */
-  #pending: { readonly identity: Identity; readonly done: () => void }[] = [];
+  #pendingIdentities: { readonly identity: Identity; readonly done: () => void }[] = [];
   #state: 'idle' | 'writing' | 'full' | 'closed' = 'idle';
   #retryTimer: Timer | null = null;
   #onClosed: (() => void) | null = null;
@@ -26,8 +26,8 @@ export class IdentityWriter {
 
   /** Calls `done` once this identity or a newer one is durable. Waits for space if the disk is full. */
   persist(identity: Identity, done: () => void): void {
-    this.#pending.push({ identity, done });
-    if (this.#state === 'idle') this.#write();
+    this.#pendingIdentities.push({ identity, done });
+    if (this.#state === 'idle') this.#writeNewest();
   }
 
   /** Stops writing, and calls `done` once the write in progress has finished. */
@@ -39,18 +39,18 @@ export class IdentityWriter {
     else done();
   }
 
-  #write(): void {
-    const newest = this.#pending.at(-1);
+  #writeNewest(): void {
+    const newest = this.#pendingIdentities.at(-1);
     this.#state = newest === undefined ? 'idle' : 'writing';
     if (newest === undefined) return;
-    const coveredCount = this.#pending.length;
+    const coveredCount = this.#pendingIdentities.length;
     writeIdentity(this.#env.files, this.#directory, newest.identity, (error) => {
       if (this.#state === 'closed') this.#onClosed?.();
       else if (isOutOfSpace(error)) this.#scheduleRetry();
       else if (error === null) {
         this.#retryTimer = null;
-        const persisted = this.#pending.splice(0, coveredCount);
-        this.#write();
+        const persisted = this.#pendingIdentities.splice(0, coveredCount);
+        this.#writeNewest();
         for (const { done } of persisted) done();
       } else {
         this.#state = 'idle';
@@ -62,6 +62,6 @@ export class IdentityWriter {
   #scheduleRetry(): void {
     if (this.#retryTimer === null) this.#handlers.event('disk full', { waiting: 'identity' });
     this.#state = 'full';
-    this.#retryTimer = this.#env.scheduler.after(DISK_FULL_RETRY_MS, () => this.#write());
+    this.#retryTimer = this.#env.scheduler.after(DISK_FULL_RETRY_MS, () => this.#writeNewest());
   }
 }

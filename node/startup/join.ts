@@ -48,17 +48,21 @@ async function requestAdmission(env: Environment, options: JoinOptions, identity
     timeout_ms: CONNECT_TIMEOUT_MS,
     env,
   });
-  const { value } = await cluster.command('member.join', [identity.node, addressOf(options), identity.incarnation], {
-    timeout_ms: JOIN_TIMEOUT_MS,
-  });
-  await fromCallback<void>((done) => writeIdentity(env.files, options.data, withMembership(identity, value), done));
+  const { value } = await cluster.command(
+    'member.join',
+    [identity.node, advertisedAddressOf(options), identity.incarnation],
+    {
+      timeout_ms: JOIN_TIMEOUT_MS,
+    },
+  );
+  await fromCallback<void>((done) => writeIdentity(env.files, options.data, applyJoinResponse(identity, value), done));
 }
 
-function addressOf({ advertise, listen }: JoinOptions): string {
+function advertisedAddressOf({ advertise, listen }: JoinOptions): string {
   return advertise || listen;
 }
 
-function withMembership(identity: Identity, value: unknown): Identity {
+function applyJoinResponse(identity: Identity, value: unknown): Identity {
   try {
     const [cluster, shards, firstMembers, members, asOf] = OPERATIONS['member.join'].result.check(value);
     const peers = members.filter(([id]) => id !== identity.node);

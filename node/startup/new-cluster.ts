@@ -21,7 +21,7 @@ import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 /** How far log indexes and counters jump. At 50,000 per second, the old cluster would need about 250 days. */
 export const RESTORE_JUMP = 2 ** 40;
 
-export interface NewCluster {
+export interface RestoredCluster {
   /** The cluster's name, including its digest. */
   readonly cluster: string;
   readonly node: string;
@@ -37,7 +37,7 @@ type RowTransform = (key: Buffer, value: Buffer) => EncodedRow | null;
 
 export function newCheckpointMetadata(
   metadata: CheckpointMetadata,
-  { node }: NewCluster,
+  { node }: RestoredCluster,
   space: number,
 ): CheckpointMetadata {
   return {
@@ -53,7 +53,7 @@ export function newCheckpointMetadata(
 /** Default rows that are written before the backup's rows, which can overwrite them. */
 export function* initialRows(
   group: string,
-  { node, address, incarnation, lowestToken }: NewCluster,
+  { node, address, incarnation, lowestToken }: RestoredCluster,
 ): IterableIterator<EncodedRow> {
   if (group === COORDINATION_GROUP) {
     const member = { id: node, address, incarnation, state: 'member', since: RESTORE_JUMP } as const;
@@ -69,14 +69,14 @@ export function* initialRows(
  * The rows of a shard that is missing from the backup. Its message IDs and key versions are unknown, and include one
  * jump per earlier restore. The index of `c` includes those jumps too, so the new numbers begin at `lowestToken`.
  */
-export function* emptyShardRows({ lowestToken }: NewCluster): IterableIterator<EncodedRow> {
+export function* emptyShardRows({ lowestToken }: RestoredCluster): IterableIterator<EncodedRow> {
   yield tableRow('floor', stringKey.encode('floor'), encode(lowestToken));
   yield tableRow('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 
 /** Returns a function that transforms each row, or drops it with null. `index` is that of the new checkpoint. */
 export function createRowTransform(
-  cluster: NewCluster,
+  cluster: RestoredCluster,
   index: number,
 ): (key: Buffer, value: Buffer) => EncodedRow | null {
   const { node, lowestToken } = cluster;

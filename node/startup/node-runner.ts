@@ -3,7 +3,7 @@ import type { Damage } from '../../protocol/schema/node-state.js';
 import type { NodeHandlers } from '../config/node-options.js';
 import type { Environment } from '../environment/environment.js';
 import type { Node } from '../server/node.js';
-import { type BootHandlers, type BootOptions, bootNode, isCorruption } from './boot.js';
+import { type BootHandlers, type BootOptions, bootNode, isCorruptOrRolledBack } from './boot.js';
 
 /** Maximum number of boots of a node in one process. If more are needed, repairs are not helping. */
 const BOOTS_MAX = 4;
@@ -64,7 +64,7 @@ export class NodeRunner {
 
   #onFatal(error: Error, damaged: readonly Damage[]): void {
     this.#node = null;
-    if (!isCorruption(error) || this.#bootCount === BOOTS_MAX || this.#isStopping) {
+    if (!isCorruptOrRolledBack(error) || this.#bootCount === BOOTS_MAX || this.#isStopping) {
       this.#handlers.fatal(error);
       return;
     }

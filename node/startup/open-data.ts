@@ -63,7 +63,7 @@ class DataOpener {
   #persistError: FileError | null | undefined;
   #onPersisted: (() => void) | null = null;
   /** The log that was created for an empty data directory. */
-  #newLog: OpenedLog<RecoveredEntryBatch> | null = null;
+  #newlyCreatedLog: OpenedLog<RecoveredEntryBatch> | null = null;
 
   constructor(env: Environment, loaded: LoadedIdentity, options: OpenDataOptions, done: Callback<OpenedData | null>) {
     this.#env = env;
@@ -78,8 +78,8 @@ class DataOpener {
       this.#identity = identity ?? this.#identity;
       // An empty data directory has no checkpoints, so the log can be created without waiting for the state store.
       if (error === null && loaded.stored === null)
-        this.#openLogWith(new Map(), (logError, newLog) => {
-          this.#newLog = newLog;
+        this.#openLogAfterCheckpoints(new Map(), (logError, newLog) => {
+          this.#newlyCreatedLog = newLog;
           onPersisted(logError);
         });
       else onPersisted(error);
@@ -121,7 +121,7 @@ class DataOpener {
     });
   }
 
-  #openLogWith(
+  #openLogAfterCheckpoints(
     checkpoints: OpenedData['checkpointMetadata'],
     done: Callback<OpenedLog<RecoveredEntryBatch> | null>,
   ): void {
@@ -178,8 +178,8 @@ class DataOpener {
           openAttempt,
         });
       };
-      if (this.#newLog === null) this.#openLogWith(checkpoints, onOpened);
-      else onOpened(null, this.#newLog);
+      if (this.#newlyCreatedLog === null) this.#openLogAfterCheckpoints(checkpoints, onOpened);
+      else onOpened(null, this.#newlyCreatedLog);
     });
   }
 

@@ -2,14 +2,14 @@
 
 import type { Network } from '../../protocol/platform/env.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
-import type { Environment, NodeCertificate } from '../environment/environment.js';
+import type { ActiveCertificate, Environment } from '../environment/environment.js';
 import { createProcessProbe } from '../environment/process-probe.js';
 import { realFileSystem } from '../environment/real-file-system.js';
 import { createLmdbStores } from '../storage/lmdb-store.js';
 
 /** `tls` is set if the node has a certificate. */
 export function createRealEnvironment(
-  tls: { network: Network; certificate: NodeCertificate } | null = null,
+  tls: { network: Network; certificate: ActiveCertificate } | null = null,
 ): Environment {
   return {
     ...realEnv(),

@@ -38,7 +38,7 @@ export async function resolveRejoin(env: Environment, config: NodeConfig): Promi
       config,
       stored === null ? FIRST_QUERY_TIMEOUT_MS : RETRY_QUERY_TIMEOUT_MS,
     );
-    if (members !== null) id = chooseId(config, members, stored?.incarnation);
+    if (members !== null) id = chooseRejoinId(config, members, stored?.incarnation);
     // A node with an incomplete identity has never voted, so the identity can be deleted.
     if (stored !== null && stored.node !== id)
       await fromCallback<void>((done) => env.files.remove(identityPath(config.data), done));
@@ -54,7 +54,11 @@ export async function resolveRejoin(env: Environment, config: NodeConfig): Promi
 }
 
 /** `incarnation` is from an earlier join attempt. @throws ConcordError BAD_CONFIG if the predecessor is a member */
-export function chooseId(location: Pick<NodeConfig, 'id' | 'data'>, members: MemberRows, incarnation?: string): string {
+export function chooseRejoinId(
+  location: Pick<NodeConfig, 'id' | 'data'>,
+  members: MemberRows,
+  earlierIncarnation?: string,
+): string {
   const generations = members
     .map(([id, , knownIncarnation, state]) => ({
       id,
@@ -66,7 +70,7 @@ export function chooseId(location: Pick<NodeConfig, 'id' | 'data'>, members: Mem
   const current = generations.find(({ state }) => state === 'member');
   if (current === undefined)
     return idForGeneration(location.id, Math.max(0, ...generations.map(({ generation }) => generation)) + 1);
-  if (current.knownIncarnation === incarnation) return current.id;
+  if (current.knownIncarnation === earlierIncarnation) return current.id;
   throw lostDataError({ id: current.id, data: location.data }, 'it is still a member of its cluster');
 }
 

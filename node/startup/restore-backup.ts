@@ -36,9 +36,9 @@ import {
   type EncodedRow,
   emptyShardRows,
   initialRows,
-  type NewCluster,
   newCheckpointMetadata,
   RESTORE_JUMP,
+  type RestoredCluster,
 } from './new-cluster.js';
 import { discardRestore, markRestoring, requireRestorable, unmarkRestoring } from './restore-marker.js';
 
@@ -53,7 +53,7 @@ export interface RestoreOptions {
   /** Name of the new cluster. */
   readonly cluster: string;
   /** The address at which peers will reach the node. */
-  readonly address: string;
+  readonly advertisedAddress: string;
   /** Absolute path of the data directory. */
   readonly data: string;
   /** The backup: a file, a pipe, or `-` for standard input. */
@@ -96,10 +96,10 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
     const identity = bootstrapIdentity(env, options, summary.shards);
     const { cluster, node, incarnation } = identity;
     const lowestToken = summary.coordination.index + RESTORE_JUMP;
-    const newCluster = { cluster, node, incarnation, address: options.address, lowestToken };
+    const newCluster = { cluster, node, incarnation, address: options.advertisedAddress, lowestToken };
     const users: string[] = [];
     try {
-      await createLog(env, data, await writeContents(env, data, source, summary, newCluster, users));
+      await createLog(env, data, await writeBackupContents(env, data, source, summary, newCluster, users));
       await unmarkRestoring(files, data);
     } catch (error) {
       // If the cleanup fails too, the restore marker remains, and the first error is the one to report.
@@ -140,7 +140,10 @@ async function verifyArchive(source: BackupSource): Promise<BackupSummary> {
     present.length !== expected.length ||
     !expected.every((group) => present.includes(group))
   )
-    throw new ConcordError('LOCAL_FILE', `${source.name}: the backup is incomplete: some Raft groups are missing`);
+    throw new ConcordError(
+      'LOCAL_FILE',
+      `${source.displayName}: the backup is incomplete: some Raft groups are missing`,
+    );
   return { shards: shards ?? 0, coordination: lastGroup.metadata, missingShards, date };
 }
 
@@ -152,12 +155,12 @@ function bootstrapIdentity({ random }: Environment, { cluster, id }: RestoreOpti
 }
 
 /** Writes the rows and file chunks. Returns each group's checkpoint metadata, and adds user names to `users`. */
-async function writeContents(
+async function writeBackupContents(
   env: Environment,
   data: string,
   source: BackupSource,
   { coordination, missingShards }: BackupSummary,
-  cluster: NewCluster,
+  cluster: RestoredCluster,
   users: string[],
 ): Promise<Map<string, CheckpointMetadata>> {
   const checkpoints = new Map<string, CheckpointMetadata>();
@@ -210,7 +213,7 @@ class RestoredGroupWriter {
   readonly #group: string;
   readonly #metadata: CheckpointMetadata;
   readonly #transform: ReturnType<typeof createRowTransform>;
-  readonly #joiner = new RowAssembler();
+  readonly #rowAssembler = new RowAssembler();
   readonly #packer = new RowPacker(TRANSACTION_BYTES);
 
   readonly #users: string[];
@@ -219,7 +222,7 @@ class RestoredGroupWriter {
     store: StateStore,
     group: string,
     metadata: CheckpointMetadata,
-    cluster: NewCluster,
+    cluster: RestoredCluster,
     users: string[],
     initial: Iterable<EncodedRow>,
   ) {
@@ -232,7 +235,7 @@ class RestoredGroupWriter {
   }
 
   async add(packed: Buffer): Promise<void> {
-    forEachPackedRow(this.#joiner.add(packed), (key, value) => {
+    forEachPackedRow(this.#rowAssembler.add(packed), (key, value) => {
       const row = value && this.#transform(key, value);
       if (row !== null) this.#packer.put(...row);
       if (key.subarray(0, USERS_PREFIX.length).equals(USERS_PREFIX))
@@ -242,7 +245,8 @@ class RestoredGroupWriter {
   }
 
   async end(): Promise<void> {
-    if (!this.#joiner.isAtRowBoundary) throw startError(`the last row of ${this.#group} in the backup is truncated`);
+    if (!this.#rowAssembler.isAtRowBoundary)
+      throw startError(`the last row of ${this.#group} in the backup is truncated`);
     await this.#commit({ group: this.#group, bytes: encodeCheckpointMetadata(this.#metadata) });
   }
 

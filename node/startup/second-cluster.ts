@@ -19,26 +19,26 @@ const DETECTION_WINDOW_MS = 60_000;
 const FRAME_LENGTH_BYTES = 4;
 export const SECOND_CLUSTER_FILE = 'second-cluster';
 
-type NodeLocation = Pick<NodeConfig, 'id' | 'data'>;
+type NodeDataLocation = Pick<NodeConfig, 'id' | 'data'>;
 export type BootstrappedIdentity = Pick<Identity, 'node' | 'incarnation' | 'cluster'>;
 type Hello = MessageOf<'hello'>;
 
 /** @throws ConcordError BAD_CONFIG if an earlier start found that the data directory holds a second cluster */
-export function checkSecondCluster(location: NodeLocation): void {
+export function checkSecondCluster(location: NodeDataLocation): void {
   if (existsSync(`${location.data}/${SECOND_CLUSTER_FILE}`)) throw secondClusterError(location);
 }
 
 /** Wraps the environment so that `stop` is called if a member of the former cluster connects soon after startup. */
 export function watchForFormerCluster(
   env: Environment,
-  location: NodeLocation,
+  location: NodeDataLocation,
   getIdentity: () => BootstrappedIdentity | undefined,
   stop: (error: Error) => void,
 ): Environment {
   const { network, scheduler } = env;
   const deadline = scheduler.now() + DETECTION_WINDOW_MS;
   const inspect = (chunk: Buffer) => {
-    const hello = helloIn(chunk);
+    const hello = tryDecodeHello(chunk);
     const identity = getIdentity();
     if (hello === null || identity === undefined || !isFromFormerCluster(hello, identity)) return;
     // Without this file, a service manager could restart the node, which would then serve the second cluster.
@@ -89,7 +89,7 @@ function onFirstChunk(handlers: SocketHandlers, inspect: (chunk: Buffer) => void
 }
 
 /** Returns null for a `hello` that arrives in several pieces, which is acceptable because its sender retries. */
-function helloIn(chunk: Buffer): Hello | null {
+function tryDecodeHello(chunk: Buffer): Hello | null {
   try {
     const hello = parseHello(decode(chunk.subarray(FRAME_LENGTH_BYTES)));
     return hello instanceof ConcordError ? null : hello;
@@ -98,7 +98,7 @@ function helloIn(chunk: Buffer): Hello | null {
   }
 }
 
-function secondClusterError(location: NodeLocation): ConcordError {
+function secondClusterError(location: NodeDataLocation): ConcordError {
   const advice = `To keep the second cluster instead, stop the old members and delete ${location.data}/${SECOND_CLUSTER_FILE}.`;
   return lostDataError(
     location,

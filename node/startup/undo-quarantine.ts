@@ -23,7 +23,7 @@ import { fromCallback, fromCallbackNonNull } from './join.js';
 import type { LoadedIdentity } from './load-identity.js';
 
 /** The newest entry version of the releases that quarantined undecodable rows. */
-const QUARANTINING_VERSION = 3;
+const FAULTY_RELEASE_ENTRY_VERSION = 3;
 const QUARANTINED_LOG = 'log.damaged-1';
 
 type CheckpointsByGroup = ReadonlyMap<string, CheckpointMetadata>;
@@ -36,7 +36,7 @@ export function undoQuarantine(
   done: Callback<boolean>,
 ): void {
   const lastBootId = stored?.starts.at(-1) ?? '';
-  if (stored === null || stored.repairing.length === 0 || versionOfBootId(lastBootId) > QUARANTINING_VERSION) {
+  if (stored === null || stored.repairing.length === 0 || versionOfBootId(lastBootId) > FAULTY_RELEASE_ENTRY_VERSION) {
     done(null, false);
     return;
   }
@@ -48,41 +48,41 @@ export function undoQuarantine(
 
 class QuarantineUndo {
   readonly #env: Environment;
-  readonly #data: string;
+  readonly #dataDirectory: string;
   /** Suffix for the replaced directories. It contains the last boot ID, so it is never used again. */
-  readonly #suffix: string;
+  readonly #unusedSuffix: string;
 
   constructor(env: Environment, data: string, lastBootId: string) {
     this.#env = env;
-    this.#data = data;
-    this.#suffix = `.unused-${lastBootId}`;
+    this.#dataDirectory = data;
+    this.#unusedSuffix = `.unused-${lastBootId}`;
   }
 
   /** The first rename records the decision. After a crash, the next start finds that name and resumes. */
   async run(): Promise<boolean> {
-    const listed = await fromCallback<string[]>((done) => this.#env.files.list(this.#data, done));
+    const listed = await fromCallback<string[]>((done) => this.#env.files.list(this.#dataDirectory, done));
     const names = new Set(listed);
     const quarantineNumbers = listed.map((name) => Number(/^base\.damaged-(\d+)$/.exec(name)?.[1] ?? 0));
     const store = `base.damaged-${Math.max(0, ...quarantineNumbers)}`;
     const rename = async (from: string, to: string) => {
       await fromCallback<void>((done) => this.#env.files.rename(this.#path(from), this.#path(to), done));
-      await fromCallback<void>((done) => this.#env.files.syncFolder(this.#data, done));
+      await fromCallback<void>((done) => this.#env.files.syncFolder(this.#dataDirectory, done));
       names.delete(from);
       names.add(to);
     };
-    if (!names.has(`base${this.#suffix}`)) {
-      if (!names.has(store) || !(await this.#isSafe(store, listed))) return false;
-      await rename('base', `base${this.#suffix}`);
+    if (!names.has(`base${this.#unusedSuffix}`)) {
+      if (!names.has(store) || !(await this.#isSafeToUndo(store, listed))) return false;
+      await rename('base', `base${this.#unusedSuffix}`);
     }
     if (!names.has('base')) await rename(store, 'base');
     if (names.has(QUARANTINED_LOG)) {
-      if (names.has('log')) await rename('log', `log${this.#suffix}`);
+      if (names.has('log')) await rename('log', `log${this.#unusedSuffix}`);
       await rename(QUARANTINED_LOG, 'log');
     }
     return true;
   }
 
-  async #isSafe(store: string, names: readonly string[]): Promise<boolean> {
+  async #isSafeToUndo(store: string, names: readonly string[]): Promise<boolean> {
     const logs = names.filter((name) => name.startsWith('log.damaged-'));
     if (logs.some((name) => name !== QUARANTINED_LOG)) return false;
     try {
@@ -123,6 +123,6 @@ class QuarantineUndo {
   }
 
   #path(name: string): string {
-    return `${this.#data}/${name}`;
+    return `${this.#dataDirectory}/${name}`;
   }
 }

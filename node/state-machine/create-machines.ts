@@ -10,12 +10,12 @@ import { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { MemberLimits } from '../services/cluster/members.js';
 import { type FileLimits, FileService, type OnVersionDeleted } from '../services/files/file-service.js';
 import { LockCounts } from '../services/locks/counts.js';
-import { LockService } from '../services/locks/locks.js';
+import { ClusterLockService } from '../services/locks/locks.js';
 import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
-import { QueueCounts } from '../services/queues/counts.js';
+import { ShardQueueCounts } from '../services/queues/counts.js';
 import type { QueueLimits } from '../services/queues/limits.js';
-import { QueueService } from '../services/queues/queues.js';
+import { ShardQueueService } from '../services/queues/queues.js';
 import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
 import { SessionService } from '../services/sessions/sessions.js';
 import { type OnUserChange, type UserLimits, UserService } from '../services/users/users.js';
@@ -39,13 +39,13 @@ export interface MachineLimits {
 export class ServiceCounts {
   readonly locks = new LockCounts();
   readonly lines = new CacheLineCounts();
-  readonly queues = new QueueCounts();
+  readonly queues = new ShardQueueCounts();
 }
 
 export interface CoordinationMachine {
   readonly machine: GroupMachine;
   readonly sessions: SessionService;
-  readonly locks: LockService;
+  readonly locks: ClusterLockService;
   readonly cluster: ClusterMap;
   readonly files: FileService;
   readonly users: UserService;
@@ -61,7 +61,7 @@ export function createCoordinationMachine(
 ): CoordinationMachine {
   const sessions = new SessionService(tables, limits.sessions_max);
   const clientOf = (session: number) => sessions.find(session)?.client ?? '';
-  const locks = new LockService(tables, clientOf, limits.locks, counts.locks);
+  const locks = new ClusterLockService(tables, clientOf, limits.locks, counts.locks);
   const semaphores = new SemaphoreService(tables, clientOf, limits.semaphores);
   semaphores.onPermitsRevoked = (session, owner, name, effects) =>
     locks.notifyPermitsRevoked(session, owner, name, effects);
@@ -85,7 +85,7 @@ export function createShardMachine(
   counts = new ServiceCounts(),
 ): GroupMachine {
   const fences = new FencingTokens(tables, limits.fence_marks_max);
-  const queues = new QueueService(tables, messages, limits.queue, counts.queues);
+  const queues = new ShardQueueService(tables, messages, limits.queue, counts.queues);
   const lines = new CoherenceService(tables, values, limits.lines, counts.lines);
   return new GroupMachine(group, tables, [queues, lines], undefined, limits.lanes, fences);
 }

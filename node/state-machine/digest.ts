@@ -18,7 +18,7 @@ export type TableHashes = readonly (readonly [table: string, hash: string])[];
 const HASH_LENGTH = 32;
 
 /** A stored page of message bodies. The page's message states, if it has any, are in the next row. */
-interface MessagePage {
+interface StoredMessagePage {
   readonly table: string;
   readonly backlog: string;
   readonly base: number;
@@ -27,9 +27,9 @@ interface MessagePage {
 
 export class StateDigest {
   readonly #tables: Tables;
-  readonly #hashes = new Map<string, Hash>();
-  readonly #length = Buffer.alloc(4);
-  #page: MessagePage | undefined;
+  readonly #hashByTable = new Map<string, Hash>();
+  readonly #lengthPrefix = Buffer.alloc(4);
+  #pendingPage: StoredMessagePage | undefined;
 
   /** `tables` provides only the row formats, so its contents can change while the digest is computed. */
   constructor(tables: Tables) {
@@ -46,20 +46,20 @@ export class StateDigest {
     if (store?.isDerived === true || key.length === 0) return;
     try {
       if (store instanceof MessageStore) this.#addMessages(table, key, value);
-      else if (codec === undefined) this.#hash(table, key, value);
+      else if (codec === undefined) this.#hashFields(table, key, value);
       else {
         const { logical = codec.row.pack } = codec.row;
-        this.#hash(table, key, encodeBorrowed(logical(codec.row.unpack(decode(value), codec.key.decode(key)))));
+        this.#hashFields(table, key, encodeBorrowed(logical(codec.row.unpack(decode(value), codec.key.decode(key)))));
       }
     } catch {
       // A row that does not decode has no logical value, but its bytes still show whether the replicas differ.
-      this.#hash(table, key, value);
+      this.#hashFields(table, key, value);
     }
   }
 
   finish(): TableHashes {
     this.#hashPage();
-    return [...this.#hashes]
+    return [...this.#hashByTable]
       .map(([table, hash]) => [table, hash.digest('hex').slice(0, HASH_LENGTH)] as const)
       .sort(([a], [b]) => (a < b ? -1 : 1));
   }
@@ -71,33 +71,33 @@ export class StateDigest {
       return;
     }
     this.#hashPage();
-    this.#page = { table, backlog, base, row: new BodiesRow(value) };
+    this.#pendingPage = { table, backlog, base, row: new BodiesRow(value) };
   }
 
   /**
    * Hashes each message of the pending page. If `states` is undefined, all its messages are in the state `NEW_BITS`.
    */
   #hashPage(states?: Buffer): void {
-    if (this.#page === undefined) return;
-    const { table, backlog, base, row } = this.#page;
-    this.#page = undefined;
+    if (this.#pendingPage === undefined) return;
+    const { table, backlog, base, row } = this.#pendingPage;
+    this.#pendingPage = undefined;
     let offset = 0;
     const visit = (slot: number, bits: number, ...state: [due: number, holder: number, end: number]) => {
       const body = row.bodies.subarray(offset, offset + row.bodyLengthAt(slot));
       offset += body.length;
       if (bits !== REMOVED_BITS)
-        this.#hash(table, encodeBorrowed([backlog, base + row.idOffsetAt(slot), bits, ...state]), body);
+        this.#hashFields(table, encodeBorrowed([backlog, base + row.idOffsetAt(slot), bits, ...state]), body);
     };
     if (states !== undefined) decodeStatesRow(states, row.count, visit);
     else for (let slot = 0; slot < row.count; slot++) visit(slot, NEW_BITS, 0, 0, 0);
   }
 
-  #hash(table: string, ...fields: readonly Buffer[]): void {
-    const hash = this.#hashes.get(table) ?? createHash('sha256');
-    this.#hashes.set(table, hash);
+  #hashFields(table: string, ...fields: readonly Buffer[]): void {
+    const hash = this.#hashByTable.get(table) ?? createHash('sha256');
+    this.#hashByTable.set(table, hash);
     for (const field of fields) {
-      this.#length.writeUInt32BE(field.length);
-      hash.update(this.#length).update(field);
+      this.#lengthPrefix.writeUInt32BE(field.length);
+      hash.update(this.#lengthPrefix).update(field);
     }
   }
 }

@@ -23,6 +23,8 @@ import {
   type CacheNotices,
   type CommandId,
   type Effects,
+  type GroupResourceUsage,
+  type GroupService,
   type Instant,
   type LogPosition,
   type OperationProvider,
@@ -30,10 +32,8 @@ import {
   type Position,
   type ProposedCommand,
   type Reservations,
-  type ResourceUsage,
   rejection,
   result,
-  type Service,
   type UnplannedSchedule,
 } from '../engine/service.js';
 import type { CheckpointView } from '../engine/tables/checkpoint-view.js';
@@ -64,13 +64,13 @@ export interface ApplyResult {
   readonly notices: readonly CacheNotice[];
 }
 
-const VOID = OPERATIONS['lane.void'].number;
-const CONFIRM = OPERATIONS['lane.confirm'].number;
-const OPEN = OPERATIONS['session.open'].number;
-const CLOSE = OPERATIONS['session.close'].number;
+const VOID_OPERATION = OPERATIONS['lane.void'].number;
+const CONFIRM_OPERATION = OPERATIONS['lane.confirm'].number;
+const OPEN_OPERATION = OPERATIONS['session.open'].number;
+const CLOSE_OPERATION = OPERATIONS['session.close'].number;
 
-const EXPIRED = rejection('SESSION_EXPIRED');
-const SKIPPED = rejection(
+const SESSION_EXPIRED = rejection('SESSION_EXPIRED');
+const SKIPPED_REJECTION = rejection(
   'INTERNAL',
   'the command hit a bug in Concord and an operator skipped it: it had no effect; do not retry it until the bug is fixed',
   { skipped: true },
@@ -85,7 +85,7 @@ export class GroupMachine {
   readonly fences: FencingTokens;
   readonly #fencedWaits: FencedWaits;
   readonly #tables: Tables;
-  readonly #services: readonly (Service & ClaimSource)[];
+  readonly #services: readonly (GroupService & ClaimSource)[];
   readonly #operations: OperationDispatcher;
   readonly #reservations: Reservations | undefined;
   /** Defined only in group `c`, which stores the sessions. */
@@ -101,7 +101,7 @@ export class GroupMachine {
     readers: { 'lane.void': () => [] },
     handlers: {
       'lane.void': () => VOIDED,
-      'lane.confirm': ([sequences], { session }, at) => this.#confirm(session, sequences, at),
+      'lane.confirm': ([sequences], { session }, at) => this.#confirmOutcomesReceived(session, sequences, at),
     },
   };
   /** Cluster time of the last applied entry, in ms. */
@@ -114,7 +114,7 @@ export class GroupMachine {
   constructor(
     group: string,
     tables: Tables,
-    services: readonly (Service & ClaimSource)[],
+    services: readonly (GroupService & ClaimSource)[],
     sessionTable: SessionService | undefined,
     limits?: LaneLimits,
     fences = new FencingTokens(tables),
@@ -132,7 +132,7 @@ export class GroupMachine {
     this.timeline = new WallClockTimeline(tables);
     this.rules = new Rules(tables);
     this.#effects = {
-      settle: (session, lane, outcome) => this.#settle(session, lane, outcome),
+      settle: (session, lane, outcome) => this.#settleWaitingCommand(session, lane, outcome),
       endSession: (session) => this.#endSession(session),
       notify: (notice) => this.#notices.push(notice),
       canWait: (session) => this.#lanes.canWait(session),
@@ -140,7 +140,7 @@ export class GroupMachine {
     };
   }
 
-  service<S extends Service>(serviceClass: abstract new (...args: never) => S): S | undefined {
+  service<S extends GroupService>(serviceClass: abstract new (...args: never) => S): S | undefined {
     return this.#services.find((service) => service instanceof serviceClass) as S | undefined;
   }
 
@@ -194,7 +194,8 @@ export class GroupMachine {
     if (entry?.kind === 'revoke' && rules >= RULES_V4)
       this.#endForbiddenWaits(new RevocationCheck(entry.revocations), at);
     const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
-    if (!isDeferred) for (const service of this.#services) if (isDue(service, at)) service.advance?.(at, this.#effects);
+    if (!isDeferred)
+      for (const service of this.#services) if (hasDueWork(service, at)) service.advance?.(at, this.#effects);
     let session = 0;
     let lane = 0;
     let outcome: Outcome | undefined;
@@ -221,7 +222,7 @@ export class GroupMachine {
     const empty = { session: 0, lane: 0, outcome: undefined, settled: [], ended: [], notices: [] };
     if (entry === undefined || !('envelope' in entry)) return empty;
     const { session, lane: sequence, confirmed } = entry.envelope;
-    if (session === 0 || sequence === 0) return { ...empty, outcome: SKIPPED };
+    if (session === 0 || sequence === 0) return { ...empty, outcome: SKIPPED_REJECTION };
     const existing = this.#lanes.find(session);
     const rejected = existing
       ? undefined
@@ -229,10 +230,12 @@ export class GroupMachine {
     if (rejected !== undefined) return { ...empty, session, lane: sequence, outcome: rejected };
     const lane = existing ?? this.#lanes.create(session);
     const cached = this.#lanes.admit(lane, sequence, confirmed, true);
-    if (cached === undefined) this.#lanes.cacheResponse(lane, SKIPPED);
+    if (cached === undefined) this.#lanes.cacheResponse(lane, SKIPPED_REJECTION);
     // The queue service, not the lane, caches a delivery's response, so the client must retry once more to get it.
     const outcome =
-      cached === undefined ? SKIPPED : rejection('RETRY', 'an operator skipped this attempt of the command: retry it');
+      cached === undefined
+        ? SKIPPED_REJECTION
+        : rejection('RETRY', 'an operator skipped this attempt of the command: retry it');
     return { ...empty, session, lane: sequence, outcome };
   }
 
@@ -281,7 +284,7 @@ export class GroupMachine {
   }
 
   /** Returns the revocations that would end a waiting command or a hold in this Raft group. */
-  filterEffective(revocations: readonly Revocation[]): Revocation[] {
+  effectiveRevocations(revocations: readonly Revocation[]): Revocation[] {
     const check = new RevocationCheck(revocations);
     const claims = [...this.#findForbiddenWaits(check), ...this.#findForbiddenHolds(check)];
     const affected = new Set(claims.map(({ session }) => session));
@@ -345,7 +348,7 @@ export class GroupMachine {
     return this.time + idle_ms_max;
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     const { fences } = this;
     return Object.assign(
       {},
@@ -392,7 +395,7 @@ export class GroupMachine {
         return true;
       case 'sweep':
         if (this.#sessionTable !== undefined) return false;
-        this.#sweep(entry.horizon, entry.sessions);
+        this.#sweepEndedSessions(entry.horizon, entry.sessions);
         return true;
       case 'revoke':
         if (at.rules < RULES_V4) return false;
@@ -420,10 +423,10 @@ export class GroupMachine {
       if (reason !== undefined) return reason;
       lane = this.#lanes.create(session);
     }
-    const freesSpace = operation === VOID || operation === CONFIRM || operation === CLOSE;
+    const freesSpace = operation === VOID_OPERATION || operation === CONFIRM_OPERATION || operation === CLOSE_OPERATION;
     const cached = this.#lanes.admit(lane, sequence, envelope.confirmed, freesSpace);
     this.#reservations?.confirmUpTo(session, lane.responses.confirmed, at);
-    if (cached !== undefined) return this.#respondToRetry(session, sequence, operation === VOID, cached, at);
+    if (cached !== undefined) return this.#respondToRetry(session, sequence, operation === VOID_OPERATION, cached, at);
     const outcome = this.#runFenced(envelope, at);
     // A session that has just closed itself no longer has a lane to cache the response in.
     if (!this.#ended.includes(session)) this.#lanes.cacheResponse(lane, outcome);
@@ -444,11 +447,11 @@ export class GroupMachine {
   /** Returns the rejection for a session that has no lane here, or undefined if a lane can be created for it. */
   #checkNewLane(session: number, openAtIndex: number | undefined): Outcome | undefined {
     if (this.#sessionTable !== undefined) {
-      if (!this.#sessionTable.isOpen(session)) return EXPIRED;
+      if (!this.#sessionTable.isOpen(session)) return SESSION_EXPIRED;
     } else {
       // A session without a lane can be new or ended, and only group `c` knows which. The leader saw it open at
       // `openAtIndex` of `c`, which must not be older than this shard's last removal of ended sessions.
-      if (openAtIndex === undefined) return EXPIRED;
+      if (openAtIndex === undefined) return SESSION_EXPIRED;
       if (openAtIndex < this.sweptIndex)
         return rejection('RETRY', 'the shard must check again that the session is still open: retry the command');
       if (this.#lanes.isFull)
@@ -459,7 +462,7 @@ export class GroupMachine {
 
   /** `session.open` is the only command without a session. It is not deduplicated: a retry opens another session. */
   #openSession(envelope: Envelope, at: Position): Outcome {
-    if (this.#sessionTable === undefined || envelope.operation !== OPEN || envelope.lane !== 0) {
+    if (this.#sessionTable === undefined || envelope.operation !== OPEN_OPERATION || envelope.lane !== 0) {
       return rejection('INVALID', 'a command must be sent in a session: open one first');
     }
     const fence = this.#applyFence(envelope, at);
@@ -485,7 +488,7 @@ export class GroupMachine {
   }
 
   /** Records that the session has received the outcomes of these commands. */
-  #confirm(session: number, sequences: readonly number[], at: Position): Outcome {
+  #confirmOutcomesReceived(session: number, sequences: readonly number[], at: Position): Outcome {
     const lane = this.#lanes.find(session);
     if (lane !== undefined) {
       for (const sequence of sequences)
@@ -504,7 +507,8 @@ export class GroupMachine {
     if (rejected !== undefined) return rejected;
     const superseded = this.#fencedWaits.findSuperseded(fence);
     if (superseded.length > 0) this.#removeWaiters(superseded, at);
-    for (const wait of superseded) this.#settle(wait.session, wait.lane, rejectStaleToken(wait, fence.token));
+    for (const wait of superseded)
+      this.#settleWaitingCommand(wait.session, wait.lane, rejectStaleToken(wait, fence.token));
     return fence;
   }
 
@@ -534,10 +538,10 @@ export class GroupMachine {
     const byCommand = new Map(this.#findForbiddenWaits(check).map((wait) => [`${wait.session} ${wait.lane}`, wait]));
     const waits = [...byCommand.values()].sort((a, b) => a.session - b.session || a.lane - b.lane);
     if (waits.length > 0) this.#removeWaiters(waits, at);
-    for (const wait of waits) this.#settle(wait.session, wait.lane, rejectRevokedWait(wait));
+    for (const wait of waits) this.#settleWaitingCommand(wait.session, wait.lane, rejectRevokedWait(wait));
   }
 
-  #sweep(horizon: number, sessions: readonly number[]): void {
+  #sweepEndedSessions(horizon: number, sessions: readonly number[]): void {
     const watched = new Set(this.#watchedSessions());
     for (const session of sessions) {
       // A session's ID is the index that opened it, so a session that had ended by `horizon` has a lower ID.
@@ -552,7 +556,7 @@ export class GroupMachine {
     for (const service of this.#services) yield* service.watchedSessions?.() ?? [];
   }
 
-  #settle(session: number, lane: number, outcome: Outcome): void {
+  #settleWaitingCommand(session: number, lane: number, outcome: Outcome): void {
     this.#fencedWaits.remove(session, lane);
     if (this.#lanes.settle(session, lane, outcome)) this.#settled.push({ session, lane, outcome });
   }
@@ -564,19 +568,19 @@ export class GroupMachine {
   }
 }
 
-function clusterDeadlineOf(service: Service): number {
+function clusterDeadlineOf(service: GroupService): number {
   return service.deadline?.() ?? Number.POSITIVE_INFINITY;
 }
 
-function dateDeadlineOf(service: Service): number {
+function dateDeadlineOf(service: GroupService): number {
   return service.dateDeadline?.() ?? Number.POSITIVE_INFINITY;
 }
 
-function wallDeadlineOf(service: Service): number {
+function wallDeadlineOf(service: GroupService): number {
   return service.wallDeadline?.() ?? Number.POSITIVE_INFINITY;
 }
 
-function isDue(service: Service, { time, date, wall = 0 }: Instant): boolean {
+function hasDueWork(service: GroupService, { time, date, wall = 0 }: Instant): boolean {
   return clusterDeadlineOf(service) <= time || dateDeadlineOf(service) <= date || wallDeadlineOf(service) <= wall;
 }
 

@@ -12,7 +12,7 @@ export class ReplicaCounts {
   /** Time from the arrival of a read to its response. */
   readonly readLatency = new DurationHistogram();
   /** The number of entries in each proposed batch. */
-  readonly proposalSizes = new Histogram();
+  readonly entriesPerProposal = new Histogram();
   proposedBytes = 0;
   rejectedProposals = 0;
   /** Commands rejected for their fencing tokens, including commands that had waited. Counted on the leader. */

@@ -1,7 +1,7 @@
 /** Tracks the slowest items of the last hour in time buckets, so recent items surface as older, slower ones expire. */
 
 /** The number of slowest items that are reported, and that each time bucket holds. */
-export const SLOWEST_MAX = 20;
+export const SLOWEST_ITEMS_MAX = 20;
 const BUCKET_COUNT = 12;
 const BUCKET_MS = 3_600_000 / BUCKET_COUNT;
 
@@ -12,7 +12,7 @@ interface TimedItem<T> {
 
 export class SlowestItems<T> {
   /** Newest time bucket first. */
-  #buckets: TimedItem<T>[][] = [[]];
+  #bucketsNewestFirst: TimedItem<T>[][] = [[]];
   #bucketEndsAt = 0;
   /** An item must be slower than this to enter the current time bucket. */
   #threshold_ms = 0;
@@ -24,25 +24,25 @@ export class SlowestItems<T> {
 
   add(ms: number, item: T, now: number): void {
     this.#rotateBuckets(now);
-    const bucket = this.#buckets[0] ?? [];
+    const bucket = this.#bucketsNewestFirst[0] ?? [];
     bucket.push({ ms, item });
     bucket.sort((a, b) => b.ms - a.ms);
-    bucket.splice(SLOWEST_MAX);
-    this.#threshold_ms = bucket.length === SLOWEST_MAX ? (bucket.at(-1)?.ms ?? 0) : 0;
+    bucket.splice(SLOWEST_ITEMS_MAX);
+    this.#threshold_ms = bucket.length === SLOWEST_ITEMS_MAX ? (bucket.at(-1)?.ms ?? 0) : 0;
   }
 
   /** Returns the slowest items of the last hour, slowest first. */
   list(now: number): T[] {
     this.#rotateBuckets(now);
-    const all = this.#buckets.flat().sort((a, b) => b.ms - a.ms);
-    return all.slice(0, SLOWEST_MAX).map(({ item }) => item);
+    const all = this.#bucketsNewestFirst.flat().sort((a, b) => b.ms - a.ms);
+    return all.slice(0, SLOWEST_ITEMS_MAX).map(({ item }) => item);
   }
 
   #rotateBuckets(now: number): void {
     if (now < this.#bucketEndsAt) return;
     const elapsedBuckets = this.#bucketEndsAt === 0 ? 1 : Math.floor((now - this.#bucketEndsAt) / BUCKET_MS) + 1;
     const newBuckets = Array.from({ length: Math.min(elapsedBuckets, BUCKET_COUNT) }, (): TimedItem<T>[] => []);
-    this.#buckets = [...newBuckets, ...this.#buckets].slice(0, BUCKET_COUNT);
+    this.#bucketsNewestFirst = [...newBuckets, ...this.#bucketsNewestFirst].slice(0, BUCKET_COUNT);
     this.#bucketEndsAt = this.#bucketEndsAt === 0 ? now + BUCKET_MS : this.#bucketEndsAt + elapsedBuckets * BUCKET_MS;
     this.#threshold_ms = 0;
   }

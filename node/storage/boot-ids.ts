@@ -19,7 +19,11 @@ const LOST_BOOTS_MAX = 1_000_000;
  * the directory, and the newest supported entry version, which peers thus know even while the node is offline.
  */
 export function withNewBootId(bootIds: readonly string[], random: { uint32(): number }): string[] {
-  const parts = [counterOf(bootIds.at(-1) ?? '') + 1, random.uint32().toString(16).padStart(8, '0'), ENTRIES_VERSION];
+  const parts = [
+    bootCounterOf(bootIds.at(-1) ?? '') + 1,
+    random.uint32().toString(16).padStart(8, '0'),
+    ENTRIES_VERSION,
+  ];
   return [...bootIds.slice(1 - BOOT_IDS_MAX), parts.join('-')];
 }
 
@@ -33,7 +37,7 @@ export function versionOfBootId(bootId: string): number {
  * reconnects later does not report a rollback again because of a forgotten boot ID.
  */
 export function bootIdsAfterRollback(bootIds: readonly string[], random: { uint32(): number }): string[] {
-  return withNewBootId([`${counterOf(bootIds.at(-1) ?? '') + LOST_BOOTS_MAX}-`], random).slice(1);
+  return withNewBootId([`${bootCounterOf(bootIds.at(-1) ?? '') + LOST_BOOTS_MAX}-`], random).slice(1);
 }
 
 /**
@@ -45,9 +49,9 @@ export function isOlderCopy(bootIds: readonly string[], seenId: string, hasSeenC
   // A directory with only the current boot ID is new, or was last used by a release without boot IDs. Peers can then
   // legitimately know an earlier ID.
   if (bootIds.length < 2 && !hasSeenCurrent) return false;
-  return counterOf(seenId) >= counterOf(bootIds[0] ?? '');
+  return bootCounterOf(seenId) >= bootCounterOf(bootIds[0] ?? '');
 }
 
-function counterOf(bootId: string): number {
+function bootCounterOf(bootId: string): number {
   return Number.parseInt(bootId, 10) || 0;
 }

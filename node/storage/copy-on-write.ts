@@ -1,7 +1,7 @@
 /** Adapts the state store to copy-on-write file systems, where even an overwrite needs free space. */
 import fs from 'node:fs';
 import { resolve } from 'node:path';
-import { DATA_FILE } from './lmdb.js';
+import { LMDB_DATA_FILE } from './lmdb.js';
 import { LOCK_BYTES, LOCK_FILE } from './lmdb-preflight.js';
 
 /** The Linux statfs types of btrfs, ZFS and bcachefs. */
@@ -32,7 +32,7 @@ export function withLockInMemory<T>(directory: string, open: (directory: string)
     try {
       temporary = fs.mkdtempSync('/dev/shm/concord-');
       fs.writeFileSync(`${temporary}/${LOCK_FILE}`, Buffer.alloc(LOCK_BYTES), { mode: 0o600 });
-      fs.symlinkSync(resolve(directory, DATA_FILE), `${temporary}/${DATA_FILE}`);
+      fs.symlinkSync(resolve(directory, LMDB_DATA_FILE), `${temporary}/${LMDB_DATA_FILE}`);
     } catch {
       return open(directory);
     }

@@ -6,7 +6,7 @@
  */
 import { type Callback, type FileSystem, isOutOfSpace } from '../environment/environment.js';
 import { makeDurableDirectory } from './durable-directory.js';
-import { DATA_FILE } from './lmdb.js';
+import { LMDB_DATA_FILE } from './lmdb.js';
 
 /** After this many consecutive incomplete attempts to load the state store, it must be inspected first. */
 export const OPEN_ATTEMPTS_MAX = 2;
@@ -28,7 +28,7 @@ export function beginOpenAttempt(files: FileSystem, directory: string, done: Cal
     files.list(directory, (listError, names) => {
       if (listError) return done(listError, null);
       // Without a database file, nothing can be corrupt.
-      if (!names.includes(DATA_FILE))
+      if (!names.includes(LMDB_DATA_FILE))
         return done(null, { needsInspection: false, finish: (onFinished) => onFinished(null) });
       const nextMarker = MARKER_FILES.find((marker) => !names.includes(marker));
       const attempt: StoreOpenAttempt = {

@@ -92,7 +92,11 @@ export function readIdentity(files: FileSystem, directory: string, done: Callbac
 export function writeIdentity(files: FileSystem, directory: string, identity: Identity, done: Callback): void {
   const path = identityPath(directory);
   const temporary = `${path}.tmp`;
-  const checksums = { crc: crcOf(identity), starts_crc: bootIdsCrcOf(identity), skipped_crc: skippedCrcOf(identity) };
+  const checksums = {
+    crc: identityCrcOf(identity),
+    starts_crc: bootIdsCrcOf(identity),
+    skipped_crc: skippedCrcOf(identity),
+  };
   const { bootstrapped: born, firstMembers: founders, ...rest } = identity;
   const stored: StoredIdentity = { ...rest, born, founders };
   const bytes = Buffer.from(`${JSON.stringify({ version: FORMAT_VERSION, ...stored, ...checksums }, null, 2)}\n`);
@@ -163,7 +167,7 @@ function parseIdentity(value: RawIdentity): Identity | FieldError {
 }
 
 // The checksum covers the values, not the JSON layout, because an operator's editor may reformat the file.
-function crcOf(identity: Identity): number {
+function identityCrcOf(identity: Identity): number {
   const { cluster, node, incarnation, bootstrapped, firstMembers, shards, members, addresses, asOf, repairing } =
     identity;
   const memberEntries = [Object.entries(members), Object.entries(addresses)];
@@ -184,7 +188,7 @@ function skippedCrcOf({ skipped }: Identity): number | undefined {
 function hasValidChecksums({ crc, starts, met, starts_crc, skipped_crc }: RawIdentity, identity: Identity): boolean {
   const hasNoBootIds = starts === undefined && met === undefined && starts_crc === undefined;
   const hasValidBootIds = hasNoBootIds || starts_crc === bootIdsCrcOf(identity);
-  return crc === crcOf(identity) && hasValidBootIds && skipped_crc === skippedCrcOf(identity);
+  return crc === identityCrcOf(identity) && hasValidBootIds && skipped_crc === skippedCrcOf(identity);
 }
 
 function checkField<T>(name: keyof StoredIdentity, field: Field<T>, value: unknown): T {

@@ -5,7 +5,7 @@
 import { runInParallel } from '../environment/callbacks.js';
 import type { Callback, File, FileError, FileSystem } from '../environment/environment.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
-import { DATA_FILE } from './lmdb.js';
+import { LMDB_DATA_FILE } from './lmdb.js';
 
 /** LMDB maps this file to coordinate transactions. If it is sparse and the disk is full, a write kills the process. */
 export const LOCK_FILE = 'lock.mdb';
@@ -29,13 +29,13 @@ const LMDB_VERSION = 2;
 /** Checks and syncs the state store's files. Fails with the error that would keep LMDB from opening them. */
 export function prepareLmdbFiles(files: FileSystem, directory: string, done: Callback): void {
   runInParallel(
-    [(next) => prepareLockFile(files, directory, next), (next) => prepareDataFile(files, directory, next)],
+    [(next) => preallocateLockFile(files, directory, next), (next) => prepareDataFile(files, directory, next)],
     done,
   );
 }
 
 function prepareDataFile(files: FileSystem, directory: string, done: Callback): void {
-  const path = `${directory}/${DATA_FILE}`;
+  const path = `${directory}/${LMDB_DATA_FILE}`;
   files.open(path, {}, (openError, file) => {
     if (openError) return openError.code === 'ENOENT' ? checkFreeSpace(files, directory, done) : done(openError);
     const close = (error: FileError | null, isEmpty = false) =>
@@ -73,7 +73,7 @@ function checkMetaPages(metaPages: Buffer, path: string): StorageError | null {
 }
 
 /** Creates the lock file and allocates all its disk space. */
-function prepareLockFile(files: FileSystem, directory: string, done: Callback): void {
+function preallocateLockFile(files: FileSystem, directory: string, done: Callback): void {
   files.open(`${directory}/${LOCK_FILE}`, { create: true }, (openError, file) => {
     if (openError) return done(openError);
     file.size((sizeError, size) => {

@@ -14,7 +14,15 @@ import type {
 import { isCopyOnWrite, withLockInMemory } from './copy-on-write.js';
 import { makeDurableDirectory, quarantineDirectory } from './durable-directory.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
-import { DATA_FILE, isPanic, type Lmdb, openLmdb, SharedReadTransaction, toFileError, toStoreFailure } from './lmdb.js';
+import {
+  isPanic,
+  LMDB_DATA_FILE,
+  type Lmdb,
+  openLmdb,
+  SharedReadTransaction,
+  toFileError,
+  toStoreFailure,
+} from './lmdb.js';
 import { prepareLmdbFiles } from './lmdb-preflight.js';
 import {
   addChecksum,
@@ -30,7 +38,7 @@ import {
   verifyChecksum,
 } from './store-format.js';
 import { StoreWriter } from './store-writer.js';
-import type { SpaceRows } from './writer-messages.js';
+import type { KeySpaceRows } from './writer-messages.js';
 
 /** The real state stores. `files` creates and syncs their directories. `detectCopyOnWrite` is for tests. */
 export function createLmdbStores(files: FileSystem, detectCopyOnWrite = isCopyOnWrite): StateStoreProvider {
@@ -112,7 +120,7 @@ class LmdbStore implements StateStore {
     try {
       checkFormat(this.#db, this.#path);
       this.#metadata = readMetadata(this.#db, this.#path);
-      this.#spaces = findSpaces(this.#db);
+      this.#spaces = listKeySpaces(this.#db);
       this.#writer = new StoreWriter(directory, copyOnWrite, () => {
         this.#hasPanicked = true;
         this.#reopenIfUnused();
@@ -129,7 +137,7 @@ class LmdbStore implements StateStore {
   }
 
   get #path(): string {
-    return `${this.#directory}/${DATA_FILE}`;
+    return `${this.#directory}/${LMDB_DATA_FILE}`;
   }
 
   allMetadata(): ReadonlyMap<string, Buffer> {
@@ -147,8 +155,8 @@ class LmdbStore implements StateStore {
   get(space: number, key: Buffer): Buffer | undefined {
     const storedKey = rowKey(space, key);
     const options = this.#pinnedTransaction === null ? undefined : { transaction: this.#pinnedTransaction.transaction };
-    const sealed = this.#withErrorMapping(() => this.#db.get(storedKey, options));
-    return sealed && verifyChecksum(storedKey, sealed, this.#path);
+    const checksummed = this.#withErrorMapping(() => this.#db.get(storedKey, options));
+    return checksummed && verifyChecksum(storedKey, checksummed, this.#path);
   }
 
   read(space: number, after: Buffer | null): RowReader {
@@ -164,7 +172,7 @@ class LmdbStore implements StateStore {
   }
 
   begin(): StoreTransaction {
-    let rows: SpaceRows[] = [];
+    let rows: KeySpaceRows[] = [];
     return {
       takeRecycledBuffer: () => this.#writer.bufferPool.take(),
       add: (space, packed) => {
@@ -188,7 +196,7 @@ class LmdbStore implements StateStore {
     this.#isClosed = true;
     this.#writer.close(() => {
       for (const reader of this.#readers) reader.close();
-      this.#releasePinned();
+      this.#releasePinnedTransaction();
       const error = toFileError({ code: 'ENOSPC', message: 'it was closed while the disk was full' }, this.#directory);
       for (const report of this.#deferredCallbacks.splice(0)) report(error);
       this.#db.close().then(done, done);
@@ -208,13 +216,13 @@ class LmdbStore implements StateStore {
     send((error) => {
       // LMDB's implicit read transaction predates the write, so reset it.
       this.#db.resetReadTxn();
-      if (error !== null || (this.#deferredCallbacks.length === 0 && this.#renewPinned())) report(error);
+      if (error !== null || (this.#deferredCallbacks.length === 0 && this.#renewPinnedTransaction())) report(error);
       else this.#deferredCallbacks.push(report);
     });
   }
 
   /** Returns false if a later write has made LMDB panic. The writer then reports the panic or that write's error. */
-  #renewPinned(): boolean {
+  #renewPinnedTransaction(): boolean {
     const pinned = this.#pinnedTransaction;
     if (pinned === null) return true;
     try {
@@ -227,7 +235,7 @@ class LmdbStore implements StateStore {
     return true;
   }
 
-  #releasePinned(): void {
+  #releasePinnedTransaction(): void {
     this.#pinnedTransaction?.release();
     this.#pinnedTransaction = null;
   }
@@ -238,7 +246,7 @@ class LmdbStore implements StateStore {
     this.#hasPanicked = false;
     let error: FileError | null = null;
     try {
-      this.#releasePinned();
+      this.#releasePinnedTransaction();
       void this.#db.close();
       const writable = withLockInMemory(this.#directory, openForWriting);
       this.#db = openLmdb(this.#directory, { readOnly: true });
@@ -269,7 +277,7 @@ class LmdbReader implements RowReader {
   readonly #space: number;
   readonly #snapshot: SharedReadTransaction;
   readonly #onClose: () => void;
-  #after: Buffer | null;
+  #lastReadKey: Buffer | null;
   #isOpen = true;
 
   constructor(
@@ -283,7 +291,7 @@ class LmdbReader implements RowReader {
     this.#db = db;
     this.#directory = directory;
     this.#space = space;
-    this.#after = after;
+    this.#lastReadKey = after;
     this.#snapshot = snapshot;
     this.#onClose = onClose;
   }
@@ -291,12 +299,12 @@ class LmdbReader implements RowReader {
   next(bytes_max: number): StoredRow[] {
     const rows: StoredRow[] = [];
     if (!this.#isOpen) return rows;
-    const range = { ...rowRangeAfter(this.#space, this.#after), transaction: this.#snapshot.transaction };
+    const range = { ...rowRangeAfter(this.#space, this.#lastReadKey), transaction: this.#snapshot.transaction };
     let bytes = 0;
     try {
-      for (const { key: storedKey, value: sealed } of this.#db.getRange(range)) {
+      for (const { key: storedKey, value: checksummed } of this.#db.getRange(range)) {
         const key = stripRowPrefix(storedKey);
-        const value = verifyChecksum(storedKey, sealed, `${this.#directory}/${DATA_FILE}`);
+        const value = verifyChecksum(storedKey, checksummed, `${this.#directory}/${LMDB_DATA_FILE}`);
         rows.push({ key, value });
         bytes += key.length + value.length;
         if (bytes >= bytes_max) break;
@@ -304,7 +312,7 @@ class LmdbReader implements RowReader {
     } catch (error) {
       throw error instanceof StorageError ? error : toFileError(toStoreFailure(error), this.#directory);
     }
-    this.#after = rows.at(-1)?.key ?? this.#after;
+    this.#lastReadKey = rows.at(-1)?.key ?? this.#lastReadKey;
     return rows;
   }
 
@@ -322,9 +330,9 @@ function toTransferable(packed: Buffer): Uint8Array {
 }
 
 function checkFormat(db: Lmdb, path: string): void {
-  const sealed = db.get(FORMAT_KEY);
-  if (sealed === undefined) throw new StorageError('ROT', path, 0, 'the state store has no format version');
-  const version = verifyChecksum(FORMAT_KEY, sealed, path);
+  const checksummed = db.get(FORMAT_KEY);
+  if (checksummed === undefined) throw new StorageError('ROT', path, 0, 'the state store has no format version');
+  const version = verifyChecksum(FORMAT_KEY, checksummed, path);
   const storedFormat = version.length === 4 ? version.readUInt32BE() : 'unknown';
   if (storedFormat !== STORE_FORMAT_VERSION)
     throw unsupportedFormatError(path, 0, 'state store', storedFormat, STORE_FORMAT_VERSION);
@@ -337,7 +345,7 @@ function readMetadata(db: Lmdb, path: string): Map<string, Buffer> {
   return metadata;
 }
 
-function findSpaces(db: Lmdb): number[] {
+function listKeySpaces(db: Lmdb): number[] {
   const spaces: number[] = [];
   for (let start = ROW_RANGE.start; ; ) {
     const [first] = db.getKeys({ ...ROW_RANGE, start, limit: 1 });

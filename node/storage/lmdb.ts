@@ -68,7 +68,7 @@ export function isPanic(error: unknown): boolean {
   return Object(error).code === MDB_PANIC;
 }
 
-export const DATA_FILE = 'data.mdb';
+export const LMDB_DATA_FILE = 'data.mdb';
 
 /** Only the node's operating system user can read or write a state store. */
 const FILE_MODE = 0o600;
@@ -122,7 +122,7 @@ export function openLmdb(directory: string, { readOnly }: { readonly readOnly: b
 }
 
 export function databaseSize(directory: string): number {
-  return statSync(`${directory}/${DATA_FILE}`).size;
+  return statSync(`${directory}/${LMDB_DATA_FILE}`).size;
 }
 
 /** An error in a form that can be passed between threads. */
@@ -159,7 +159,7 @@ export function toStoreFailure(error: unknown): StoreFailure {
 }
 
 export function toFileError({ code, message }: StoreFailure, directory: string): FileError {
-  if (code === 'ROT' || code === 'FORMAT') return new StorageError(code, `${directory}/${DATA_FILE}`, 0, message);
+  if (code === 'ROT' || code === 'FORMAT') return new StorageError(code, `${directory}/${LMDB_DATA_FILE}`, 0, message);
   return fileError(code, `The state store in ${directory} cannot be used: ${message}`);
 }
 

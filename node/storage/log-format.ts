@@ -256,7 +256,7 @@ export function isAllZero(bytes: Buffer, from = 0, to = bytes.length): boolean {
 }
 
 /** Returns up to 1 MiB of zeros from a shared buffer, which must not be modified. */
-export function zeros(length: number): Buffer {
+export function sharedZeros(length: number): Buffer {
   return ZEROS.subarray(0, length);
 }
 

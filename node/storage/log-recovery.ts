@@ -25,7 +25,7 @@ export interface LogRecovery<Header extends EntryBatchHeader> {
   /** The segment to append to, or null if there is no log yet. */
   readonly current: Segment | null;
   /** Offset of the next write batch in `current`. */
-  readonly position: number;
+  readonly nextBatchOffset: number;
   readonly nextBatchNumber: number;
   /** The preallocated segment that follows `current`, if any. */
   readonly preallocated: Segment | null;
@@ -120,7 +120,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
       scanSegment(segment, this.#scanContext(), visit, (scanError, scan) => {
         if (scanError) return segment.file.close(() => this.#fail(scanError));
         this.#nextBatchNumber = scan.nextBatchNumber;
-        this.#classifySegment(segment, scan, () => this.#readSegments(ids, position + 1));
+        this.#classifyAsCurrentOrEmpty(segment, scan, () => this.#readSegments(ids, position + 1));
       });
     });
   }
@@ -140,7 +140,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
   }
 
   /** Classifies a scanned segment as the new current segment or as empty. */
-  #classifySegment(segment: Segment, scan: SegmentScan, next: () => void): void {
+  #classifyAsCurrentOrEmpty(segment: Segment, scan: SegmentScan, next: () => void): void {
     const current = this.#current;
     const reject = (path: string, offset: number, problem: string) =>
       segment.file.close(() => this.#fail(new StorageError('ROT', path, offset, problem)));
@@ -160,11 +160,11 @@ class LogRecoverer<Header extends EntryBatchHeader> {
       next();
       return;
     }
-    const previous = this.#openSegments();
+    const previous = this.#listOpenSegments();
     this.#beginSegment(segment);
     this.#current = { segment, scan };
     this.#emptySegments = [];
-    closeAll(previous, next);
+    closeSegments(previous, next);
   }
 
   /** Validates the replay and repairs any torn write, after all segments have been read. */
@@ -175,9 +175,17 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     const [empty, secondEmpty] = this.#emptySegments;
     const finish = () => {
       const segment = current?.segment ?? null;
-      const position = current?.scan.end ?? 0;
+      const nextBatchOffset = current?.scan.end ?? 0;
       const preallocated = this.#emptySegments[0]?.segment ?? null;
-      this.#done(null, { recovered, current: segment, position, nextBatchNumber, preallocated, inventory, starts });
+      this.#done(null, {
+        recovered,
+        current: segment,
+        nextBatchOffset,
+        nextBatchNumber,
+        preallocated,
+        inventory,
+        starts,
+      });
     };
     const replayError = this.#replay.finish(this.#options.directory);
     if (replayError !== null) this.#fail(replayError);
@@ -202,7 +210,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
    */
   #deleteTornSegment({ segment }: ScannedSegment, done: () => void): void {
     this.#emptySegments = [];
-    segment.file.close(() => this.#withRetry((next) => this.#options.files.remove(segment.path, next), done));
+    segment.file.close(() => this.#retryUntilSpace((next) => this.#options.files.remove(segment.path, next), done));
   }
 
   /**
@@ -210,7 +218,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
    * start, those zeros may exist only in the page cache, and a power failure would bring the torn data back.
    */
   #zeroTail({ segment, scan }: ScannedSegment, done: () => void): void {
-    this.#withRetry((next) => writeZeros(segment.file, scan.end, segment.size, this.#options, next), done);
+    this.#retryUntilSpace((next) => writeZeros(segment.file, scan.end, segment.size, this.#options, next), done);
   }
 
   /**
@@ -221,9 +229,9 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     const { segment, scan } = scanned;
     const { file } = segment;
     const { files, directory } = this.#options;
-    const syncDirectory = () => this.#withRetry((next) => files.syncFolder(directory, next), done);
+    const syncDirectory = () => this.#retryUntilSpace((next) => files.syncFolder(directory, next), done);
     const rewrite = this.#orFail((bytes: Buffer) =>
-      this.#withRetry((next) => file.write(scan.lastBatchAt, bytes, next), syncDirectory),
+      this.#retryUntilSpace((next) => file.write(scan.lastBatchAt, bytes, next), syncDirectory),
     );
     this.#zeroTail(scanned, () => file.read(scan.lastBatchAt, scan.end - scan.lastBatchAt, rewrite));
   }
@@ -232,9 +240,9 @@ class LogRecoverer<Header extends EntryBatchHeader> {
    * Retries a step until the disk has space, which even an overwrite needs on a copy-on-write file system. The node
    * must wait, because it cannot act on its log until the repair is durable. Deletes the preallocated segment first.
    */
-  #withRetry(step: AsyncStep, done: () => void): void {
+  #retryUntilSpace(step: AsyncStep, done: () => void): void {
     const { files, scheduler, onWaitForSpace } = this.#options;
-    const retry = () => void scheduler.after(DISK_FULL_RETRY_MS, () => this.#withRetry(step, done));
+    const retry = () => void scheduler.after(DISK_FULL_RETRY_MS, () => this.#retryUntilSpace(step, done));
     step((error) => {
       if (!isOutOfSpace(error)) return error ? this.#fail(error) : done();
       if (!this.#hasWaited) onWaitForSpace?.();
@@ -245,7 +253,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     });
   }
 
-  #openSegments(): Segment[] {
+  #listOpenSegments(): Segment[] {
     return [...(this.#current === null ? [] : [this.#current]), ...this.#emptySegments].map(({ segment }) => segment);
   }
 
@@ -255,12 +263,14 @@ class LogRecoverer<Header extends EntryBatchHeader> {
   }
 
   #fail(error: FileError | null): void {
-    closeAll(this.#openSegments(), () => this.#done(error ?? new Error('no log segment could be opened'), null));
+    closeSegments(this.#listOpenSegments(), () =>
+      this.#done(error ?? new Error('no log segment could be opened'), null),
+    );
   }
 }
 
-function closeAll(segments: readonly Segment[], done: () => void): void {
+function closeSegments(segments: readonly Segment[], done: () => void): void {
   const [segment, ...rest] = segments;
   if (segment === undefined) done();
-  else segment.file.close(() => closeAll(rest, done));
+  else segment.file.close(() => closeSegments(rest, done));
 }

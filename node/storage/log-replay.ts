@@ -74,7 +74,7 @@ export class LogReplay<Header extends EntryBatchHeader> {
         const problem = `entries of ${group} from ${index + 1} to ${extent.floor} are missing`;
         return new StorageError('ROT', path, SEGMENT_HEADER_BYTES, problem);
       }
-      const recoveredGroup = this.#groupOf(group);
+      const recoveredGroup = this.#recoveredGroupOf(group);
       // An unknown term means that the entry was compacted. It was then committed, so it matches the checkpoint.
       if (extent.last >= index && (extent.termAt(index) ?? term) === term) dropUpTo(recoveredGroup.batches, index);
       else {
@@ -88,7 +88,7 @@ export class LogReplay<Header extends EntryBatchHeader> {
   #applyRecord(segment: Segment, record: LogRecord): StorageError | null {
     const makeError = (code: 'ROT' | 'FORMAT', problem: string) =>
       new StorageError(code, segment.path, record.location.offset, problem);
-    const group = this.#groupOf(record.group);
+    const group = this.#recoveredGroupOf(record.group);
     const extent = this.inventory.extentOf(record.group);
     switch (record.kind) {
       case RECORD_KIND.hardState: {
@@ -148,7 +148,7 @@ export class LogReplay<Header extends EntryBatchHeader> {
     return this.#checkpoints.get(group) ?? NO_CHECKPOINT;
   }
 
-  #groupOf(name: string): RecoveredGroup<Header> {
+  #recoveredGroupOf(name: string): RecoveredGroup<Header> {
     return getOrInsert(this.recovered, name, () => ({ term: 0, vote: '', batches: [] }));
   }
 }

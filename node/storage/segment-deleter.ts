@@ -6,7 +6,7 @@ import type { SegmentFiles } from './segment-files.js';
 import type { SegmentInventory } from './segment-inventory.js';
 
 /** Delay before a deletion that failed for lack of space is retried. */
-const DELETE_RETRY_MS = 1000;
+const DISK_FULL_RETRY_MS = 1000;
 
 interface SegmentDeleterOptions {
   readonly files: FileSystem;
@@ -45,7 +45,7 @@ export class SegmentDeleter {
     const onDeleted: Callback = (error) => {
       this.isDeleting = false;
       if (!error) inventory.removeOldest();
-      if (isOutOfSpace(error) && !this.#isClosed) this.#retryTimer = scheduler.after(DELETE_RETRY_MS, retry);
+      if (isOutOfSpace(error) && !this.#isClosed) this.#retryTimer = scheduler.after(DISK_FULL_RETRY_MS, retry);
       done(isOutOfSpace(error) ? null : error);
     };
     const retry = () => {

@@ -35,7 +35,7 @@ export class SegmentFiles {
   }
 
   endWriting(segment: number): void {
-    this.#release(segment);
+    this.#releaseFile(segment);
   }
 
   read(segment: number, offset: number, length: number, done: Callback<Buffer>): void {
@@ -45,10 +45,10 @@ export class SegmentFiles {
       done(error, bytes);
       this.#closeIfIdle();
     };
-    this.#acquire(segment, (openError, file) => {
+    this.#acquireFile(segment, (openError, file) => {
       if (file === null) return finish(openError, Buffer.alloc(0));
       file.read(offset, length, (error, bytes) => {
-        this.#release(segment);
+        this.#releaseFile(segment);
         finish(error, bytes);
       });
     });
@@ -90,7 +90,7 @@ export class SegmentFiles {
     else file.close(() => this.#closeAll(done));
   }
 
-  #acquire(segment: number, onOpen: (error: FileError | null, file: File | null) => void): void {
+  #acquireFile(segment: number, onOpen: (error: FileError | null, file: File | null) => void): void {
     const entry = this.#openFiles.get(segment);
     if (entry === undefined) {
       this.#open(segment, onOpen);
@@ -115,7 +115,7 @@ export class SegmentFiles {
     });
   }
 
-  #release(segment: number): void {
+  #releaseFile(segment: number): void {
     const entry = this.#openFiles.get(segment);
     if (entry === undefined) return;
     entry.refCount--;

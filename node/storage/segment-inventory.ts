@@ -14,7 +14,7 @@ interface SegmentContents {
    * The highest entry index of each Raft group in this segment. Entries that were overwritten or removed by a start
    * record are excluded, so that old segments can be deleted even if a group gets no new entries.
    */
-  readonly lastIndexes: Map<string, number>;
+  readonly lastIndexByGroup: Map<string, number>;
 }
 
 export interface SegmentPin {
@@ -28,7 +28,7 @@ export interface SegmentPin {
 export class SegmentInventory {
   /** Bytes in use in all segments except the newest. */
   sealed_bytes = 0;
-  readonly #extents = new Map<string, LogExtent>();
+  readonly #extentByGroup = new Map<string, LogExtent>();
   /** Oldest first. The last segment is the one being written. */
   readonly #segments: SegmentContents[] = [];
 
@@ -47,15 +47,15 @@ export class SegmentInventory {
     const previous = this.#segments.at(-1);
     if (previous !== undefined) previous.bytes = previous_bytes;
     this.sealed_bytes += previous?.bytes ?? 0;
-    this.#segments.push({ segment, bytes: 0, lastIndexes: new Map() });
+    this.#segments.push({ segment, bytes: 0, lastIndexByGroup: new Map() });
   }
 
   extentOf(group: string): LogExtent {
-    return getOrInsert(this.#extents, group, () => new LogExtent());
+    return getOrInsert(this.#extentByGroup, group, () => new LogExtent());
   }
 
   endMarkers(): EndMarker[] {
-    const markers = [...this.#extents].map(([group, { last }]) => ({ group, index: last }));
+    const markers = [...this.#extentByGroup].map(([group, { last }]) => ({ group, index: last }));
     return markers.filter(({ index }) => index > 0);
   }
 
@@ -67,8 +67,8 @@ export class SegmentInventory {
   applyStart(start: ResolvedStartRecord): void {
     const { group, index, keepsSuffix } = start;
     this.extentOf(group).applyStart(start);
-    for (const { lastIndexes } of this.#segments)
-      if (!keepsSuffix || (lastIndexes.get(group) ?? 0) <= index) lastIndexes.delete(group);
+    for (const { lastIndexByGroup } of this.#segments)
+      if (!keepsSuffix || (lastIndexByGroup.get(group) ?? 0) <= index) lastIndexByGroup.delete(group);
   }
 
   applyEntryBatch(batch: EntryBatchHeader): void {
@@ -76,7 +76,7 @@ export class SegmentInventory {
     const extent = this.extentOf(group);
     if (first <= extent.last) this.#truncateGroup(group, first - 1);
     extent.applyEntryBatch(batch);
-    this.#segments.at(-1)?.lastIndexes.set(group, extent.last);
+    this.#segments.at(-1)?.lastIndexByGroup.set(group, extent.last);
   }
 
   release(group: string, index: number): void {
@@ -105,15 +105,15 @@ export class SegmentInventory {
 
   #truncateGroup(group: string, last: number): void {
     const { floor } = this.extentOf(group);
-    for (const { lastIndexes } of this.#segments)
-      if ((lastIndexes.get(group) ?? 0) > last) {
-        if (last > floor) lastIndexes.set(group, last);
-        else lastIndexes.delete(group);
+    for (const { lastIndexByGroup } of this.#segments)
+      if ((lastIndexByGroup.get(group) ?? 0) > last) {
+        if (last > floor) lastIndexByGroup.set(group, last);
+        else lastIndexByGroup.delete(group);
       }
   }
 
-  #pinningGroup({ lastIndexes }: SegmentContents): { group: string; index: number } | null {
-    for (const [group, index] of lastIndexes) if (index > this.extentOf(group).released) return { group, index };
+  #pinningGroup({ lastIndexByGroup }: SegmentContents): { group: string; index: number } | null {
+    for (const [group, index] of lastIndexByGroup) if (index > this.extentOf(group).released) return { group, index };
     return null;
   }
 }

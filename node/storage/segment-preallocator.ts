@@ -27,7 +27,7 @@ interface SegmentRequest {
 export class SegmentPreallocator {
   readonly #options: PreallocatorOptions;
   #nextId: number;
-  #ready: Segment | null;
+  #readySegment: Segment | null;
   #request: SegmentRequest | null = null;
   #state: 'idle' | 'making' | 'waiting' | 'closed' = 'idle';
   #retryTimer: { cancel(): void } | null = null;
@@ -40,7 +40,7 @@ export class SegmentPreallocator {
   constructor(options: PreallocatorOptions, id: number, ready: Segment | null) {
     this.#options = options;
     this.#nextId = id;
-    this.#ready = ready;
+    this.#readySegment = ready;
   }
 
   /** True while there is no disk space for the next segment. Preallocation is retried automatically. */
@@ -49,13 +49,13 @@ export class SegmentPreallocator {
   }
 
   preallocate(): void {
-    if (this.#ready === null && this.#state === 'idle') this.#createIfSpace();
+    if (this.#readySegment === null && this.#state === 'idle') this.#createIfSpace();
   }
 
   /** Calls `onReady` with the next segment as soon as it exists and has at least `size` bytes. */
   take(size: number, onReady: (segment: Segment) => void): void {
     this.#request = { size, onReady };
-    if (this.#state === 'idle') this.#serveRequest();
+    if (this.#state === 'idle') this.#serveWaitingAppend();
   }
 
   /** Retries immediately if preallocation is waiting for disk space, because some may have been freed. */
@@ -71,7 +71,7 @@ export class SegmentPreallocator {
    */
   deletePreallocated(): void {
     this.#isCopyOnWrite = true;
-    const ready = this.#ready;
+    const ready = this.#readySegment;
     if (ready === null || this.#state !== 'idle') return;
     this.#isDiskFull = true;
     this.#state = 'making';
@@ -90,12 +90,12 @@ export class SegmentPreallocator {
     else this.#closeReadySegment(done);
   }
 
-  #serveRequest(): void {
-    const ready = this.#ready;
+  #serveWaitingAppend(): void {
+    const ready = this.#readySegment;
     const request = this.#request;
     if (request === null) return;
     if (ready !== null && ready.size >= request.size) {
-      this.#ready = null;
+      this.#readySegment = null;
       this.#request = null;
       this.#nextId++;
       request.onReady(ready);
@@ -107,7 +107,7 @@ export class SegmentPreallocator {
 
   #createIfSpace(): void {
     if (!this.#isCopyOnWrite || this.#request !== null || this.#state === 'closed') {
-      this.#create();
+      this.#createNextSegment();
       return;
     }
     // Check the free space first, because a futile attempt would briefly fill the disk and make appends fail.
@@ -115,13 +115,13 @@ export class SegmentPreallocator {
     const { files, directory, segment_bytes } = this.#options;
     files.room(directory, (error, free_bytes) => {
       const hasSpace = error !== null || free_bytes >= segment_bytes + Math.min(segment_bytes, HEADROOM_BYTES);
-      if (hasSpace || this.#state === 'closed') return this.#create();
+      if (hasSpace || this.#state === 'closed') return this.#createNextSegment();
       this.#isDiskFull = true;
       this.#scheduleRetry();
     });
   }
 
-  #create(): void {
+  #createNextSegment(): void {
     if (this.#state === 'closed') {
       this.#onClosed?.();
       return;
@@ -132,14 +132,14 @@ export class SegmentPreallocator {
     const isCancelled = () => this.#state === 'closed';
     const isUrgent = () => this.#request !== null;
     createSegment({ ...this.#options, id: this.#nextId, size, isCancelled, isUrgent }, (error, segment) => {
-      this.#ready = segment;
+      this.#readySegment = segment;
       if (this.#state === 'closed') return this.#closeReadySegment(() => this.#onClosed?.());
       this.#isDiskFull = isOutOfSpace(error);
       if (this.#isDiskFull) this.#scheduleRetry();
       else if (error) this.#options.fatal(error);
       else {
         this.#state = 'idle';
-        this.#serveRequest();
+        this.#serveWaitingAppend();
       }
     });
   }
@@ -150,8 +150,8 @@ export class SegmentPreallocator {
   }
 
   #closeReadySegment(done: () => void): void {
-    const ready = this.#ready;
-    this.#ready = null;
+    const ready = this.#readySegment;
+    this.#readySegment = null;
     if (ready === null) done();
     else ready.file.close(done);
   }

@@ -11,7 +11,7 @@ import type { Scheduler } from '../../protocol/platform/env.js';
 import { fileError } from '../environment/callbacks.js';
 import type { Callback, File, FileSystem } from '../environment/environment.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
-import { SECTOR_BYTES, zeros } from './log-format.js';
+import { SECTOR_BYTES, sharedZeros } from './log-format.js';
 
 /** An open log segment. A write to its file is durable when it completes. */
 export interface Segment {
@@ -93,7 +93,7 @@ export function openSegment(files: FileSystem, directory: string, id: number, do
     const fail = (error: Error) => file.close(() => done(error, null));
     file.read(0, SEGMENT_HEADER_BYTES, (readError, bytes) => {
       if (readError) return fail(readError);
-      const size = decodeHeader(bytes, path, id);
+      const size = decodeSegmentHeader(bytes, path, id);
       if (typeof size !== 'number') return fail(size);
       file.size((sizeError, actualSize) => {
         if (sizeError) return fail(sizeError);
@@ -126,7 +126,7 @@ export function writeZeros(file: File, from: number, to: number, pacing: ZeroFil
     done(fileError('ECANCELED', 'the preallocation of the log segment was cancelled'));
     return;
   }
-  const slice = zeros(Math.min(ZERO_FILL_BYTES, to - from));
+  const slice = sharedZeros(Math.min(ZERO_FILL_BYTES, to - from));
   const next = () => writeZeros(file, from + slice.length, to, pacing, done);
   const onWritten: Callback = (error) => {
     if (error) done(error);
@@ -146,15 +146,15 @@ function initializeSegment(
   const { id, size } = segment;
   if (size <= ZERO_FILL_BYTES) {
     const contents = Buffer.alloc(size);
-    encodeHeader(id, size).copy(contents);
+    encodeSegmentHeader(id, size).copy(contents);
     file.write(0, contents, done);
     return;
   }
-  const writeHeader: Callback = (error) => (error ? done(error) : file.write(0, encodeHeader(id, size), done));
+  const writeHeader: Callback = (error) => (error ? done(error) : file.write(0, encodeSegmentHeader(id, size), done));
   writeZeros(file, 0, size, segment, writeHeader);
 }
 
-function encodeHeader(id: number, size: number): Buffer {
+function encodeSegmentHeader(id: number, size: number): Buffer {
   const bytes = Buffer.alloc(SEGMENT_HEADER_BYTES);
   SEGMENT_MAGIC.copy(bytes);
   bytes.writeUInt32BE(FORMAT_VERSION, 8);
@@ -166,7 +166,7 @@ function encodeHeader(id: number, size: number): Buffer {
 }
 
 /** Returns the file length that the header states, or the error if the header is invalid. */
-function decodeHeader(bytes: Buffer, path: string, id: number): number | StorageError {
+function decodeSegmentHeader(bytes: Buffer, path: string, id: number): number | StorageError {
   const corrupt = (problem: string) => new StorageError('ROT', path, 0, problem);
   if (bytes.length < SEGMENT_HEADER_BYTES) return corrupt('the file is shorter than its header');
   if (!SEGMENT_MAGIC.equals(bytes.subarray(0, 8))) return corrupt('the file is not a log segment');

@@ -4,10 +4,10 @@ import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { isOutOfSpace } from '../environment/environment.js';
 import { forEachPackedRow } from '../environment/packed-rows.js';
 import {
-  DATA_FILE,
   databaseSize,
   hasFreeSpace,
   hasPanicked,
+  LMDB_DATA_FILE,
   type Lmdb,
   openLmdb,
   type StoreFailure,
@@ -15,8 +15,8 @@ import {
 } from './lmdb.js';
 import { addChecksum, checksummedLength, metadataKey, rowKey, rowRangeAfter } from './store-format.js';
 import {
-  buffersOf,
   lowerThreadPriority,
+  rowBuffersOf,
   type StoreWorkerData,
   WRITER_STATE,
   type WriterReport,
@@ -46,11 +46,11 @@ class StoreWorker {
   #handleState: 'open' | 'closed' | 'reopening' = 'open';
   readonly #isCopyOnWrite: boolean;
   readonly #directory: string;
-  readonly #state: Int32Array;
+  readonly #sharedState: Int32Array;
   readonly #port: MessagePort;
   /** Commits run in order. Drops are interleaved with them, because no other request depends on a drop. */
-  readonly #commits: WriteJob[] = [];
-  readonly #drops: WriteJob[] = [];
+  readonly #commitJobs: WriteJob[] = [];
+  readonly #dropJobs: WriteJob[] = [];
   #isWorking = false;
   #isDiskFull = false;
   #isClosing = false;
@@ -63,22 +63,24 @@ class StoreWorker {
     this.#db = db;
     this.#isCopyOnWrite = isCopyOnWrite;
     this.#directory = directory;
-    this.#state = state;
+    this.#sharedState = state;
     this.#port = port;
   }
 
   enqueue(request: WriterRequest): void {
     if (request.order === 'close') this.#isClosing = true;
     else if (request.order === 'reopen') this.#handleState = 'reopening';
-    else (request.order === 'commit' ? this.#commits : this.#drops).push(request);
+    else (request.order === 'commit' ? this.#commitJobs : this.#dropJobs).push(request);
     this.#wake();
     if (!this.#isWorking) void this.#drainQueues();
   }
 
   async #drainQueues(): Promise<void> {
     this.#isWorking = true;
-    while (this.#commits.length + this.#drops.length > 0) {
-      const noSpace = [await this.#runNext(this.#commits), await this.#runNext(this.#drops)].find((failure) => failure);
+    while (this.#commitJobs.length + this.#dropJobs.length > 0) {
+      const noSpace = [await this.#runNextJob(this.#commitJobs), await this.#runNextJob(this.#dropJobs)].find(
+        (failure) => failure,
+      );
       this.#reportDiskFull(noSpace !== undefined);
       if (noSpace) await this.#failOrWaitForSpace(noSpace);
     }
@@ -89,7 +91,7 @@ class StoreWorker {
   }
 
   /** Runs one transaction for the queue's first job. If the disk is full, returns that failure and keeps the job. */
-  async #runNext(queue: WriteJob[]): Promise<StoreFailure | null> {
+  async #runNextJob(queue: WriteJob[]): Promise<StoreFailure | null> {
     const [job] = queue;
     if (job === undefined) return null;
     let isComplete = true;
@@ -97,12 +99,12 @@ class StoreWorker {
       if (this.#fatalFailure === null) {
         if (this.#handleState === 'reopening') this.#reopen();
         if (this.#handleState === 'closed' || !this.#hasSpaceFor(job)) return NO_SPACE;
-        isComplete = this.#transact(() => (job.order === 'commit' ? this.#commit(job) : this.#drop(job)));
+        isComplete = this.#transact(() => (job.order === 'commit' ? this.#commit(job) : this.#dropKeySpace(job)));
         await this.#db.flushed;
       }
     } catch (error) {
       const failure = toStoreFailure(error);
-      if (lacksRoom(failure, this.#directory)) {
+      if (isDiskFullFailure(failure, this.#directory)) {
         await this.#closeIfPanicked();
         return { ...failure, code: 'ENOSPC' };
       }
@@ -130,18 +132,18 @@ class StoreWorker {
   #reopen(): void {
     // The failed meta page may have reached the disk. LMDB has reverted it in the page cache, and that revert must be
     // durable before the next transaction overwrites the pages that the failed meta page references.
-    const fd = openSync(`${this.#directory}/${DATA_FILE}`, 'r+');
+    const fd = openSync(`${this.#directory}/${LMDB_DATA_FILE}`, 'r+');
     try {
       fdatasyncSync(fd);
     } finally {
       closeSync(fd);
     }
-    this.#db = withExitGuard(this.#state, () => openLmdb(this.#directory, { readOnly: false }));
+    this.#db = withExitGuard(this.#sharedState, () => openLmdb(this.#directory, { readOnly: false }));
     this.#handleState = 'open';
   }
 
   #transact(work: () => boolean): boolean {
-    return withExitGuard(this.#state, () => {
+    return withExitGuard(this.#sharedState, () => {
       let isComplete = false;
       // The callback must return nothing, because lmdb defers the commit if it gets a promise.
       this.#db.transactionSync(() => {
@@ -152,7 +154,7 @@ class StoreWorker {
   }
 
   #throwIfExiting(): void {
-    if (Atomics.load(this.#state, 0) === WRITER_STATE.stop) throw new ExitingError();
+    if (Atomics.load(this.#sharedState, 0) === WRITER_STATE.stop) throw new ExitingError();
   }
 
   #commit({ rows, head }: Extract<WriteJob, { order: 'commit' }>): boolean {
@@ -168,7 +170,7 @@ class StoreWorker {
     return true;
   }
 
-  #drop({ space }: Extract<WriteJob, { order: 'drop' }>): boolean {
+  #dropKeySpace({ space }: Extract<WriteJob, { order: 'drop' }>): boolean {
     const keys = [...this.#db.getKeys({ ...rowRangeAfter(space, null), limit: DROP_BATCH_ROWS })];
     for (const key of keys) this.#db.removeSync(key);
     return keys.length < DROP_BATCH_ROWS;
@@ -184,7 +186,7 @@ class StoreWorker {
   #completeJob(queue: WriteJob[], failure: StoreFailure | null): void {
     const job = queue.shift();
     if (job === undefined) return;
-    const memory = job.order === 'commit' ? buffersOf(job.rows) : [];
+    const memory = job.order === 'commit' ? rowBuffersOf(job.rows) : [];
     if (failure === null) this.#reportDiskFull(false);
     this.#post({ report: 'over', id: job.id, failure, bytes: databaseSize(this.#directory), memory }, memory);
   }
@@ -200,7 +202,8 @@ class StoreWorker {
 
   async #failOrWaitForSpace(noSpace: StoreFailure): Promise<void> {
     if (this.#isClosing) {
-      for (const queue of [this.#commits, this.#drops]) while (queue.length > 0) this.#completeJob(queue, noSpace);
+      for (const queue of [this.#commitJobs, this.#dropJobs])
+        while (queue.length > 0) this.#completeJob(queue, noSpace);
       return;
     }
     await new Promise<void>((resolve) => {
@@ -215,7 +218,7 @@ class StoreWorker {
 }
 
 /** LMDB reports a partial write to a full disk as EIO, so that code requires a test of the free space. */
-function lacksRoom(failure: StoreFailure, directory: string): boolean {
+function isDiskFullFailure(failure: StoreFailure, directory: string): boolean {
   return failure.code === 'EIO' ? !hasFreeSpace(directory) : isOutOfSpace(failure);
 }
 

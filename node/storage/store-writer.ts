@@ -8,8 +8,8 @@ import type { StoredMetadata } from '../environment/state-store.js';
 import { databaseSize, type StoreFailure, toFileError, toStoreFailure } from './lmdb.js';
 import { RowBufferPool } from './row-buffer-pool.js';
 import {
-  buffersOf,
-  type SpaceRows,
+  type KeySpaceRows,
+  rowBuffersOf,
   type StoreWorkerData,
   WRITER_STATE,
   type WriterReport,
@@ -23,11 +23,11 @@ const EXIT_WAIT_MS_MAX = 10_000;
 export class StoreWriter {
   readonly bufferPool = new RowBufferPool();
   #worker: Worker | undefined;
-  readonly #state = new SharedArrayBuffer(4);
+  readonly #sharedState = new SharedArrayBuffer(4);
   readonly #directory: string;
   readonly #isCopyOnWrite: boolean;
   readonly #onPanic: () => void;
-  readonly #pending = new Map<number, Callback>();
+  readonly #callbackByRequestId = new Map<number, Callback>();
   #nextId = 0;
   #fatalError: FileError | null = null;
   #hasExited = false;
@@ -44,8 +44,8 @@ export class StoreWriter {
   }
 
   /** Writes rows and checkpoint metadata in one transaction. The rows' buffers are transferred to the thread. */
-  commit(rows: readonly SpaceRows[], head: StoredMetadata | null, done: Callback): void {
-    this.#submit({ order: 'commit', id: this.#nextId++, rows, head }, done, buffersOf(rows));
+  commit(rows: readonly KeySpaceRows[], metadata: StoredMetadata | null, done: Callback): void {
+    this.#submit({ order: 'commit', id: this.#nextId++, rows, head: metadata }, done, rowBuffersOf(rows));
   }
 
   drop(space: number, done: Callback): void {
@@ -68,7 +68,7 @@ export class StoreWriter {
     const workerData: StoreWorkerData = {
       directory: this.#directory,
       isCopyOnWrite: this.#isCopyOnWrite,
-      state: this.#state,
+      state: this.#sharedState,
     };
     const worker = new Worker(new URL('./store-worker.js', import.meta.url), { workerData, execArgv: [] });
     worker.on('message', (report: WriterReport) => this.#onReport(report));
@@ -82,8 +82,8 @@ export class StoreWriter {
   fail(failure: StoreFailure): void {
     const fatalError = toFileError(failure, this.#directory);
     this.#fatalError ??= fatalError;
-    const callbacks = [...this.#pending.values()];
-    this.#pending.clear();
+    const callbacks = [...this.#callbackByRequestId.values()];
+    this.#callbackByRequestId.clear();
     for (const done of callbacks) done(fatalError);
   }
 
@@ -105,7 +105,7 @@ export class StoreWriter {
       setImmediate(() => done(fatalError));
       return;
     }
-    this.#pending.set(request.id, done);
+    this.#callbackByRequestId.set(request.id, done);
     this.#worker ??= this.#startWorker();
     this.#worker.postMessage(request, transferList);
   }
@@ -114,8 +114,8 @@ export class StoreWriter {
     if (report.report === 'full') this.isDiskFull = report.full;
     if (report.report === 'panic') this.#onPanic();
     if (report.report !== 'over') return;
-    const done = this.#pending.get(report.id);
-    this.#pending.delete(report.id);
+    const done = this.#callbackByRequestId.get(report.id);
+    this.#callbackByRequestId.delete(report.id);
     this.bytes = report.bytes;
     this.bufferPool.recycle(report.memory);
     done?.(report.failure && toFileError(report.failure, this.#directory));
@@ -123,7 +123,7 @@ export class StoreWriter {
 
   /** On process exit, makes the writer thread roll back its transaction, and waits for it. */
   readonly #onProcessExit = (): void => {
-    const state = new Int32Array(this.#state);
+    const state = new Int32Array(this.#sharedState);
     const previous = Atomics.exchange(state, 0, WRITER_STATE.stop);
     if (previous === WRITER_STATE.writing) Atomics.wait(state, 0, WRITER_STATE.stop, EXIT_WAIT_MS_MAX);
   };

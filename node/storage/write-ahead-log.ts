@@ -53,7 +53,7 @@ const WRITE_BATCH_BYTES_MAX = 1 << 30;
 /** An encoding buffer that has grown beyond this size is not reused. */
 const REUSED_BUFFER_BYTES_MAX = 4 << 20;
 /** Delay before a write that failed for lack of space is retried. */
-const WRITE_RETRY_MS = 100;
+const DISK_FULL_RETRY_MS = 100;
 /** `spaceStatus` is 'full' after this many failures of one write. Until then, deleting the next segment may help. */
 const WRITE_FAILURES_UNTIL_FULL = 4;
 
@@ -86,7 +86,7 @@ export function openLog<Header extends EntryBatchHeader>(
       const log = new WriteAheadLog(options, recovery, current, position);
       done(null, { log, recoveredLog: recovery.recovered });
     };
-    if (recovery.current !== null) return onOpened(recovery.current, recovery.position);
+    if (recovery.current !== null) return onOpened(recovery.current, recovery.nextBatchOffset);
     const size = Math.min(FIRST_SEGMENT_BYTES, roundUpToSectors(options.segment_bytes ?? DEFAULT_SEGMENT_BYTES));
     createSegment({ ...options, id: 1, size }, (createError, segment) => {
       if (createError || segment === null) done(createError, null);
@@ -106,13 +106,13 @@ export class WriteAheadLog {
   readonly #hardStates = new Map<string, GroupHardState>();
   #segment: Segment;
   /** Offset of the next write batch in the current segment. */
-  #position: number;
+  #writeOffset: number;
   #nextBatchNumber: number;
   readonly #inventory: SegmentInventory;
   /** Start records that recovery requires. They are written with the next write batch. */
   #pendingStarts: readonly StartRecord[];
   readonly #deleter: SegmentDeleter;
-  #buffer: Buffer = Buffer.alloc(0);
+  #reusedBuffer: Buffer = Buffer.alloc(0);
   #appendState: 'no' | 'waiting' | 'writing' = 'no';
   /** How often the current write batch has failed for lack of space. */
   #writeFailures = 0;
@@ -133,7 +133,7 @@ export class WriteAheadLog {
     this.#directory = directory;
     this.#onFatal = options.fatal;
     this.#segment = current;
-    this.#position = position;
+    this.#writeOffset = position;
     this.#nextBatchNumber = recovery.nextBatchNumber;
     this.#inventory = recovery.inventory;
     this.#pendingStarts = recovery.starts;
@@ -167,11 +167,12 @@ export class WriteAheadLog {
     if (this.#hasFailed || this.#isClosed || this.#onClosed !== null) return;
     if (this.#appendState !== 'no') throw new Error('a log append began while another was in progress');
     for (const state of batch.hardStates) this.#hardStates.set(state.group, state);
-    const resolved = this.#position === SEGMENT_HEADER_BYTES ? this.#asFirstBatch(batch) : this.#resolveBatch(batch);
+    const resolved =
+      this.#writeOffset === SEGMENT_HEADER_BYTES ? this.#resolveFirstBatch(batch) : this.#resolveBatch(batch);
     const length = writeBatchLength(resolved);
     if (length > WRITE_BATCH_BYTES_MAX) throw new Error(`a write batch of ${length} bytes is too large`);
-    if (this.#position + length <= this.#segment.size) this.#write(resolved, length, done);
-    else this.#writeToNextSegment(this.#asFirstBatch(batch), done);
+    if (this.#writeOffset + length <= this.#segment.size) this.#write(resolved, length, done);
+    else this.#writeToNextSegment(this.#resolveFirstBatch(batch), done);
   }
 
   /** Reads one entry batch. Fails with StorageError ROT if it is corrupt, or CompactedError if it was deleted. */
@@ -200,7 +201,7 @@ export class WriteAheadLog {
     if (this.#writeFailures > 0) return this.#writeFailures < WRITE_FAILURES_UNTIL_FULL ? 'low' : 'full';
     if (!this.#preallocator.isOutOfSpace) return 'ok';
     const reserve = Math.min(RESERVE_BYTES, this.#segment.size / 4);
-    return this.#appendState === 'waiting' || this.#segment.size - this.#position < reserve ? 'full' : 'low';
+    return this.#appendState === 'waiting' || this.#segment.size - this.#writeOffset < reserve ? 'full' : 'low';
   }
 
   /**
@@ -214,12 +215,12 @@ export class WriteAheadLog {
 
   /** Returns the group and entry that prevent deleting the oldest segment, or null if no sealed one is needed. */
   findPin(): SegmentPin | null {
-    return this.#inventory.findPin(this.#position);
+    return this.#inventory.findPin(this.#writeOffset);
   }
 
   /** Size of the log in all segments, excluding the preallocated segment. */
   usedBytes(): number {
-    return this.#inventory.sealed_bytes + this.#position;
+    return this.#inventory.sealed_bytes + this.#writeOffset;
   }
 
   /** Waits for the append, deletion and reads in progress, then closes all files. No reads are allowed afterwards. */
@@ -237,7 +238,7 @@ export class WriteAheadLog {
   }
 
   /** A segment's first batch repeats all hard states and end markers, so older segments matter only for entries. */
-  #asFirstBatch(batch: WriteBatch): ResolvedWriteBatch {
+  #resolveFirstBatch(batch: WriteBatch): ResolvedWriteBatch {
     return {
       ...this.#resolveBatch(batch),
       hardStates: [...this.#hardStates.values()],
@@ -251,16 +252,16 @@ export class WriteAheadLog {
     this.#preallocator.take(SEGMENT_HEADER_BYTES + length, (segment) => {
       this.#segmentFiles.endWriting(this.#segment.id);
       this.#segmentFiles.add(segment.id, segment.file);
-      this.#inventory.beginSegment(segment.id, this.#position);
+      this.#inventory.beginSegment(segment.id, this.#writeOffset);
       this.#segment = segment;
-      this.#position = SEGMENT_HEADER_BYTES;
+      this.#writeOffset = SEGMENT_HEADER_BYTES;
       this.#write(batch, length, done);
     });
   }
 
   #write(batch: ResolvedWriteBatch, length: number, done: (locations: LogLocation[]) => void): void {
     const current = this.#segment;
-    const position = this.#position;
+    const position = this.#writeOffset;
     const bytes = this.#encodingBuffer(length);
     const locations = encodeWriteBatch(bytes, batch, this.#nextBatchNumber, current.id, position);
     const startedAt = this.#scheduler.now();
@@ -289,12 +290,12 @@ export class WriteAheadLog {
         return;
       }
       this.#preallocator.deletePreallocated();
-      this.#writeRetry = this.#scheduler.after(WRITE_RETRY_MS, () => this.#writeWithRetry(position, bytes, done));
+      this.#writeRetry = this.#scheduler.after(DISK_FULL_RETRY_MS, () => this.#writeWithRetry(position, bytes, done));
     });
   }
 
   #onBatchDurable({ starts, entryBatches }: ResolvedWriteBatch, length: number, done: () => void): void {
-    this.#position += length;
+    this.#writeOffset += length;
     this.#nextBatchNumber++;
     this.#pendingStarts = [];
     for (const start of starts) this.#inventory.applyStart(start);
@@ -307,14 +308,15 @@ export class WriteAheadLog {
 
   /** Returns the encoding buffer. One is enough, because only one batch is written at a time. */
   #encodingBuffer(length: number): Buffer {
-    if (length > this.#buffer.length || this.#buffer.length > REUSED_BUFFER_BYTES_MAX)
-      this.#buffer = Buffer.allocUnsafeSlow(length <= REUSED_BUFFER_BYTES_MAX ? ceilPowerOfTwo(length) : length);
-    return this.#buffer.subarray(0, length);
+    if (length > this.#reusedBuffer.length || this.#reusedBuffer.length > REUSED_BUFFER_BYTES_MAX)
+      this.#reusedBuffer = Buffer.allocUnsafeSlow(length <= REUSED_BUFFER_BYTES_MAX ? ceilPowerOfTwo(length) : length);
+    return this.#reusedBuffer.subarray(0, length);
   }
 
   /** Does nothing while the current segment is empty, because the newest hard states are then in the previous one. */
   #deleteUnneededSegments(): void {
-    if (this.#hasFailed || this.#isClosed || this.#onClosed !== null || this.#position === SEGMENT_HEADER_BYTES) return;
+    if (this.#hasFailed || this.#isClosed || this.#onClosed !== null || this.#writeOffset === SEGMENT_HEADER_BYTES)
+      return;
     this.#deleter.deleteOldest((error) => {
       if (error) this.#fail(error);
       else this.#preallocator.retryNow();

@@ -15,13 +15,13 @@ export interface StoreWorkerData {
  */
 export const WRITER_STATE = { idle: 0, writing: 1, stop: 2, stopped: 3 } as const;
 
-export interface SpaceRows {
+export interface KeySpaceRows {
   readonly space: number;
   readonly packed: Uint8Array;
 }
 
 /** Returns the rows' underlying buffers, which are transferred to the writer thread and back. */
-export function buffersOf(rows: readonly SpaceRows[]): ArrayBuffer[] {
+export function rowBuffersOf(rows: readonly KeySpaceRows[]): ArrayBuffer[] {
   return rows.map(({ packed }) => packed.buffer as ArrayBuffer);
 }
 
@@ -29,7 +29,7 @@ export type WriterRequest =
   | {
       readonly order: 'commit';
       readonly id: number;
-      readonly rows: readonly SpaceRows[];
+      readonly rows: readonly KeySpaceRows[];
       readonly head: { readonly group: string; readonly bytes: Uint8Array } | null;
     }
   | { readonly order: 'drop'; readonly id: number; readonly space: number }

@@ -2,7 +2,7 @@
 
 import { inspect, isDeepStrictEqual } from 'node:util';
 import type { Outcome } from '../../node/engine/service.js';
-import { QueueService } from '../../node/services/queues/queues.js';
+import { ShardQueueService } from '../../node/services/queues/queues.js';
 import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -60,7 +60,7 @@ export function derivedStateOf(machine: GroupMachine): unknown {
     sessions: [...machine.sessions()],
     holdings: machine.resourceUsage(),
     unplanned: [...machine.unplannedSchedules()],
-    planned: [...(machine.service(QueueService)?.schedules.planned() ?? [])],
+    planned: [...(machine.service(ShardQueueService)?.schedules.planned() ?? [])],
     waitedFor: machine.blockedRequests(),
     rules: machine.rules.version,
   };

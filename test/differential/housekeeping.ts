@@ -17,7 +17,7 @@ import {
   type InternalEntry,
 } from '../../node/engine/log-entries.js';
 import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
-import { QueueService } from '../../node/services/queues/queues.js';
+import { ShardQueueService } from '../../node/services/queues/queues.js';
 import { RESOURCE_KINDS } from '../../protocol/schema/primitives/permissions.js';
 import type { SimulatedClients } from './clients.js';
 import type { RandomChoices } from './random-choices.js';
@@ -73,7 +73,7 @@ export class HousekeepingGenerator {
     wallPlan: () => {
       const random = this.#random;
       const wallClock = this.#wallClock;
-      const schedules = this.#pair.machine.service(QueueService)?.schedules;
+      const schedules = this.#pair.machine.service(ShardQueueService)?.schedules;
       const planned = [...(schedules?.planned() ?? [])].map(([, state]) => state).filter(() => random.chance(0.3));
       return encodeWallPlanEntry(
         [...(schedules?.unplanned() ?? []), ...planned]

@@ -100,7 +100,7 @@ describe('a backup through a pipe @long', function () {
     const options = {
       id: 'm1',
       cluster: 'test',
-      address: '127.0.0.1:1',
+      advertisedAddress: '127.0.0.1:1',
       data: path('interrupted'),
       from: path('whole'),
     };

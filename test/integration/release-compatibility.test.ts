@@ -219,11 +219,11 @@ function useArchivedCluster(release: string): { readonly cluster: Cluster } {
 
 /** Registers hooks that run a single node, restored from a release's backup, for the enclosing suite. */
 function useRestoredCluster(release: string): { readonly cluster: Cluster } {
-  const [id, address] = ['n1', '127.0.0.1:7101'];
-  return clusterFixture(new Map([[id, address]]), [id], async (directory, env) => {
+  const [id, advertisedAddress] = ['n1', '127.0.0.1:7101'];
+  return clusterFixture(new Map([[id, advertisedAddress]]), [id], async (directory, env) => {
     const data = join(directory, 'local', id);
     mkdirSync(data, { recursive: true });
-    await restoreBackup(env, { id, cluster: 'local', address, data, from: fixturePath(`${release}.backup`) });
+    await restoreBackup(env, { id, cluster: 'local', advertisedAddress, data, from: fixturePath(`${release}.backup`) });
   });
 }
 
@@ -231,14 +231,14 @@ function useRestoredCluster(release: string): { readonly cluster: Cluster } {
  * Registers hooks that run a single node, recovered from one of a release's data directories, for the enclosing suite.
  */
 function useRecoveredCluster(release: string): { readonly cluster: Cluster } {
-  const [id, address] = ['n1', '127.0.0.1:7101'];
-  return clusterFixture(new Map([[id, address]]), [id], async (directory, env) => {
+  const [id, advertisedAddress] = ['n1', '127.0.0.1:7101'];
+  return clusterFixture(new Map([[id, advertisedAddress]]), [id], async (directory, env) => {
     execFileSync('tar', ['xzf', fixturePath(`${release}-data.tar.gz`), '-C', directory, 'local/n2']);
     const { code, err } = await runBash(directory, 'concord-node recover --output recovered local/n2');
     expect(code, err).to.equal(0);
     const data = join(directory, 'local', id);
     mkdirSync(data);
-    await restoreBackup(env, { id, cluster: 'local', address, data, from: join(directory, 'recovered') });
+    await restoreBackup(env, { id, cluster: 'local', advertisedAddress, data, from: join(directory, 'recovered') });
   });
 }
 

@@ -148,15 +148,15 @@ describe('data on which release 0.2.0 could not start', () => {
     });
 
   it('restores a backup with undecodable rows', async () => {
-    const [from, address] = [join(FIXTURES, 'rows.backup'), '127.0.0.1:7101'];
+    const [from, advertisedAddress] = [join(FIXTURES, 'rows.backup'), '127.0.0.1:7101'];
     await restoreBackup(createRealEnvironment(), {
       id: 'n1',
       cluster: CLUSTER,
-      address,
+      advertisedAddress,
       data: join(directory, 'n1'),
       from,
     });
-    const cluster = await start(new Map([['n1', address]]));
+    const cluster = await start(new Map([['n1', advertisedAddress]]));
     await expectOrdinaryData(cluster, ['precious']);
     await expectUnreadableRows(cluster);
   });

@@ -62,7 +62,8 @@ export class IsolationChecker {
     return voters.some((id) => {
       const c = this.#nodes.get(id)?.groups.coordination.raft;
       if (c === undefined || c.leader === '' || c.leader === id) return false;
-      const isCaughtUp = (matches[id] ?? 0) >= raft.commit && clock - (raft.contactAt(id) ?? 0) < this.#election_ms / 4;
+      const isCaughtUp =
+        (matches[id] ?? 0) >= raft.commit && clock - (raft.lastContactAt(id) ?? 0) < this.#election_ms / 4;
       return isCaughtUp && isVoter(coordination.raft.view().configuration, id);
     });
   }

@@ -7,8 +7,8 @@ import type { LogPosition, Outcome } from '../../node/engine/service.js';
 import type { Table } from '../../node/engine/tables/table.js';
 import type { Tables } from '../../node/engine/tables/tables.js';
 import { openLockEvents } from '../../node/services/locks/lock-events.js';
-import type { Hold, Lock, LockOwner, LockRequest, RequestItem } from '../../node/services/locks/model.js';
-import { LockState } from '../../node/services/locks/state.js';
+import type { HoldRecord, LockOwner, LockRecord, LockRequest, RequestItem } from '../../node/services/locks/model.js';
+import { LockTables } from '../../node/services/locks/state.js';
 import type { SessionService } from '../../node/services/sessions/sessions.js';
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import { InvariantViolation } from './invariant-violation.js';
@@ -20,7 +20,7 @@ const EXCLUSIVE = 3;
 
 /** A copy of a hold's mode and expiry after an entry, because the row itself is mutable. */
 interface HoldSnapshot {
-  readonly hold: Hold;
+  readonly hold: HoldRecord;
   readonly mode: number;
   readonly end: number;
 }
@@ -50,7 +50,7 @@ interface LockSnapshot {
 export class LockChecker {
   readonly #machine: GroupMachine;
   readonly #sessions: SessionService;
-  readonly #state: LockState;
+  readonly #state: LockTables;
   /** The table of events that notify sessions of changes to their holds. */
   readonly #events: Table<readonly [number, number], { readonly owner: number; readonly lock: string }>;
   /** Requests to convert a held lock to a stronger mode. They take priority over all other waiters. */
@@ -64,7 +64,7 @@ export class LockChecker {
   constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
     this.#machine = machine;
     this.#sessions = sessions;
-    this.#state = new LockState(tables);
+    this.#state = new LockTables(tables);
     this.#events = openLockEvents(tables);
   }
 
@@ -99,7 +99,7 @@ export class LockChecker {
   }
 
   // Every holder must have an open session, be within its time limit, and be compatible with the other holders.
-  #checkHolders({ name, holds }: Lock, { time }: LogPosition): void {
+  #checkHolders({ name, holds }: LockRecord, { time }: LogPosition): void {
     const before = this.#previous.held.get(name);
     for (const hold of holds) {
       const { owner, mode, expiresAt } = hold;
@@ -120,7 +120,7 @@ export class LockChecker {
 
   // A fencing token must never decrease. It must increase whenever a lock enters or leaves exclusive mode or changes
   // its exclusive holder, and must stay the same while only shared holders change.
-  #checkToken({ name, token, holds }: Lock, { index }: LogPosition): void {
+  #checkToken({ name, token, holds }: LockRecord, { index }: LogPosition): void {
     const last = this.#lastTokens.get(name) ?? 0;
     if (holds.length === 0) return;
     this.#lastTokens.set(name, token);
@@ -141,7 +141,7 @@ export class LockChecker {
   }
 
   // A request must not be granted before an earlier one that still waits and conflicts with it.
-  #checkGrantOrder({ name, holds }: Lock, requests: readonly LockRequest[], { index }: LogPosition): void {
+  #checkGrantOrder({ name, holds }: LockRecord, requests: readonly LockRequest[], { index }: LogPosition): void {
     const before = this.#previous.held.get(name);
     for (const { owner, mode } of holds) {
       const previousMode = before?.get(owner)?.mode ?? 0;
@@ -282,7 +282,7 @@ function areCompatible(a: number, b: number): boolean {
   return a + b <= 3;
 }
 
-function snapshotHold(hold: Hold): HoldSnapshot {
+function snapshotHold(hold: HoldRecord): HoldSnapshot {
   return { hold, mode: hold.mode, end: hold.expiresAt };
 }
 

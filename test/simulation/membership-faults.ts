@@ -2,7 +2,7 @@
  * Membership faults: nodes join, leave, are permanently lost, restart after their removal, or reuse a lost member's
  * name.
  */
-import type { Member } from '../../node/services/cluster/members.js';
+import type { ClusterMember } from '../../node/services/cluster/members.js';
 import { type FaultContext, type FaultInjector, noCleanup, pickLeader } from './fault-context.js';
 import { hasQuorumAfterLeave, hasQuorumInAllGroups } from './placement-checks.js';
 
@@ -92,7 +92,7 @@ function activeMembers(context: FaultContext): string[] {
   return cluster.ids.filter((id) => !cluster.isRetired(id) && stateOf(context, id) === 'member');
 }
 
-function stateOf({ cluster }: FaultContext, id: string): Member['state'] | undefined {
+function stateOf({ cluster }: FaultContext, id: string): ClusterMember['state'] | undefined {
   return cluster.map?.member(id)?.state;
 }
 

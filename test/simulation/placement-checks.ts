@@ -3,7 +3,7 @@
  * reached their target count and an even spread.
  */
 import { isQuorum } from '../../node/raft/quorum.js';
-import type { Member } from '../../node/services/cluster/members.js';
+import type { ClusterMember } from '../../node/services/cluster/members.js';
 import { hasZoneChoice } from '../../node/shards/assignment.js';
 import { chooseVoters } from '../../node/shards/voters.js';
 import { domainSizes, spreadEvenly } from '../../protocol/schema/primitives/replication.js';
@@ -53,7 +53,7 @@ function targetVoters(cluster: SimulatedCluster, group: string): readonly string
 }
 
 /** Returns the target voters of the coordination group for the given members. */
-function targetCoordinationVoters(cluster: SimulatedCluster, members: readonly Member[]): readonly string[] {
+function targetCoordinationVoters(cluster: SimulatedCluster, members: readonly ClusterMember[]): readonly string[] {
   return chooseVoters(
     members.map(({ id, since }) => ({ id, since, isUp: cluster.isUp(id), isLost: false })),
     cluster.raftChecker.configuration(COORDINATION_GROUP).voters,

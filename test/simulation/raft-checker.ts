@@ -6,7 +6,7 @@
 import { lastIndexOf } from '../../node/raft/entry-batch.js';
 import type { RaftGroup } from '../../node/raft/group.js';
 import { allMembers, isQuorum, isVoter } from '../../node/raft/quorum.js';
-import type { LogView } from '../../node/raft/raft-log.js';
+import type { RaftLogView } from '../../node/raft/raft-log.js';
 import type { Configuration } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import type { Node } from '../../node/server/node.js';
@@ -256,7 +256,7 @@ export class RaftChecker {
 
   // Entries that were durable before a restart must still be in the log or in a checkpoint, unless a snapshot has
   // replaced them because they conflict with it.
-  #keepsDurableEntries(old: LogView, current: LogView): boolean {
+  #keepsDurableEntries(old: RaftLogView, current: RaftLogView): boolean {
     const { durable } = old;
     const { index, term } = current.start;
     if (index > durable) return true;

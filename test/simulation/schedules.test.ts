@@ -1,6 +1,6 @@
 /** Tests cron schedules: many that are due together, leader changes, and clock jumps. */
 import { expect } from 'chai';
-import { QueueService } from '../../node/services/queues/queues.js';
+import { ShardQueueService } from '../../node/services/queues/queues.js';
 import type { Cluster, Queue } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
@@ -61,7 +61,7 @@ describe('cron schedules', () => {
     await waitForLeader(cluster, 's0', leader);
     await cluster.advance(startedAt + 8000 - cluster.wallTime);
     const machine = cluster.replica(await waitForLeader(cluster), 's0')?.machine;
-    expect(machine?.service(QueueService)?.recentQueues()[0]?.ready).to.equal(before + 8 * 20);
+    expect(machine?.service(ShardQueueService)?.recentQueues()[0]?.ready).to.equal(before + 8 * 20);
     expect(checkRuns()).to.equal(before + 8 * 20);
   });
 

@@ -3,7 +3,7 @@
  * the run.
  */
 
-import { StatusFeed, type StatusSink } from '../../node/monitoring/status-feed.js';
+import { type StatusConnection, StatusFeed } from '../../node/monitoring/status-feed.js';
 import { decodeEntryBatch, lastIndexOf } from '../../node/raft/entry-batch.js';
 import type { Node } from '../../node/server/node.js';
 import { explainEntry } from '../../node/state-machine/explain.js';
@@ -137,7 +137,7 @@ export class TuiRecorder {
   #subscribe(id: string, node: Node, address: string): { readonly feed: StatusFeed } {
     this.#record({ kind: 'observation', news: { kind: 'up', node: id, address } });
     const feed = new StatusFeed(() => node.state());
-    const watcher: StatusSink = {
+    const watcher: StatusConnection = {
       send: (message) => {
         if (message.kind !== 'status') return;
         // Clone the state, because the node keeps mutating it.

@@ -21,13 +21,13 @@ import type { KeyCodec } from './table-keys.js';
 /** Marks a row as deleted in one layer, and hides its value in the layers below. */
 const TOMBSTONE = Symbol('gone');
 /** A changed row. This object is modified in place while it is in the `recent` layer. */
-interface RowChange<V> {
+interface ChangedRow<V> {
   value: V | typeof TOMBSTONE;
   /** True if an older layer or the state store has a row with this key. */
   readonly existsBelow: boolean;
   bytes: number;
 }
-type Layer<K, V> = SortedIndex<K, RowChange<V>>;
+type Layer<K, V> = SortedIndex<K, ChangedRow<V>>;
 
 /** Size of the table's read cache if the state store provides no shared budget. */
 const READ_CACHE_BYTES_DEFAULT = 512 << 10;
@@ -66,7 +66,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   #storedCount = -1;
   /** True if the state store has no rows of this table, so that lookups can skip it. */
   #isStoreEmpty = true;
-  #unwrittenRows: IterableIterator<[K, RowChange<V>]> | undefined;
+  #unwrittenRows: IterableIterator<[K, ChangedRow<V>]> | undefined;
   #isCountWritten = true;
   #checkpointSize = 0;
   /** Incremented by each change, so that a running scan knows when to seek again. */
@@ -94,7 +94,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   }
 
   put(key: K, value: V, isNew = false): void {
-    const change = this.#recent.get(key) ?? this.#track(key, isNew ? TOMBSTONE : this.#getOlder(key, false));
+    const change = this.#recent.get(key) ?? this.#addToRecent(key, isNew ? TOMBSTONE : this.#getOlder(key, false));
     if (change.value === TOMBSTONE) this.size++;
     change.value = value;
     this.#setDirtyBytes(change, this.#bytesOf(key, value));
@@ -111,7 +111,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     const value = existing === undefined ? this.#getOlder(key, false) : existing.value;
     if (value === TOMBSTONE) return false;
     this.size--;
-    const change = existing ?? this.#track(key, value);
+    const change = existing ?? this.#addToRecent(key, value);
     change.value = TOMBSTONE;
     // Scans must read past a deleted row until a checkpoint removes it, so the row counts with its full size.
     this.#setDirtyBytes(change, change.existsBelow ? this.#bytesOf(key, value) : 0);
@@ -150,7 +150,8 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
 
   get dirtyBytes(): number {
     // Derived rows that cannot be stored yet count only once the next checkpoint will be allowed to write them.
-    const isWaiting = this.#recentBytes > 0 && this.#isHeldBack && this.#rowCodec.rowCount?.isAllowed() !== true;
+    const isWaiting =
+      this.#recentBytes > 0 && this.#isAwaitingRowCounts && this.#rowCodec.rowCount?.isAllowed() !== true;
     return isWaiting ? 0 : this.#recentBytes;
   }
 
@@ -170,7 +171,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
 
   beginCheckpoint(): void {
     if (this.#unwrittenRows !== undefined) throw new Error('a checkpoint view began while another was in progress');
-    if (!this.#isHeldBack) {
+    if (!this.#isAwaitingRowCounts) {
       this.#frozen = this.#recent;
       this.#recent = createIndex(this.#keyCodec.compare);
       this.#recentBytes = 0;
@@ -232,18 +233,18 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   }
 
   /** True while this derived table cannot be stored yet, and so is rebuilt from other tables at each startup. */
-  get #isHeldBack(): boolean {
+  get #isAwaitingRowCounts(): boolean {
     return this.isDerived && !this.#isCountEnabled;
   }
 
   /** Adds a row to `recent`. `value` is the row's value in the older layers. */
-  #track(key: K, value: V | typeof TOMBSTONE): RowChange<V> {
-    const change: RowChange<V> = { value, existsBelow: value !== TOMBSTONE, bytes: 0 };
+  #addToRecent(key: K, value: V | typeof TOMBSTONE): ChangedRow<V> {
+    const change: ChangedRow<V> = { value, existsBelow: value !== TOMBSTONE, bytes: 0 };
     this.#recent.put(key, change);
     return change;
   }
 
-  #setDirtyBytes(change: RowChange<V>, bytes: number): void {
+  #setDirtyBytes(change: ChangedRow<V>, bytes: number): void {
     this.#recentBytes += bytes - change.bytes;
     change.bytes = bytes;
   }

@@ -8,7 +8,7 @@ import type { PagedIndex, PagedRowCodec } from './paged-table.js';
 import type { KeyCodec } from './table-keys.js';
 import type { Tables } from './tables.js';
 
-const ROWS_V5 = 5;
+const ROW_FORMAT_V5 = 5;
 
 /** A `derived` table (see `RowStore`) is filled by the `index` function of its source table's row codec. */
 export function openPagedV5<K, V>(
@@ -21,7 +21,7 @@ export function openPagedV5<K, V>(
   // The switch to `RULES_V4` writes the first row of format version 5, which raises `tables.version`.
   const codec: PagedRowCodec<K, V> = {
     ...row,
-    rowCount: { since: ROWS_V5, isAllowed: () => tables.version >= ROWS_V5 },
+    rowCount: { since: ROW_FORMAT_V5, isAllowed: () => tables.version >= ROW_FORMAT_V5 },
   };
   return tables.openPaged(name, key, codec, derived);
 }

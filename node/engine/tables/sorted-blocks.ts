@@ -3,7 +3,7 @@ import type { Compare } from './table-keys.js';
 
 const BLOCK_ROWS_MAX = 512;
 /** A loop shifts up to this many rows faster than `splice` does. */
-const LOOP_ROWS_MAX = 16;
+const LOOP_SHIFT_ROWS_MAX = 16;
 
 /** Adjacent rows: `values[i]` and `marks[i]` belong to `keys[i]`. A block in a table is never empty. */
 export interface RowBlock<K, V> {
@@ -50,7 +50,7 @@ export class SortedBlocks<K, V> {
   }
 
   /** Removes the row at the cursor, which `find` has set. */
-  remove(): void {
+  removeAtCursor(): void {
     const { block, blockIndex, row } = this;
     if (block === undefined) return;
     removeAt(block, row);
@@ -165,7 +165,7 @@ function rowAt<K, V>(block: RowBlock<K, V>, row: number): [K, V] {
 
 function insertAt<K, V>(block: RowBlock<K, V>, row: number, key: K, value: V, mark: number): void {
   const { keys, values, marks } = block;
-  if (keys.length - row <= LOOP_ROWS_MAX) {
+  if (keys.length - row <= LOOP_SHIFT_ROWS_MAX) {
     for (let i = keys.length; i > row; i--) copyRow(block, i - 1, i);
     keys[row] = key;
     values[row] = value;
@@ -180,7 +180,7 @@ function insertAt<K, V>(block: RowBlock<K, V>, row: number, key: K, value: V, ma
 
 function removeAt<K, V>(block: RowBlock<K, V>, row: number): void {
   const { keys, values, marks } = block;
-  if (keys.length - row <= LOOP_ROWS_MAX) {
+  if (keys.length - row <= LOOP_SHIFT_ROWS_MAX) {
     for (let i = row + 1; i < keys.length; i++) copyRow(block, i, i - 1);
     keys.pop();
     values.pop();

@@ -39,7 +39,7 @@ const ROW_BYTES_DEFAULT = 64;
 /** A row's mark is twice its generation, plus this bit if the state store has the row or is about to get it. */
 const IN_STORE = 1;
 /** The mark of a row that has not changed since it was stored. */
-const CLEAN = IN_STORE;
+const CLEAN_MARK = IN_STORE;
 /** The value of `checkpointMark` while no checkpoint is in progress. Real marks are never negative. */
 const NO_CHECKPOINT = -1;
 
@@ -57,7 +57,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   /** The lowest mark of the current checkpoint's rows. Rows that still have such a mark are not written yet. */
   #checkpointMark = NO_CHECKPOINT;
   /** The encoded old values of unwritten checkpoint rows that have since changed; null for a deletion. */
-  #preserved: SortedIndex<K, Buffer | null>;
+  #preservedValues: SortedIndex<K, Buffer | null>;
   /** The checkpoint has written all rows up to this key, except those in `preserved`. */
   #writtenUpTo: K | undefined;
   /** Number and total size of all rows encoded so far, to estimate the average row size. */
@@ -69,7 +69,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     this.#rowCodec = row;
     this.#blocks = new SortedBlocks(key.compare);
     this.#deletedKeys = createIndex(key.compare);
-    this.#preserved = createIndex(key.compare);
+    this.#preservedValues = createIndex(key.compare);
   }
 
   get size(): number {
@@ -105,7 +105,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
       this.#deletedKeys.put(key, null);
       this.#changedRows++;
     }
-    blocks.remove();
+    blocks.removeAtCursor();
     return true;
   }
 
@@ -139,7 +139,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     this.#currentMark += 2;
     this.generation++;
     this.#changedRows = 0;
-    this.#preserved = this.#deletedKeys;
+    this.#preservedValues = this.#deletedKeys;
     this.#deletedKeys = createIndex(this.#keyCodec.compare);
     this.#writtenUpTo = undefined;
   }
@@ -156,7 +156,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
         if (isInCheckpoint(checkpointMark, block.marks[row])) {
           if (!this.#writePreserved(out, key)) return false;
           out.put(this.#keyCodec.encode(key), this.#packBorrowed(block.values[row] as V));
-          block.marks[row] = CLEAN;
+          block.marks[row] = CLEAN_MARK;
           scanned += WRITTEN_ROW_COST;
         }
         this.#writtenUpTo = key;
@@ -179,7 +179,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     const unpacked = this.#rowCodec.unpack(decode(value), decoded);
     if (this.#blocks.find(decoded) && this.#blocks.block !== undefined)
       this.#blocks.block.values[this.#blocks.row] = unpacked;
-    else this.#blocks.insert(decoded, unpacked, CLEAN);
+    else this.#blocks.insert(decoded, unpacked, CLEAN_MARK);
   }
 
   /** Must be called before a row changes. */
@@ -195,19 +195,19 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   #preserve(block: RowBlock<K, V>, row: number): number {
     const mark = block.marks[row] as number;
     if (!isInCheckpoint(this.#checkpointMark, mark)) return mark & IN_STORE;
-    this.#preserved.put(block.keys[row] as K, this.#pack(block.values[row] as V));
+    this.#preservedValues.put(block.keys[row] as K, this.#pack(block.values[row] as V));
     return IN_STORE;
   }
 
   /** Writes the rows in `preserved` whose keys sort before `to`. Returns false if `out` filled up first. */
   #writePreserved(out: RowSink, to?: K): boolean {
-    for (let first = this.#preserved.first(); first !== undefined; first = this.#preserved.first()) {
+    for (let first = this.#preservedValues.first(); first !== undefined; first = this.#preservedValues.first()) {
       const [key, value] = first;
       if (to !== undefined && this.#keyCodec.compare(key, to) >= 0) return true;
       if (out.isFull) return false;
       if (value === null) out.delete(this.#keyCodec.encode(key));
       else out.put(this.#keyCodec.encode(key), value);
-      this.#preserved.delete(key);
+      this.#preservedValues.delete(key);
     }
     return true;
   }

@@ -119,14 +119,14 @@ function writeString(bytes: Buffer, from: number, value: string): number {
 }
 
 function decodeKey(bytes: Buffer, elements: readonly KeyElementType[]): (number | string)[] {
-  const reader = new KeyReader(bytes);
+  const reader = new TableKeyDecoder(bytes);
   const key = elements.map((element) => (element === 'number' ? reader.readNumber() : reader.readString()));
   reader.expectEnd();
   return key;
 }
 
 /** Decodes key elements in order. Accepts only what `encodeKey` writes, so that each key has one encoding. */
-class KeyReader {
+class TableKeyDecoder {
   readonly #bytes: Buffer;
   #offset = 0;
 
@@ -178,11 +178,11 @@ class KeyReader {
 }
 
 /** Maximum number of arguments in one call of `String.fromCharCode`. */
-const CODE_UNITS_PER_CALL = 4096;
+const FROM_CHAR_CODE_ARGS_MAX = 4096;
 
 function fromCodeUnits(units: readonly number[]): string {
   let text = '';
-  for (let i = 0; i < units.length; i += CODE_UNITS_PER_CALL)
-    text += String.fromCharCode(...units.slice(i, i + CODE_UNITS_PER_CALL));
+  for (let i = 0; i < units.length; i += FROM_CHAR_CODE_ARGS_MAX)
+    text += String.fromCharCode(...units.slice(i, i + FROM_CHAR_CODE_ARGS_MAX));
   return text;
 }

@@ -52,7 +52,7 @@ class MemoryIndex<K, V> implements SortedIndex<K, V> {
 
   delete(key: K): boolean {
     if (!this.#rows.find(key)) return false;
-    this.#rows.remove();
+    this.#rows.removeAtCursor();
     return true;
   }
 

@@ -1,7 +1,7 @@
 /** Stores the time at which the last complete backup finished. */
 import { encode } from '../../../protocol/encoding/codec.js';
 import { BACKUP_SERVICE } from '../../../protocol/schema/services/backups.js';
-import { type Handlers, type ResourceUsage, result, type Service } from '../../engine/service.js';
+import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../engine/service.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { numberKey } from '../../engine/tables/table-keys.js';
@@ -9,7 +9,7 @@ import type { Tables } from '../../engine/tables/tables.js';
 
 const ROW_KEY = 0;
 
-export class LastBackup implements Service<typeof BACKUP_SERVICE> {
+export class LastBackup implements GroupService<typeof BACKUP_SERVICE> {
   readonly declaration = BACKUP_SERVICE;
   readonly #table: Table<number, number>;
   readonly handlers: Handlers<typeof BACKUP_SERVICE> = {
@@ -30,7 +30,7 @@ export class LastBackup implements Service<typeof BACKUP_SERVICE> {
     return this.#table.get(ROW_KEY) ?? 0;
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     return {};
   }
 }

@@ -11,7 +11,7 @@ import { CACHE_SERVICE, HOLD_STATE, KEEP_EXPIRY_MARKER, TAKE_MODE } from '../../
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
 import { writeInteger } from '../../engine/fast-codec.js';
-import { ListingScope } from '../../engine/listing-scope.js';
+import { PermittedNames } from '../../engine/listing-scope.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import {
   type ArgumentReaders,
@@ -20,15 +20,15 @@ import {
   type Command,
   type CommandId,
   type Effects,
+  type GroupResourceUsage,
+  type GroupService,
   type Handlers,
   type Outcome,
   PENDING,
   type Position,
   type ProposedCommand,
-  type ResourceUsage,
   rejection,
   result,
-  type Service,
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
@@ -71,7 +71,7 @@ const TOO_MANY_KEYS = rejection(
 );
 
 /** A key's state as caches send it: [value, version, remaining TTL in ms, writers]. */
-type LineRecord = ArgumentOf<'line.recover'>[2][number][1];
+type SentLineRecord = ArgumentOf<'line.recover'>[2][number][1];
 
 /** Counters since this process started, summed over all shards. */
 export class CacheLineCounts {
@@ -80,14 +80,14 @@ export class CacheLineCounts {
   losses = 0;
 }
 
-export class CoherenceService implements Service<typeof CACHE_SERVICE> {
+export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   readonly declaration = CACHE_SERVICE;
   readonly #counts: CacheLineCounts;
   readonly #limits: CacheLineLimits;
   readonly #directory: CoherenceDirectory;
   readonly #keys: KeyStore;
   readonly #lines: Table<string, LineRow>;
-  readonly #listing: CacheLineQueries;
+  readonly #queries: CacheLineQueries;
   /** `line.find` has never used its argument, so any body is accepted. */
   readonly readers: ArgumentReaders<typeof CACHE_SERVICE> = { 'line.find': () => [] };
   readonly handlers: Handlers<typeof CACHE_SERVICE> = {
@@ -97,18 +97,20 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
       this.#handleRequest({ write: updateToWrite(update) }, command, at, effects),
     'line.read': (_, command, at, effects) => this.#handleRequest({ read: true }, command, at, effects),
     'line.give': (lines, { session }, at, effects) =>
-      result(encode(lines.map((item) => this.#relinquish(session, item, at, effects)))),
-    'line.recover': (argument, { session }, at, effects) => this.#recover(session, argument, at, effects),
+      result(encode(lines.map((item) => this.#relinquishLine(session, item, at, effects)))),
+    'line.recover': (argument, { session }, at, effects) => this.#recoverFromBackup(session, argument, at, effects),
     'line.save': (argument, { session }, at) => this.#saveRecords(session, argument, at),
     'line.reclaim': ([session, asBackup], _command, at, effects) =>
-      result(writeInteger(asBackup ? this.#freeOrphans(session, at, effects) : this.#reclaim(session, at, effects))),
-    'line.watch': ([session]) => this.#listing.watchRecalls(session),
-    'line.find': (_, { name }, { date }) => this.#listing.describeLine(name, date),
-    'line.list': (argument) => this.#listing.listLines(argument),
-    'line.keys': (argument, _request, now) => this.#listing.listKeys(argument, now),
-    'line.list_scoped': ([patterns, argument]) => this.#listing.listLines(argument, new ListingScope(patterns)),
+      result(
+        writeInteger(asBackup ? this.#freeOrphans(session, at, effects) : this.#reclaimLines(session, at, effects)),
+      ),
+    'line.watch': ([session]) => this.#queries.watchRecalls(session),
+    'line.find': (_, { name }, { date }) => this.#queries.describeLine(name, date),
+    'line.list': (argument) => this.#queries.listLines(argument),
+    'line.keys': (argument, _request, now) => this.#queries.listKeys(argument, now),
+    'line.list_scoped': ([patterns, argument]) => this.#queries.listLines(argument, new PermittedNames(patterns)),
     'line.keys_scoped': ([patterns, argument], _request, now) =>
-      this.#listing.listKeys(argument, now, new ListingScope(patterns)),
+      this.#queries.listKeys(argument, now, new PermittedNames(patterns)),
   };
 
   constructor(
@@ -122,7 +124,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     this.#directory = new CoherenceDirectory(tables, values);
     this.#keys = this.#directory.keys;
     this.#lines = this.#directory.lines;
-    this.#listing = new CacheLineQueries(this.#directory);
+    this.#queries = new CacheLineQueries(this.#directory);
   }
 
   onRestored(time: number): void {
@@ -136,7 +138,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     if (at.lastJump > 0) this.#expireIfDue(name, at, effects);
     const line = this.#lines.get(name);
     if (line === undefined || (line.waiting.length === 0 && !this.#isBlocked(line, session, request))) {
-      const outcome = this.#serve(name, session, request, at, effects);
+      const outcome = this.#serveRequest(name, session, request, at, effects);
       this.#directory.deleteIfUnused(name);
       return outcome;
     }
@@ -152,7 +154,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     return PENDING;
   }
 
-  #relinquish(session: number, item: ArgumentOf<'line.give'>[number], at: Position, effects: Effects): boolean {
+  #relinquishLine(session: number, item: ArgumentOf<'line.give'>[number], at: Position, effects: Effects): boolean {
     const [key, grant, keep, backup, record] = item;
     const line = this.#lines.get(key);
     // Ignore a message about an earlier grant, or about a cache line that is being recovered from the backup replica.
@@ -173,13 +175,13 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
   }
 
   /** Stores a backup replica's records of an owner whose session has ended. This shard may not know of that end yet. */
-  #recover(
+  #recoverFromBackup(
     backup: number,
     [owner, isLast, records]: ArgumentOf<'line.recover'>,
     at: Position,
     effects: Effects,
   ): Outcome {
-    const written = this.#writeNewer(backup, owner, records, at);
+    const written = this.#writeNewerRecords(backup, owner, records, at);
     if (isLast) {
       for (const key of this.#directory.keysHeldBy(owner)) {
         const line = this.#lines.get(key);
@@ -191,13 +193,13 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
 
   /** Stores a backup replica's records of an unresponsive owner, which may be alive and may switch backup replicas. */
   #saveRecords(backup: number, [owner, records]: ArgumentOf<'line.save'>, at: Position): Outcome {
-    const written = this.#writeNewer(backup, owner, records, at);
+    const written = this.#writeNewerRecords(backup, owner, records, at);
     for (const key of written) this.#directory.savedVersions.put(key, this.#keys.versionOf(key));
     return result(writeInteger(written.length));
   }
 
   /** Stores those of a backup replica's records that are newer than the shard's version. Returns their keys. */
-  #writeNewer(backup: number, owner: number, records: ArgumentOf<'line.save'>[1], at: Position): string[] {
+  #writeNewerRecords(backup: number, owner: number, records: ArgumentOf<'line.save'>[1], at: Position): string[] {
     const written: string[] = [];
     for (const [key, record] of records) {
       const line = this.#lines.get(key);
@@ -209,9 +211,9 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     return written;
   }
 
-  #writeRecord(key: string, [value, version, ttl_ms, writers]: LineRecord, at: Position): void {
+  #writeRecord(key: string, [value, version, ttl_ms, writers]: SentLineRecord, at: Position): void {
     // Recomputing the expiry time from the remaining TTL would delay it with each change of owner.
-    const keepsExpiry = at.rules >= RULES_V4 && isSameExpiry(writers);
+    const keepsExpiry = at.rules >= RULES_V4 && hasSameExpiryMarker(writers);
     const stored = keepsExpiry && value !== null ? (this.#keys.find(key)?.expires ?? 0) : 0;
     const expires = stored > 0 ? stored : expiryOf(ttl_ms, at);
     const isEmpty = keepsExpiry || writers.length === 0;
@@ -237,7 +239,11 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
         continue;
       }
       const isServed = request !== undefined && effects.hasCapacity(session);
-      effects.settle(session, lane, isServed ? this.#serve(key, session, request, at, effects) : TOO_MANY_UNCONFIRMED);
+      effects.settle(
+        session,
+        lane,
+        isServed ? this.#serveRequest(key, session, request, at, effects) : TOO_MANY_UNCONFIRMED,
+      );
     }
     this.#directory.deleteIfUnused(key);
   }
@@ -283,15 +289,15 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
     return request === undefined ? [] : this.#neededRecalls(name, line, session, request);
   }
 
-  #serve(key: string, session: number, request: LineRequest, at: Position, effects: Effects): Outcome {
+  #serveRequest(key: string, session: number, request: LineRequest, at: Position, effects: Effects): Outcome {
     this.#expireIfDue(key, at, effects);
     if (at.rules >= RULES_V4) this.#keys.renumber(key);
-    if ('take' in request) return this.#grant(key, session, request.take, at);
+    if ('take' in request) return this.#grantLine(key, session, request.take, at);
     if ('write' in request) return this.#applyWrite(key, request.write, at);
     return result(encode([this.#keys.valueOf(key), this.#keys.versionOf(key)]));
   }
 
-  #grant(key: string, session: number, [mode, backup]: ArgumentOf<'line.take'>, at: Position): Outcome {
+  #grantLine(key: string, session: number, [mode, backup]: ArgumentOf<'line.take'>, at: Position): Outcome {
     const { cache_keys_max, cache_holds_max, sharers_max } = this.#limits;
     const existing = this.#lines.get(key);
     const isHeld = existing !== undefined && holdOf(existing, session) !== undefined;
@@ -391,7 +397,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
   }
 
   /** Also takes cache lines that were not recalled, because each would delay its next user by the full time limit. */
-  #reclaim(session: number, at: Position, effects: Effects): number {
+  #reclaimLines(session: number, at: Position, effects: Effects): number {
     const count_max = this.#limits.lines_per_command_max;
     const keys = new Set([
       ...this.#directory.keysRecalledFrom(session, count_max),
@@ -528,14 +534,14 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
   }
 
   noticesOf(session: number): CacheNotices {
-    return this.#listing.noticesOf(session);
+    return this.#queries.noticesOf(session);
   }
 
   blockedRequests(): IterableIterator<readonly [session: number, requests: number]> {
-    return this.#listing.blockedRequests();
+    return this.#queries.blockedRequests();
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     const { cache_keys_max, cache_holds_max, cache_waiting_bytes_max } = this.#limits;
     return {
       cache_keys: { held: this.#directory.keys.size, limit: cache_keys_max },
@@ -546,7 +552,7 @@ export class CoherenceService implements Service<typeof CACHE_SERVICE> {
   }
 }
 
-function isSameExpiry(writers: LastWrites): boolean {
+function hasSameExpiryMarker(writers: LastWrites): boolean {
   return writers.length === 1 && KEEP_EXPIRY_MARKER.every((number, i) => writers[0]?.[i] === number);
 }
 
@@ -563,6 +569,6 @@ function isSameValue(a: Buffer | null, b: Buffer | null): boolean {
   return a === null || b === null ? a === b : a.equals(b);
 }
 
-function versionOf([, version]: LineRecord): number {
+function versionOf([, version]: SentLineRecord): number {
   return version;
 }

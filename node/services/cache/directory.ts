@@ -9,7 +9,7 @@ import { holdOf, LINE_ROW, type LineHold, type LineRow, RECALL, type WaitingRequ
 
 /** The session ID of the internal request that expires a value. */
 const NO_SESSION = 0;
-const BY_SESSION = tupleKey('number', 'string').compare;
+const compareSessionKeys = tupleKey('number', 'string').compare;
 
 type SessionKeyIndex<V> = SortedIndex<readonly [session: number, key: string], V>;
 
@@ -21,18 +21,18 @@ export class CoherenceDirectory {
    * dropped the record since, and an older record from the owner can still arrive.
    */
   readonly savedVersions: Table<string, number>;
-  readonly #holds: SessionKeyIndex<null> = createIndex(BY_SESSION);
+  readonly #holds: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   /** (session, key) -> the number of that session's requests that wait for the key. */
-  readonly #waiters: SessionKeyIndex<number> = createIndex(BY_SESSION);
+  readonly #waiterCounts: SessionKeyIndex<number> = createIndex(compareSessionKeys);
   /** Orphaned cache lines, by the session of their backup replica. */
-  readonly #orphans: SessionKeyIndex<null> = createIndex(BY_SESSION);
+  readonly #orphansByBackup: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   /**
    * For each session, the keys of its recalled holds, oldest first, with the cluster time of the recall in ms. The
    * times and their order are not stored and differ between replicas, so applying an entry must not depend on them.
    */
-  readonly #recalledAt = new Map<number, Map<string, number>>();
+  readonly #recallTimesBySession = new Map<number, Map<string, number>>();
   /** The recalled holds, in an order that is the same on all replicas. */
-  readonly #recalled: SessionKeyIndex<null> = createIndex(BY_SESSION);
+  readonly #recalledHolds: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   waitingBytes = 0;
 
   constructor(tables: Tables, values: ValueStore) {
@@ -48,7 +48,7 @@ export class CoherenceDirectory {
         if (hold.recall !== RECALL.none) this.#indexRecall(key, hold.session, time);
       }
       for (const request of line.waiting) this.#countRequest(key, request, 1);
-      if (line.isOrphaned) this.#orphans.put([line.backup, key], null);
+      if (line.isOrphaned) this.#orphansByBackup.put([line.backup, key], null);
     }
     this.keys.onRestored((key) => this.#isExpirySuspended(key));
   }
@@ -58,7 +58,7 @@ export class CoherenceDirectory {
   }
 
   get orphanCount(): number {
-    return this.#orphans.size;
+    return this.#orphansByBackup.size;
   }
 
   keysHeldBy(session: number, count_max?: number): string[] {
@@ -66,31 +66,31 @@ export class CoherenceDirectory {
   }
 
   keysRecalledFrom(session: number, count_max: number): string[] {
-    return keysOf(this.#recalled, session, count_max);
+    return keysOf(this.#recalledHolds, session, count_max);
   }
 
   /** Yields each session that has an outstanding recall, with the cluster time of its oldest recall in ms. */
   *oldestRecalls(): IterableIterator<readonly [session: number, time: number]> {
-    for (const [session, times] of this.#recalledAt) yield [session, times.values().next().value ?? 0];
+    for (const [session, times] of this.#recallTimesBySession) yield [session, times.values().next().value ?? 0];
   }
 
   keysAwaitedBy(session: number): string[] {
-    return keysOf(this.#waiters, session);
+    return keysOf(this.#waiterCounts, session);
   }
 
   orphansOf(session: number, count_max?: number): string[] {
-    return keysOf(this.#orphans, session, count_max);
+    return keysOf(this.#orphansByBackup, session, count_max);
   }
 
   get contendedKeys(): ReadonlySet<string> {
-    return new Set([...this.#waiters.scan()].map(([[, key]]) => key));
+    return new Set([...this.#waiterCounts.scan()].map(([[, key]]) => key));
   }
 
   /** Yields the session of each backup replica that must recover an orphaned cache line, once. */
   *recoveringBackups(): IterableIterator<number> {
     let last = 0;
     for (;;) {
-      const [next] = this.#orphans.scan([last + 1, '']);
+      const [next] = this.#orphansByBackup.scan([last + 1, '']);
       if (next === undefined) return;
       [[last]] = next;
       yield last;
@@ -104,7 +104,7 @@ export class CoherenceDirectory {
 
   /** True if the value has expired and its cached copies are being recalled. */
   isExpiring(key: string): boolean {
-    return this.#waiters.get([NO_SESSION, key]) !== undefined;
+    return this.#waiterCounts.get([NO_SESSION, key]) !== undefined;
   }
 
   /** Must be called after a key's value, owner or cache line changes. Updates whether the shard expires the value. */
@@ -135,11 +135,11 @@ export class CoherenceDirectory {
 
   markOrphaned(key: string, line: LineRow): void {
     line.isOrphaned = true;
-    this.#orphans.put([line.backup, key], null);
+    this.#orphansByBackup.put([line.backup, key], null);
   }
 
   clearOwner(key: string, line: LineRow): void {
-    if (line.isOrphaned) this.#orphans.delete([line.backup, key]);
+    if (line.isOrphaned) this.#orphansByBackup.delete([line.backup, key]);
     const hold = holdOf(line, line.owner);
     if (hold?.recall === RECALL.share) {
       hold.recall = RECALL.none;
@@ -184,21 +184,21 @@ export class CoherenceDirectory {
   }
 
   #indexRecall(key: string, session: number, time: number): void {
-    this.#recalledAt.set(session, (this.#recalledAt.get(session) ?? new Map()).set(key, time));
-    this.#recalled.put([session, key], null);
+    this.#recallTimesBySession.set(session, (this.#recallTimesBySession.get(session) ?? new Map()).set(key, time));
+    this.#recalledHolds.put([session, key], null);
   }
 
   #clearRecall(key: string, session: number): void {
-    const times = this.#recalledAt.get(session);
+    const times = this.#recallTimesBySession.get(session);
     if (!times?.delete(key)) return;
-    if (times.size === 0) this.#recalledAt.delete(session);
-    this.#recalled.delete([session, key]);
+    if (times.size === 0) this.#recallTimesBySession.delete(session);
+    this.#recalledHolds.delete([session, key]);
   }
 
   #countRequest(key: string, { session, body }: WaitingRequest, delta: 1 | -1): void {
-    const requests = (this.#waiters.get([session, key]) ?? 0) + delta;
-    if (requests === 0) this.#waiters.delete([session, key]);
-    else this.#waiters.put([session, key], requests);
+    const requests = (this.#waiterCounts.get([session, key]) ?? 0) + delta;
+    if (requests === 0) this.#waiterCounts.delete([session, key]);
+    else this.#waiterCounts.put([session, key], requests);
     this.waitingBytes += delta * body.length;
   }
 }

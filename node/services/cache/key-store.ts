@@ -15,12 +15,12 @@ export const VALUES_TABLE = 'cache.values';
 const SPAN_RATIO_MAX = 4;
 /** Shorter spans are not compacted. To compact, each write re-appends the oldest values, which frees their pages. */
 const COMPACTED_SPAN_MIN = 4096;
-const MOVES_PER_WRITE = 2;
+const COMPACTION_MOVES_PER_WRITE = 2;
 
 /** Key versions above this are renumbered. The rest of the range is for owning caches, which increment them locally. */
 const VERSION_MAX = 2 ** 52;
 /** Renumbered key versions start here, far above any version reached by incrementing, so that none is reused. */
-const RENUMBERED_FROM = 2 ** 51;
+const RENUMBERED_VERSION_MIN = 2 ** 51;
 
 export class ValueStore extends MessageStore {
   override get version(): number {
@@ -41,7 +41,7 @@ export class KeyStore {
   readonly #table: SortedIndex<string, KeyRow>;
   /** Counter number -> the highest version of the deleted keys that hash to this counter. */
   readonly #deletedVersions: Table<number, number>;
-  readonly #floor: CounterFloor;
+  readonly #versionFloor: CounterFloor;
   /** Has one row, `last`: the position of the most recently appended value. */
   readonly #positions: Table<string, number>;
   readonly #values: ValueStore;
@@ -52,7 +52,7 @@ export class KeyStore {
     this.#table = tables.openPaged('cache.keys', stringKey, KEY_ROW);
     this.#expiring = tables.openPaged('cache.expiring', EXPIRY_KEY, numberRow, true);
     this.#deletedVersions = tables.open('cache.versions', numberKey, VERSION_ROW);
-    this.#floor = new CounterFloor(tables);
+    this.#versionFloor = new CounterFloor(tables);
     this.#positions = tables.open('cache.places', stringKey, { ...numberRow, since: 3 });
     this.#values = values;
     tables.add(VALUES_TABLE, values);
@@ -84,7 +84,7 @@ export class KeyStore {
 
   /** Returns the key's version or, if it has no row, the highest version that it can have had. */
   versionOf(key: string): number {
-    return this.#table.get(key)?.version ?? this.#deletedVersions.get(counterOf(key)) ?? this.#floor.value;
+    return this.#table.get(key)?.version ?? this.#deletedVersions.get(counterOf(key)) ?? this.#versionFloor.value;
   }
 
   /** Returns null if the key has no value. The buffer is read-only, and valid only during the current log entry. */
@@ -122,7 +122,7 @@ export class KeyStore {
   renumber(key: string): void {
     const previous = this.versionOf(key);
     if (previous <= VERSION_MAX) return;
-    const version = RENUMBERED_FROM + (previous % (RENUMBERED_FROM / 2));
+    const version = RENUMBERED_VERSION_MIN + (previous % (RENUMBERED_VERSION_MIN / 2));
     const entry = this.#table.get(key);
     if (entry === undefined) this.#deletedVersions.put(counterOf(key), version);
     else this.#table.put(key, { ...entry, version });
@@ -188,7 +188,7 @@ export class KeyStore {
   /** Re-appends the oldest values if the store has large gaps. Depends only on state that is equal on all replicas. */
   #compact(): void {
     const backlog = this.#values.find('');
-    for (let i = 0; i < MOVES_PER_WRITE; i++) {
+    for (let i = 0; i < COMPACTION_MOVES_PER_WRITE; i++) {
       const first = backlog?.firstReady();
       if (backlog === undefined || first === undefined) return;
       if (this.#lastPosition - first.id < Math.max(COMPACTED_SPAN_MIN, SPAN_RATIO_MAX * backlog.size)) return;

@@ -5,7 +5,7 @@ import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { CACHE_SERVICE, KEY_NAMING, LINE_OWNERSHIP } from '../../../protocol/schema/services/cache.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
-import { ListingScope } from '../../engine/listing-scope.js';
+import { PermittedNames } from '../../engine/listing-scope.js';
 import { ResponsePage } from '../../engine/paging.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import { type CacheNotices, type Instant, type Outcome, rejection, result } from '../../engine/service.js';
@@ -69,7 +69,7 @@ export class CacheLineQueries {
     return result(encode([version, ownershipOf(line), owner, backup, sharers, waiting.length, bytes, ttl_ms]));
   }
 
-  listLines([glob, after, limit]: ArgumentOf<'line.list'>, scope = ListingScope.ALL): Outcome {
+  listLines([glob, after, limit]: ArgumentOf<'line.list'>, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
     for (const [key, { version }] of this.#scanKeys(scope, literalPrefixOf(glob), after)) {
       if (page.isFull) break;
@@ -88,7 +88,7 @@ export class CacheLineQueries {
     return result(encode(page.rows));
   }
 
-  listKeys([prefix, after, limit]: ArgumentOf<'line.keys'>, now: Instant, scope = ListingScope.ALL): Outcome {
+  listKeys([prefix, after, limit]: ArgumentOf<'line.keys'>, now: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
     for (const [key, { position, expires }] of this.#scanKeys(scope, prefix, after)) {
       if (page.isFull) break;
@@ -100,7 +100,7 @@ export class CacheLineQueries {
     return result(encode(page.rows));
   }
 
-  #scanKeys(scope: ListingScope, prefix: string, after: string) {
+  #scanKeys(scope: PermittedNames, prefix: string, after: string) {
     return scope.rows((from) => this.#directory.keys.scanAfter(after, from), prefix, after);
   }
 }

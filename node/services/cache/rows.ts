@@ -63,20 +63,20 @@ export function holdOf({ holds }: LineRow, session: number): LineHold | undefine
  * A stored key version. It can exceed 2^53 - 1, because a cache can write back any version, and writes, lost owners and
  * restores add to it. `KeyStore.renumber` brings it back into range before a client receives it.
  */
-const VERSION: Field<number> = {
+const VERSION_FIELD: Field<number> = {
   typeName: 'a version',
   check(value) {
     if (typeof value !== 'number' || !Number.isInteger(value) || value < 0) throw new FieldError('expected a version');
     return value;
   },
 };
-export const VERSION_ROW: RowCodec<unknown, number> = { ...plainRow(VERSION), since: 3 };
+export const VERSION_ROW: RowCodec<unknown, number> = { ...plainRow(VERSION_FIELD), since: 3 };
 
-const WRITERS = list(tuple(u53, u53, u53), LIMITS.items_max);
-const KEY_FIELDS = tuple(u53, VERSION, u53, WRITERS);
-const HOLDS = list(tuple(u53, u53, u32), LIMITS.items_max);
-const WAITING = list(tuple(u53, u53, u53, u32, bytes(LIMITS.body_bytes_max)), LIMITS.items_max);
-const LINE = tuple(HOLDS, u53, u53, flag, WAITING);
+const WRITERS_FIELD = list(tuple(u53, u53, u53), LIMITS.items_max);
+const KEY_FIELDS = tuple(u53, VERSION_FIELD, u53, WRITERS_FIELD);
+const HOLDS_FIELD = list(tuple(u53, u53, u32), LIMITS.items_max);
+const WAITING_FIELD = list(tuple(u53, u53, u53, u32, bytes(LIMITS.body_bytes_max)), LIMITS.items_max);
+const LINE_FIELDS = tuple(HOLDS_FIELD, u53, u53, flag, WAITING_FIELD);
 
 export const KEY_ROW: RowCodec<string, KeyRow> = {
   since: 3,
@@ -97,7 +97,7 @@ export const LINE_ROW: RowCodec<string, LineRow> = {
     waiting.map(({ index, session, lane, operation, body }) => [index, session, lane, operation, body]),
   ],
   unpack(packed) {
-    const [holds, owner, backup, isOrphaned, waiting] = LINE.check(packed);
+    const [holds, owner, backup, isOrphaned, waiting] = LINE_FIELDS.check(packed);
     return {
       holds: holds.map(([session, grant, recall]) => ({ session, grant, recall })),
       owner,

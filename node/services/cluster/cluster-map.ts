@@ -17,19 +17,19 @@ import { CLUSTER_SERVICE } from '../../../protocol/schema/services/cluster.js';
 import type { InternalEntry } from '../../engine/log-entries.js';
 import { fillPage, listAllOrReject } from '../../engine/paging.js';
 import {
+  type GroupResourceUsage,
+  type GroupService,
   type Handlers,
   type Outcome,
   type Position,
-  type ResourceUsage,
   rejection,
   result,
-  type Service,
 } from '../../engine/service.js';
 import type { RowCodec } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
-import { type Member, type MemberLimits, MemberTable } from './members.js';
+import { type ClusterMember, type MemberLimits, MemberTable } from './members.js';
 import { type Placement, PlacementTable } from './placements.js';
 
 export interface ClusterInfo {
@@ -45,7 +45,13 @@ export interface ClusterInfo {
   readonly changedIndex: number;
 }
 
-const INFO = tuple(text(LIMITS.name_length_max), u32, u32, list(text(LIMITS.id_length_max), LIMITS.members_max), u53);
+const CLUSTER_INFO_FIELDS = tuple(
+  text(LIMITS.name_length_max),
+  u32,
+  u32,
+  list(text(LIMITS.id_length_max), LIMITS.members_max),
+  u53,
+);
 export const CLUSTER_INFO_ROW: RowCodec<unknown, ClusterInfo> = {
   pack: ({ cluster, shards, copies, initialMembers, changedIndex }) => [
     cluster,
@@ -55,24 +61,24 @@ export const CLUSTER_INFO_ROW: RowCodec<unknown, ClusterInfo> = {
     changedIndex,
   ],
   unpack(packed) {
-    const [cluster, shards, copies, initialMembers, changedIndex] = INFO.check(packed);
+    const [cluster, shards, copies, initialMembers, changedIndex] = CLUSTER_INFO_FIELDS.check(packed);
     return { cluster, shards, copies, initialMembers, changedIndex };
   },
 };
-const ZONE_NAME = text(ZONE_LENGTH_MAX);
+const ZONE_FIELD = text(ZONE_LENGTH_MAX);
 const ZONE_ROW: RowCodec<string, string> = {
   since: 5,
   pack: (zone) => zone,
-  unpack: (packed) => ZONE_NAME.check(packed),
+  unpack: (packed) => ZONE_FIELD.check(packed),
 };
-const ROW_KEY = 'cluster';
+const INFO_ROW_KEY = 'cluster';
 
-export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
+export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
   readonly declaration = CLUSTER_SERVICE;
-  readonly #rows: Table<string, ClusterInfo>;
+  readonly #infoTable: Table<string, ClusterInfo>;
   readonly #membership: MemberTable;
-  readonly #shards: PlacementTable;
-  readonly #zones: Table<string, string>;
+  readonly #placements: PlacementTable;
+  readonly #zoneByMember: Table<string, string>;
   readonly handlers: Handlers<typeof CLUSTER_SERVICE> = {
     'member.join': (argument, _command, { index }) => {
       if (this.info === undefined) return rejection('NOT_FOUNDED');
@@ -95,10 +101,10 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
 
   constructor(tables: Tables, limits?: MemberLimits) {
     const onChange = (index: number): void => this.#markChanged(index);
-    this.#rows = tables.open('cluster', stringKey, CLUSTER_INFO_ROW);
-    this.#zones = tables.open('cluster.zones', stringKey, ZONE_ROW);
+    this.#infoTable = tables.open('cluster', stringKey, CLUSTER_INFO_ROW);
+    this.#zoneByMember = tables.open('cluster.zones', stringKey, ZONE_ROW);
     this.#membership = new MemberTable(tables, onChange, limits);
-    this.#shards = new PlacementTable(tables, onChange);
+    this.#placements = new PlacementTable(tables, onChange);
   }
 
   onRestored(): void {
@@ -107,7 +113,7 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
 
   /** Undefined until the cluster is bootstrapped. */
   get info(): ClusterInfo | undefined {
-    return this.#rows.get(ROW_KEY);
+    return this.#infoTable.get(INFO_ROW_KEY);
   }
 
   /**
@@ -123,15 +129,15 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
     return this.info?.copies ?? REPLICAS_DEFAULT;
   }
 
-  readonly zoneOf: ZoneLookup = (id) => this.#zones.get(id) ?? '';
+  readonly zoneOf: ZoneLookup = (id) => this.#zoneByMember.get(id) ?? '';
 
   /** Yields the current members, including those that are leaving, ordered by ID. */
-  members(): IterableIterator<Member> {
+  members(): IterableIterator<ClusterMember> {
     return this.#membership.current();
   }
 
   /** Also finds members that were removed. */
-  member(id: string): Member | undefined {
+  member(id: string): ClusterMember | undefined {
     return this.#membership.find(id);
   }
 
@@ -144,11 +150,11 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
   }
 
   placement(group: string): Placement | undefined {
-    return this.#shards.find(group);
+    return this.#placements.find(group);
   }
 
   placements(): IterableIterator<Placement> {
-    return this.#shards.all();
+    return this.#placements.all();
   }
 
   applyInternalEntry(entry: InternalEntry, { index }: Position): boolean {
@@ -158,31 +164,32 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
         return true;
       case 'place': {
         const canHost = (id: string): boolean => this.member(id)?.state === 'member';
-        for (const move of entry.moves) this.#shards.place(move, canHost, index);
+        for (const move of entry.moves) this.#placements.place(move, canHost, index);
         return true;
       }
       case 'settled':
-        for (const [group, epoch] of entry.shards) this.#shards.settle(group, epoch, index);
+        for (const [group, epoch] of entry.shards) this.#placements.settle(group, epoch, index);
         return true;
       case 'gone':
-        for (const [id, since] of entry.members) if (!this.#shards.hasReplicaOn(id)) this.#remove(id, since, index);
+        for (const [id, since] of entry.members)
+          if (!this.#placements.hasReplicaOn(id)) this.#removeMember(id, since, index);
         return true;
       default:
         return false;
     }
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     return this.#membership.resourceUsage();
   }
 
   #markChanged(index: number): void {
-    if (this.info !== undefined) this.#rows.put(ROW_KEY, { ...this.info, changedIndex: index });
+    if (this.info !== undefined) this.#infoTable.put(INFO_ROW_KEY, { ...this.info, changedIndex: index });
   }
 
-  #remove(id: string, since: number, index: number): void {
+  #removeMember(id: string, since: number, index: number): void {
     this.#membership.remove(id, since, index);
-    if (this.member(id)?.state === 'removed' && this.zoneOf(id) !== '') this.#zones.delete(id);
+    if (this.member(id)?.state === 'removed' && this.zoneOf(id) !== '') this.#zoneByMember.delete(id);
   }
 
   #setZone(id: string, zone: string, index: number): Outcome {
@@ -190,8 +197,8 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
     if ((this.member(id)?.state ?? 'removed') === 'removed')
       return rejection('UNKNOWN_NODE', `cannot set the zone of ${id}: it is not a member`, { id });
     if (zone === this.zoneOf(id)) return result(encode(false));
-    if (zone === '') this.#zones.delete(id);
-    else this.#zones.put(id, zone);
+    if (zone === '') this.#zoneByMember.delete(id);
+    else this.#zoneByMember.put(id, zone);
     this.#markChanged(index);
     return result(encode(true));
   }
@@ -201,7 +208,7 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
     if (info === undefined) return rejection('NOT_FOUNDED');
     if (replicas < 1 || replicas > REPLICAS_MAX)
       return rejection('INVALID', `the replication factor must be 1 to ${REPLICAS_MAX}, got ${replicas}`);
-    if (replicas !== info.copies) this.#rows.put(ROW_KEY, { ...info, copies: replicas, changedIndex: index });
+    if (replicas !== info.copies) this.#infoTable.put(INFO_ROW_KEY, { ...info, copies: replicas, changedIndex: index });
     return result(encode(info.copies));
   }
 
@@ -210,8 +217,8 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
     if (shards === 0 || shards > LIMITS.shards_max || copies === 0) return;
     this.#membership.bootstrap(members, index);
     const initialMembers = [...this.members()].map(({ id }) => id);
-    this.#rows.put(ROW_KEY, { cluster, shards, copies, initialMembers, changedIndex: index });
-    this.#shards.bootstrap(shards, initialMembers, index);
+    this.#infoTable.put(INFO_ROW_KEY, { cluster, shards, copies, initialMembers, changedIndex: index });
+    this.#placements.bootstrap(shards, initialMembers, index);
   }
 
   /** Returns what a joining node must know as of `index`. If the response is lost, a retry gets the same response. */
@@ -226,7 +233,7 @@ export class ClusterMap implements Service<typeof CLUSTER_SERVICE> {
   }
 }
 
-function toMemberTuple({ id, address, incarnation, state, since }: Member): unknown {
+function toMemberTuple({ id, address, incarnation, state, since }: ClusterMember): unknown {
   return [id, address, incarnation, state, since];
 }
 

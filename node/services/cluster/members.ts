@@ -15,13 +15,13 @@ import {
 } from '../../../protocol/schema/services/cluster.js';
 import { isPrintable, isPrintableAscii } from '../../../protocol/util/printable.js';
 import type { JoiningNode } from '../../engine/log-entries.js';
-import { type Outcome, type ResourceUsage, rejection, result } from '../../engine/service.js';
+import { type GroupResourceUsage, type Outcome, rejection, result } from '../../engine/service.js';
 import type { RowCodec } from '../../engine/tables/stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { compareStrings, stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
-export interface Member {
+export interface ClusterMember {
   readonly id: string;
   /** `host:port`, or '' once removed. Another node may listen there by now, so nodes identify themselves on connect. */
   readonly address: string;
@@ -41,23 +41,23 @@ export interface MemberLimits {
 
 const MEMBER_LIMITS: MemberLimits = { members_max: LIMITS.members_max, names_max: LIMITS.member_names_max };
 
-const MEMBER = tuple(
+const MEMBER_FIELDS = tuple(
   text(LIMITS.address_length_max),
   text(LIMITS.incarnation_length_max),
   oneOf(...MEMBER_STATES),
   u53,
 );
-export const MEMBER_ROW: RowCodec<string, Member> = {
+export const MEMBER_ROW: RowCodec<string, ClusterMember> = {
   pack: (member) => [member.address, member.incarnation, member.state, member.since],
   unpack(packed, id) {
-    const [address, incarnation, state, since] = MEMBER.check(packed);
+    const [address, incarnation, state, since] = MEMBER_FIELDS.check(packed);
     return { id, address, incarnation, state, since };
   },
 };
 
 export class MemberTable {
-  readonly #rows: Table<string, Member>;
-  readonly #active: SortedIndex<string, Member> = createIndex(compareStrings);
+  readonly #rows: Table<string, ClusterMember>;
+  readonly #currentMembers: SortedIndex<string, ClusterMember> = createIndex(compareStrings);
   readonly #onChange: (index: number) => void;
   readonly #limits: MemberLimits;
 
@@ -69,20 +69,20 @@ export class MemberTable {
   }
 
   onRestored(): void {
-    for (const [id, member] of this.#rows.scan()) if (member.state !== 'removed') this.#active.put(id, member);
+    for (const [id, member] of this.#rows.scan()) if (member.state !== 'removed') this.#currentMembers.put(id, member);
   }
 
   /** Also finds members that were removed. */
-  find(id: string): Member | undefined {
+  find(id: string): ClusterMember | undefined {
     return this.#rows.get(id);
   }
 
   /** Yields the current members, including those that are leaving, ordered by ID. */
-  *current(): IterableIterator<Member> {
-    for (const [, member] of this.#active.scan()) yield member;
+  *current(): IterableIterator<ClusterMember> {
+    for (const [, member] of this.#currentMembers.scan()) yield member;
   }
 
-  *all(): IterableIterator<Member> {
+  *all(): IterableIterator<ClusterMember> {
     for (const [, member] of this.#rows.scan()) yield member;
   }
 
@@ -135,15 +135,15 @@ export class MemberTable {
       this.#put({ ...existing, address: '', state: 'removed' }, index);
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     const { members_max, names_max } = this.#limits;
     return {
-      members: { held: this.#active.size, limit: members_max },
+      members: { held: this.#currentMembers.size, limit: members_max },
       member_names: { held: this.#rows.size, limit: names_max },
     };
   }
 
-  #checkJoin([id, address, incarnation]: JoiningNode, existing: Member | undefined): Outcome | undefined {
+  #checkJoin([id, address, incarnation]: JoiningNode, existing: ClusterMember | undefined): Outcome | undefined {
     const { members_max, names_max } = this.#limits;
     if (!NODE_ID_PATTERN.test(id)) return rejection('INVALID', `a node ID must be ${NODE_ID_RULE}`);
     if (!isPrintable(address) || !isAddress(address))
@@ -158,7 +158,7 @@ export class MemberTable {
       );
     if (existing === undefined && this.#rows.size >= names_max)
       return rejection('MEMBER_LIMIT', `node ID limit reached (${names_max} per cluster, including removed nodes)`);
-    if ((existing === undefined || existing.state === 'removed') && this.#active.size >= members_max)
+    if ((existing === undefined || existing.state === 'removed') && this.#currentMembers.size >= members_max)
       return rejection('MEMBER_LIMIT', `member limit reached (${members_max} per cluster): remove a node first`);
     return undefined;
   }
@@ -167,10 +167,10 @@ export class MemberTable {
     this.#put({ id, address, incarnation, state: 'member', since: index }, index);
   }
 
-  #put(member: Member, index: number): void {
+  #put(member: ClusterMember, index: number): void {
     this.#rows.put(member.id, member);
-    if (member.state === 'removed') this.#active.delete(member.id);
-    else this.#active.put(member.id, member);
+    if (member.state === 'removed') this.#currentMembers.delete(member.id);
+    else this.#currentMembers.put(member.id, member);
     this.#onChange(index);
   }
 }

@@ -23,12 +23,12 @@ export interface Placement {
   readonly settled: boolean;
 }
 
-const id = text(LIMITS.id_length_max);
-const PLACEMENT = tuple(list(id, LIMITS.members_max), id, u53, flag);
+const NODE_ID_FIELD = text(LIMITS.id_length_max);
+const PLACEMENT_FIELDS = tuple(list(NODE_ID_FIELD, LIMITS.members_max), NODE_ID_FIELD, u53, flag);
 export const PLACEMENT_ROW: RowCodec<string, Placement> = {
   pack: ({ replicas, leader, epoch, settled }) => [replicas, leader, epoch, settled],
   unpack(packed, group) {
-    const [replicas, leader, epoch, settled] = PLACEMENT.check(packed);
+    const [replicas, leader, epoch, settled] = PLACEMENT_FIELDS.check(packed);
     return { group, replicas, leader, epoch, settled };
   },
 };

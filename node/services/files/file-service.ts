@@ -16,31 +16,31 @@ import {
 } from '../../../protocol/schema/primitives/replication.js';
 import { expectedVersion, FILE_SERVICE } from '../../../protocol/schema/services/files.js';
 import { FALSE_VALUE, TRUE_VALUE } from '../../engine/fast-codec.js';
-import { ListingScope } from '../../engine/listing-scope.js';
+import { PermittedNames } from '../../engine/listing-scope.js';
 import { ResponsePage } from '../../engine/paging.js';
 import {
+  type GroupResourceUsage,
+  type GroupService,
   type Handlers,
   type Outcome,
   type Position,
-  type ResourceUsage,
   rejection,
   result,
-  type Service,
 } from '../../engine/service.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
 import { createIndex, earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { compareNumbers, numberKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
-import type { Member } from '../cluster/members.js';
+import type { ClusterMember } from '../cluster/members.js';
 import {
   CONTENTS_REPORT_ROW,
   type ContentsReport,
   DESCRIPTION_ROW,
   FILE_ROW,
-  type FileDescription,
-  type FileRow,
+  type FileVersionsRow,
   hashToBuffer,
   hashToString,
+  type StoredDescription,
   type VersionRow,
 } from './rows.js';
 
@@ -66,7 +66,7 @@ export const FILE_LIMITS: FileLimits = {
 /** A `file.list` page ends after this many bytes of paths and node IDs. Fenced reads in old logs depend on it. */
 const LIST_BYTES_MAX = 700_000;
 /** The longest time without a log entry, as a fraction of the time limit for committing an upload. */
-const IDLE_FRACTION = 1 / 4;
+const IDLE_TIME_FRACTION = 1 / 4;
 /** Maximum number of deleted files that are purged per log entry. The rest are purged with the next entry. */
 const PURGES_PER_ENTRY_MAX = 1000;
 
@@ -75,10 +75,10 @@ const RECENT_FILES_MAX = 8;
 const RECENT_CHANGES_MAX = 64;
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
-const NO_DESCRIPTION: FileDescription = ['', []];
+const NO_DESCRIPTION: StoredDescription = ['', []];
 const LAST_CHANGE_KEY = 'last';
 
-const BY_PURGE_TIME = tupleKey('number', 'string').compare;
+const comparePurgeKeys = tupleKey('number', 'string').compare;
 
 /** Called for each file version that is permanently deleted, so that its contents can be freed. */
 export type OnVersionDeleted = (version: VersionRow) => void;
@@ -97,21 +97,21 @@ export interface CopyQuorum {
   isMetBy(holders: readonly string[]): boolean;
 }
 
-export class FileService implements Service<typeof FILE_SERVICE> {
+export class FileService implements GroupService<typeof FILE_SERVICE> {
   readonly declaration = FILE_SERVICE;
-  readonly #rows: Table<string, FileRow>;
+  readonly #fileByPath: Table<string, FileVersionsRow>;
   /** Has one row, `last`: the number of the last change to any file. */
-  readonly #changes: Table<string, number>;
+  readonly #changeCounter: Table<string, number>;
   /** Node ID -> the node's last report of which file versions it has on disk. */
-  readonly #reports: Table<string, ContentsReport>;
+  readonly #reportByNode: Table<string, ContentsReport>;
   /** Version number -> content type and metadata, for the versions that have any. */
-  readonly #descriptions: Table<number, FileDescription>;
+  readonly #descriptionByVersion: Table<number, StoredDescription>;
   // The next three fields are derived from the rows.
   readonly #pathByVersion: SortedIndex<number, string> = createIndex(compareNumbers);
   /** (wall-clock time at which it is purged, path) of each deleted file. */
-  readonly #purgeQueue: SortedIndex<readonly [number, string], null> = createIndex(BY_PURGE_TIME);
+  readonly #purgeQueue: SortedIndex<readonly [number, string], null> = createIndex(comparePurgeKeys);
   #chunkCount = 0;
-  readonly #members: () => Iterable<Member>;
+  readonly #members: () => Iterable<ClusterMember>;
   readonly #limits: FileLimits;
   readonly #onVersionDeleted: OnVersionDeleted;
   readonly #replication: ReplicationPolicy;
@@ -133,31 +133,31 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     },
     'file.list': (argument, _request, { date }) => this.#list(argument, date),
     'file.list_scoped': ([patterns, argument], _request, { date }) =>
-      this.#list(argument, date, new ListingScope(patterns)),
+      this.#list(argument, date, new PermittedNames(patterns)),
     'file.versions': (argument, _request, { date }) => this.#listVersions(argument, date),
   };
 
   /** `members` returns the current members, including those that are leaving. */
   constructor(
     tables: Tables,
-    members: () => Iterable<Member>,
+    members: () => Iterable<ClusterMember>,
     limits: FileLimits = FILE_LIMITS,
     onVersionDeleted: OnVersionDeleted = () => {},
     replication: ReplicationPolicy = { replicas: REPLICAS_DEFAULT, zoneOf: NO_ZONES },
   ) {
     this.#replication = replication;
     const since = 3;
-    this.#rows = tables.open('files', stringKey, FILE_ROW);
-    this.#changes = tables.open('files.changes', stringKey, { ...numberRow, since });
-    this.#reports = tables.open('files.holders', stringKey, CONTENTS_REPORT_ROW);
-    this.#descriptions = tables.open('files.descriptions', numberKey, DESCRIPTION_ROW);
+    this.#fileByPath = tables.open('files', stringKey, FILE_ROW);
+    this.#changeCounter = tables.open('files.changes', stringKey, { ...numberRow, since });
+    this.#reportByNode = tables.open('files.holders', stringKey, CONTENTS_REPORT_ROW);
+    this.#descriptionByVersion = tables.open('files.descriptions', numberKey, DESCRIPTION_ROW);
     this.#members = members;
     this.#limits = limits;
     this.#onVersionDeleted = onVersionDeleted;
   }
 
   onRestored(): void {
-    for (const [path, { versions, removed, removedAt }] of this.#rows.scan()) {
+    for (const [path, { versions, removed, removedAt }] of this.#fileByPath.scan()) {
       for (const version of versions) this.#indexVersion(path, version);
       if (removed > 0) this.#purgeQueue.put([removedAt + this.#limits.removed_ms, path], null);
     }
@@ -171,7 +171,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
   }
 
   get lastChange(): number {
-    return this.#changes.get(LAST_CHANGE_KEY) ?? 0;
+    return this.#changeCounter.get(LAST_CHANGE_KEY) ?? 0;
   }
 
   /** Yields the retained file versions whose numbers are greater than `number`, oldest first. */
@@ -183,12 +183,14 @@ export class FileService implements Service<typeof FILE_SERVICE> {
   }
 
   findVersion(number: number): VersionRow | undefined {
-    return this.#rows.get(this.#pathByVersion.get(number) ?? '')?.versions.find((version) => version.number === number);
+    return this.#fileByPath
+      .get(this.#pathByVersion.get(number) ?? '')
+      ?.versions.find((version) => version.number === number);
   }
 
   /** Returns the next file in path order, including deleted files that can still be restored. */
-  fileAfter(after: string): [path: string, file: FileRow] | undefined {
-    for (const [path, file] of this.#rows.scan(after)) if (path !== after) return [path, file];
+  fileAfter(after: string): [path: string, file: FileVersionsRow] | undefined {
+    for (const [path, file] of this.#fileByPath.scan(after)) if (path !== after) return [path, file];
     return undefined;
   }
 
@@ -199,16 +201,16 @@ export class FileService implements Service<typeof FILE_SERVICE> {
 
   /** Returns the retained versions of a file, even of a deleted file that can still be restored. */
   versionsOf(path: string): readonly VersionRow[] | undefined {
-    return this.#rows.get(path)?.versions;
+    return this.#fileByPath.get(path)?.versions;
   }
 
   reportOf(node: string): ContentsReport | undefined {
-    return this.#reports.get(node);
+    return this.#reportByNode.get(node);
   }
 
   /** True if the node is known to have the complete contents of the file version. */
   hasContents(node: string, { number, nodes }: VersionRow): boolean {
-    const report = this.#reports.get(node);
+    const report = this.#reportByNode.get(node);
     if (report !== undefined && number <= report.upTo) return !report.missing.has(number);
     return nodes.split(' ').includes(node);
   }
@@ -246,7 +248,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
 
   // ---- commands
 
-  #put(argument: ArgumentOf<'file.put'>, at: Position, description: FileDescription): Outcome {
+  #put(argument: ArgumentOf<'file.put'>, at: Position, description: StoredDescription): Outcome {
     const [path, root, size, sha256, hashState, staged_at, nodes, condition] = argument;
     const rejected = this.#checkWritable(path, condition);
     if (rejected !== undefined) return rejected;
@@ -268,7 +270,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
         `the contents of ${path} are on only ${staged.length} of ${memberIds.length} members: upload the file again`,
       );
     const { described_max } = this.#limits;
-    if (hasDescription(description) && this.#descriptions.size >= described_max)
+    if (hasDescription(description) && this.#descriptionByVersion.size >= described_max)
       return rejection('FILE_LIMIT', `limit reached: at most ${described_max} file versions can have a description`);
     const number = this.#nextChangeNumber();
     this.#setDescription(number, description);
@@ -301,7 +303,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
   }
 
   #revert([path, number]: ArgumentOf<'file.revert'>, at: Position): Outcome {
-    const row = this.#rows.get(path);
+    const row = this.#fileByPath.get(path);
     const target = row?.versions.find((version) => version.number === number);
     if (target === undefined)
       return rejection('NO_SUCH_FILE', `version ${number} of ${path} does not exist or is no longer retained`, {
@@ -313,9 +315,9 @@ export class FileService implements Service<typeof FILE_SERVICE> {
 
   #recordReport([node, upTo, missing]: ArgumentOf<'file.holds'>): Outcome {
     const members = new Set([...this.#members()].map(({ id }) => id));
-    for (const [id] of [...this.#reports.scan()]) if (!members.has(id)) this.#reports.delete(id);
+    for (const [id] of [...this.#reportByNode.scan()]) if (!members.has(id)) this.#reportByNode.delete(id);
     if (!members.has(node) || upTo > this.lastChange) return result(FALSE_VALUE);
-    this.#reports.put(node, { upTo, missing: new Set(missing) });
+    this.#reportByNode.put(node, { upTo, missing: new Set(missing) });
     return result(TRUE_VALUE);
   }
 
@@ -326,7 +328,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     const conflict = this.#checkCondition(path, condition);
     if (conflict !== undefined) return conflict;
     const { files_max } = this.#limits;
-    if (this.#rows.size < files_max || this.#rows.get(path) !== undefined) return undefined;
+    if (this.#fileByPath.size < files_max || this.#fileByPath.get(path) !== undefined) return undefined;
     return rejection(
       'FILE_LIMIT',
       `file limit reached (${files_max} per cluster): delete files that are no longer needed`,
@@ -344,22 +346,22 @@ export class FileService implements Service<typeof FILE_SERVICE> {
   }
 
   #addVersion(path: string, newest: VersionRow): Outcome {
-    const previous = this.#rows.get(path);
+    const previous = this.#fileByPath.get(path);
     const { versions_max, removed_ms } = this.#limits;
     const versions = [newest, ...(previous?.versions ?? [])];
     const dropped = versions.splice(versions_max);
     if (previous !== undefined && previous.removed > 0)
       this.#purgeQueue.delete([previous.removedAt + removed_ms, path]);
-    this.#rows.put(path, { versions, removed: 0, removedAt: 0 });
+    this.#fileByPath.put(path, { versions, removed: 0, removedAt: 0 });
     this.#indexVersion(path, newest);
     this.#deleteVersions(dropped);
     return versionResult(newest.number);
   }
 
   /** Deletes a file, but retains its versions for `removed_ms`. Returns the change number of the deletion. */
-  #markDeleted(path: string, row: FileRow, { date }: Position): number {
+  #markDeleted(path: string, row: FileVersionsRow, { date }: Position): number {
     const removed = this.#nextChangeNumber();
-    this.#rows.put(path, { ...row, removed, removedAt: date });
+    this.#fileByPath.put(path, { ...row, removed, removedAt: date });
     this.#purgeQueue.put([date + this.#limits.removed_ms, path], null);
     return removed;
   }
@@ -371,12 +373,14 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     return { ...version, number, createdAt, nodes: this.nodesWith(version).join(' ') };
   }
 
-  #descriptionOf(number: number): FileDescription {
-    return this.#descriptions.size === 0 ? NO_DESCRIPTION : (this.#descriptions.get(number) ?? NO_DESCRIPTION);
+  #descriptionOf(number: number): StoredDescription {
+    return this.#descriptionByVersion.size === 0
+      ? NO_DESCRIPTION
+      : (this.#descriptionByVersion.get(number) ?? NO_DESCRIPTION);
   }
 
-  #setDescription(number: number, description: FileDescription): void {
-    if (hasDescription(description)) this.#descriptions.put(number, description);
+  #setDescription(number: number, description: StoredDescription): void {
+    if (hasDescription(description)) this.#descriptionByVersion.put(number, description);
   }
 
   #indexVersion(path: string, { number, size }: VersionRow): void {
@@ -387,7 +391,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
   #deleteVersions(versions: readonly VersionRow[]): void {
     for (const version of versions) {
       this.#pathByVersion.delete(version.number);
-      if (this.#descriptions.size > 0) this.#descriptions.delete(version.number);
+      if (this.#descriptionByVersion.size > 0) this.#descriptionByVersion.delete(version.number);
       this.#chunkCount -= countChunks(version.size);
       this.#onVersionDeleted(version);
     }
@@ -395,19 +399,19 @@ export class FileService implements Service<typeof FILE_SERVICE> {
 
   #nextChangeNumber(): number {
     const number = this.lastChange + 1;
-    this.#changes.put(LAST_CHANGE_KEY, number);
+    this.#changeCounter.put(LAST_CHANGE_KEY, number);
     return number;
   }
 
-  #findExisting(path: string): FileRow | undefined {
-    const row = this.#rows.get(path);
+  #findExisting(path: string): FileVersionsRow | undefined {
+    const row = this.#fileByPath.get(path);
     return row === undefined || row.removed > 0 ? undefined : row;
   }
 
   // ---- reads
 
   #find([path, number]: ArgumentOf<'file.find'>, now: number): NonNullable<ResultOf<'file.find'>> | undefined {
-    const row = number === 0 ? this.#findExisting(path) : this.#rows.get(path);
+    const row = number === 0 ? this.#findExisting(path) : this.#fileByPath.get(path);
     const found = number === 0 ? row?.versions[0] : row?.versions.find((version) => version.number === number);
     if (found === undefined) return undefined;
     const { size, root, hashState } = found;
@@ -421,10 +425,10 @@ export class FileService implements Service<typeof FILE_SERVICE> {
     return [...this.#members()].map(({ id }) => id).filter((id) => !nodes.includes(id));
   }
 
-  #list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number, scope = ListingScope.ALL): Outcome {
+  #list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, FILE_SERVICE.limits.files_per_list_max.value));
     let bytes = 0;
-    for (const [path, { versions, removed }] of scope.rows((from) => this.#rows.scan(from), prefix, after)) {
+    for (const [path, { versions, removed }] of scope.rows((from) => this.#fileByPath.scan(from), prefix, after)) {
       if (page.isFull || bytes > LIST_BYTES_MAX) break;
       const [newest] = versions;
       if (removed > 0 || newest === undefined) continue;
@@ -436,7 +440,7 @@ export class FileService implements Service<typeof FILE_SERVICE> {
   }
 
   #listVersions([path]: ArgumentOf<'file.versions'>, now: number): Outcome {
-    const { versions, removed, removedAt } = this.#rows.get(path) ?? { versions: [], removed: 0, removedAt: 0 };
+    const { versions, removed, removedAt } = this.#fileByPath.get(path) ?? { versions: [], removed: 0, removedAt: 0 };
     const rows: unknown[] = versions.map((version) => [
       version.number,
       version.size,
@@ -456,23 +460,23 @@ export class FileService implements Service<typeof FILE_SERVICE> {
       const [due, path] = next;
       if (due > date) return;
       this.#purgeQueue.delete(next);
-      const versions = this.#rows.get(path)?.versions ?? [];
-      this.#rows.delete(path);
+      const versions = this.#fileByPath.get(path)?.versions ?? [];
+      this.#fileByPath.delete(path);
       this.#deleteVersions(versions);
     }
   }
 
   /** Nodes stamp uploaded chunks with the last entry's time, so after a long idle period new chunks would look old. */
   get idle_ms_max(): number {
-    return this.#limits.staged_ms * IDLE_FRACTION;
+    return this.#limits.staged_ms * IDLE_TIME_FRACTION;
   }
 
   dateDeadline(): number {
     return earliest(this.#purgeQueue);
   }
 
-  resourceUsage(): ResourceUsage {
-    return { files: { held: this.#rows.size, limit: this.#limits.files_max } };
+  resourceUsage(): GroupResourceUsage {
+    return { files: { held: this.#fileByPath.size, limit: this.#limits.files_max } };
   }
 }
 
@@ -486,7 +490,7 @@ function sha256Of({ sha256, root }: VersionRow): Buffer {
   return hashToBuffer(sha256 === '' ? root : sha256);
 }
 
-function hasDescription([type, metadata]: FileDescription): boolean {
+function hasDescription([type, metadata]: StoredDescription): boolean {
   return type !== '' || metadata.length > 0;
 }
 

@@ -21,7 +21,7 @@ export interface VersionRow {
 }
 
 /** A file, or a deleted file that can still be restored. */
-export interface FileRow {
+export interface FileVersionsRow {
   /** Ordered from newest to oldest. */
   readonly versions: readonly VersionRow[];
   /** The number of the change that deleted the file, or 0 if the file exists. */
@@ -40,12 +40,20 @@ export const hashToString = (hash: Buffer): string => hash.toString('latin1');
 
 export const hashToBuffer = (hash: string): Buffer => Buffer.from(hash, 'latin1');
 
-const NODES = text(LIMITS.members_max * (LIMITS.id_length_max + 1));
-const VERSION = tuple(u53, u53, u53, NODES, HASH_FIELD, orNull(HASH_FIELD), orNull(bytes(LIMITS.body_bytes_max)));
-const FILE = tuple(list(VERSION, LIMITS.items_max), u53, u53);
-const REPORT = tuple(u53, list(u53, FILE_SERVICE.limits.missing_max.value));
+const NODE_IDS_FIELD = text(LIMITS.members_max * (LIMITS.id_length_max + 1));
+const VERSION_FIELDS = tuple(
+  u53,
+  u53,
+  u53,
+  NODE_IDS_FIELD,
+  HASH_FIELD,
+  orNull(HASH_FIELD),
+  orNull(bytes(LIMITS.body_bytes_max)),
+);
+const FILE_FIELDS = tuple(list(VERSION_FIELDS, LIMITS.items_max), u53, u53);
+const REPORT_FIELDS = tuple(u53, list(u53, FILE_SERVICE.limits.missing_max.value));
 
-export const FILE_ROW: RowCodec<string, FileRow> = {
+export const FILE_ROW: RowCodec<string, FileVersionsRow> = {
   since: 3,
   pack: ({ versions, removed, removedAt }) => [
     versions.map(({ number, size, createdAt, nodes, root, sha256, hashState }) => [
@@ -61,7 +69,7 @@ export const FILE_ROW: RowCodec<string, FileRow> = {
     removedAt,
   ],
   unpack(packed) {
-    const [versions, removed, removedAt] = FILE.check(packed);
+    const [versions, removed, removedAt] = FILE_FIELDS.check(packed);
     return {
       versions: versions.map(([number, size, createdAt, nodes, root, sha256, hashState]) => ({
         number,
@@ -82,11 +90,11 @@ export const CONTENTS_REPORT_ROW: RowCodec<string, ContentsReport> = {
   since: 3,
   pack: ({ upTo, missing }) => [upTo, [...missing]],
   unpack(packed) {
-    const [upTo, missing] = REPORT.check(packed);
+    const [upTo, missing] = REPORT_FIELDS.check(packed);
     return { upTo, missing: new Set(missing) };
   },
 };
 
-export type FileDescription = FieldValue<typeof FILE_DESCRIPTION>;
+export type StoredDescription = FieldValue<typeof FILE_DESCRIPTION>;
 
-export const DESCRIPTION_ROW: RowCodec<unknown, FileDescription> = { ...plainRow(FILE_DESCRIPTION), since: 4 };
+export const DESCRIPTION_ROW: RowCodec<unknown, StoredDescription> = { ...plainRow(FILE_DESCRIPTION), since: 4 };

@@ -8,9 +8,9 @@ import type { ApplyContext, GrantRules } from './grant-rules.js';
 import {
   findHold,
   isConversion,
-  type Lock,
   type LockLimits,
   type LockOwner,
+  type LockRecord,
   type LockRequest,
   queueOrderOf,
   type RequestItem,
@@ -18,14 +18,14 @@ import {
 } from './model.js';
 import { EXCLUSIVE, isMode, type Mode, SHARED } from './modes.js';
 import type { LockRejections } from './rejections.js';
-import type { LockState } from './state.js';
+import type { LockTables } from './state.js';
 import { encodeGrant } from './wire.js';
 
 /** Maximum deadlocks that a command resolves one victim at a time. Each costs a search of the wait-for graph. */
 const DEADLOCK_VICTIMS_MAX = 16;
 
 export class AcquireHandler {
-  readonly #state: LockState;
+  readonly #state: LockTables;
   readonly #grantRules: GrantRules;
   readonly #rejections: LockRejections;
   readonly #counts: LockCounts;
@@ -145,7 +145,7 @@ export class AcquireHandler {
     for (const { lock, alreadyHeld } of items) {
       if (alreadyHeld) continue;
       newHolds++;
-      if (isUnused(lock)) newLocks++;
+      if (isLockUnused(lock)) newLocks++;
     }
     if (newHolds === 0) return undefined;
     if (newLocks > 0 && this.#state.locks.size + newLocks > locks_max)
@@ -227,12 +227,12 @@ function createRequest(
   };
 }
 
-function addItem(request: LockRequest, lock: Lock, mode: Mode, heldMode: Mode | undefined): void {
+function addItem(request: LockRequest, lock: LockRecord, mode: Mode, heldMode: Mode | undefined): void {
   const order = queueOrderOf(request.logIndex, heldMode !== undefined);
   request.items.push({ request, lock, mode, order, alreadyHeld: heldMode !== undefined && heldMode >= mode });
 }
 
-function isUnused({ holds, queue, delayUntil }: Lock): boolean {
+function isLockUnused({ holds, queue, delayUntil }: LockRecord): boolean {
   return holds.length === 0 && queue === undefined && delayUntil === 0;
 }
 

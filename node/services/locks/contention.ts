@@ -16,10 +16,10 @@ export interface ContendedLock {
  * counts are never too low, and are too high by at most the inherited counts.
  */
 export class ContentionTracker {
-  readonly #rows = new Map<string, { waits: number; wait_ms: number }>();
+  readonly #waitsByLock = new Map<string, { waits: number; wait_ms: number }>();
 
   recordWait(lock: string, ms: number): void {
-    const row = this.#rows.get(lock) ?? this.#trackLock(lock);
+    const row = this.#waitsByLock.get(lock) ?? this.#trackLock(lock);
     row.waits++;
     row.wait_ms += ms;
   }
@@ -32,17 +32,17 @@ export class ContentionTracker {
   }
 
   #listTracked(): ContendedLock[] {
-    return [...this.#rows].map(([lock, { waits, wait_ms }]) => ({ lock, waits, wait_ms }));
+    return [...this.#waitsByLock].map(([lock, { waits, wait_ms }]) => ({ lock, waits, wait_ms }));
   }
 
   #trackLock(lock: string): { waits: number; wait_ms: number } {
     let row = { waits: 0, wait_ms: 0 };
-    if (this.#rows.size >= TRACKED_LOCKS_MAX) {
+    if (this.#waitsByLock.size >= TRACKED_LOCKS_MAX) {
       const { lock: leastContended } = this.#listTracked().reduce((a, b) => (b.wait_ms < a.wait_ms ? b : a));
-      row = this.#rows.get(leastContended) ?? row;
-      this.#rows.delete(leastContended);
+      row = this.#waitsByLock.get(leastContended) ?? row;
+      this.#waitsByLock.delete(leastContended);
     }
-    this.#rows.set(lock, row);
+    this.#waitsByLock.set(lock, row);
     return row;
   }
 }

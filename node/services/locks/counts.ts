@@ -1,7 +1,7 @@
 /** Lock metrics since this process started. The state machine's behaviour never depends on them. */
 import { Histogram } from '../../../protocol/util/histogram.js';
 import { ContentionTracker } from './contention.js';
-import type { Hold, LockRequest } from './model.js';
+import type { HoldRecord, LockRequest } from './model.js';
 import type { Mode } from './modes.js';
 
 /** The result of a lock request, for metrics. `granted`: without waiting. `waited`: granted after a wait. */
@@ -29,17 +29,17 @@ export class LockCounts {
   readonly waitTimes = new Histogram(1000);
   readonly holdTimes = new Histogram(1000);
   readonly contention = new ContentionTracker();
-  readonly #acquires = new Map<AcquireResult, Record<Mode, number>>(
+  readonly #acquiresByResult = new Map<AcquireResult, Record<Mode, number>>(
     ACQUIRE_RESULTS.map((result) => [result, { 1: 0, 2: 0, 3: 0 }]),
   );
 
   acquireCount(mode: Mode, result: AcquireResult): number {
-    return this.#acquires.get(result)?.[mode] ?? 0;
+    return this.#acquiresByResult.get(result)?.[mode] ?? 0;
   }
 
   /** Counts `result` once for each lock in the request. */
   recordAcquire({ items }: LockRequest, result: AcquireResult): void {
-    const byMode = this.#acquires.get(result);
+    const byMode = this.#acquiresByResult.get(result);
     if (byMode !== undefined) for (const { mode } of items) byMode[mode]++;
   }
 
@@ -49,7 +49,7 @@ export class LockCounts {
       if (!alreadyHeld) this.contention.recordWait(lock.name, time - requestedAt);
   }
 
-  recordHold({ grantedAt }: Hold, time: number): void {
+  recordHold({ grantedAt }: HoldRecord, time: number): void {
     this.holdTimes.record(time - grantedAt);
   }
 }

@@ -2,11 +2,11 @@
 
 import { createIndex, earliest, type SortedIndex } from '../../engine/tables/table.js';
 import { comparePairs, tupleKey } from '../../engine/tables/table-keys.js';
-import type { Hold, Lock, LockRequest } from './model.js';
+import type { HoldRecord, LockRecord, LockRequest } from './model.js';
 
 export type LockDeadline =
-  | { readonly kind: 'end'; readonly hold: Hold }
-  | { readonly kind: 'delay'; readonly lock: Lock }
+  | { readonly kind: 'end'; readonly hold: HoldRecord }
+  | { readonly kind: 'delay'; readonly lock: LockRecord }
   | { readonly kind: 'request_timeout'; readonly request: LockRequest };
 
 type ExpiryKey = readonly [time: number, session: number, owner: number, lock: string];
@@ -17,23 +17,23 @@ const expiryKey = tupleKey('number', 'number', 'number', 'string');
 const delayKey = tupleKey('number', 'string');
 
 export class LockDeadlines {
-  readonly #holdExpiries: SortedIndex<ExpiryKey, Hold> = createIndex(expiryKey.compare);
-  readonly #delays: SortedIndex<DelayKey, Lock> = createIndex(delayKey.compare);
+  readonly #holdExpiries: SortedIndex<ExpiryKey, HoldRecord> = createIndex(expiryKey.compare);
+  readonly #delays: SortedIndex<DelayKey, LockRecord> = createIndex(delayKey.compare);
   readonly #requestTimeouts: SortedIndex<TimeoutKey, LockRequest> = createIndex(comparePairs);
 
-  addExpiry(hold: Hold): void {
+  addExpiry(hold: HoldRecord): void {
     if (hold.expiresAt > 0) this.#holdExpiries.put(expiryKeyOf(hold), hold);
   }
 
-  removeExpiry(hold: Hold): void {
+  removeExpiry(hold: HoldRecord): void {
     if (hold.expiresAt > 0) this.#holdExpiries.delete(expiryKeyOf(hold));
   }
 
-  addDelay(lock: Lock): void {
+  addDelay(lock: LockRecord): void {
     if (lock.delayUntil > 0) this.#delays.put([lock.delayUntil, lock.name], lock);
   }
 
-  removeDelay(lock: Lock): void {
+  removeDelay(lock: LockRecord): void {
     if (lock.delayUntil > 0) this.#delays.delete([lock.delayUntil, lock.name]);
   }
 
@@ -63,6 +63,6 @@ export class LockDeadlines {
   }
 }
 
-function expiryKeyOf({ expiresAt, owner, lock }: Hold): ExpiryKey {
+function expiryKeyOf({ expiresAt, owner, lock }: HoldRecord): ExpiryKey {
   return [expiresAt, owner.session, owner.number, lock.name];
 }

@@ -13,11 +13,11 @@
  * search finds a shortest one.
  */
 import { getOrInsert } from '../../../protocol/util/maps.js';
-import type { Hold, Lock, LockOwner, LockRequest, RequestItem } from './model.js';
+import type { HoldRecord, LockOwner, LockRecord, LockRequest, RequestItem } from './model.js';
 import { CONFLICTING_MODES, EXCLUSIVE, type Mode } from './modes.js';
 
 /** The owner of `item` waits for `blocker`, which holds the lock in `heldMode`, or is ahead in the queue (mode 0). */
-export interface WaitEdge {
+export interface WaitForEdge {
   readonly item: RequestItem;
   readonly blocker: LockOwner;
   readonly heldMode: Mode | 0;
@@ -25,7 +25,7 @@ export interface WaitEdge {
 
 /** A cycle in the wait-for graph. The blocker of each edge owns the request of the next edge. */
 export interface DeadlockCycle {
-  readonly edges: readonly WaitEdge[];
+  readonly edges: readonly WaitForEdge[];
   /** The request to fail: the waiting request of the youngest owner in the deadlock cycle. */
   readonly victim: LockRequest;
 }
@@ -56,7 +56,7 @@ function couldBeWaitedFor({ firstHold, requests }: LockOwner): boolean {
 }
 
 /** Returns the youngest owner's request. Owners can share a birth index, so session and owner number break ties. */
-function chooseVictim(edges: readonly WaitEdge[]): LockRequest {
+function chooseVictim(edges: readonly WaitForEdge[]): LockRequest {
   const requests = edges.map(({ item }) => item.request);
   return requests.reduce((a, b) => {
     const ageOrder =
@@ -65,19 +65,19 @@ function chooseVictim(edges: readonly WaitEdge[]): LockRequest {
   });
 }
 
-type EdgeIterator = (owner: LockOwner, visited: VisitedSet) => Generator<WaitEdge | undefined>;
+type EdgeIterator = (owner: LockOwner, visited: VisitedSet) => Generator<WaitForEdge | undefined>;
 
 /** Breadth-first search for a path from `start` back to `start`. Yields after each step. */
 function* searchCycle(
   start: LockOwner,
   edgesOf: EdgeIterator,
-  nextOwnerOf: (edge: WaitEdge) => LockOwner,
-): Generator<undefined, WaitEdge[] | undefined> {
+  nextOwnerOf: (edge: WaitForEdge) => LockOwner,
+): Generator<undefined, WaitForEdge[] | undefined> {
   // `start` skips edges to itself, so other owners must revisit what it has visited: an edge to `start` may be there.
   const visitedByStart = new VisitedSet();
   const visitedByOthers = new VisitedSet();
   const owners = [start];
-  const predecessors = new Map<LockOwner, { readonly edge: WaitEdge; readonly from: LockOwner }>();
+  const predecessors = new Map<LockOwner, { readonly edge: WaitForEdge; readonly from: LockOwner }>();
   for (let i = 0; i < owners.length; i++) {
     const from = owners[i] as LockOwner;
     for (const edge of edgesOf(from, from === start ? visitedByStart : visitedByOthers)) {
@@ -100,17 +100,17 @@ function* searchCycle(
 
 /** The holders and wait queue items of each lock that a deadlock search has already visited. */
 class VisitedSet {
-  readonly #locksWithVisitedHolders = new Set<Lock>();
-  readonly #visitedWaiters = new Map<Lock, Record<Mode, number>>();
+  readonly #locksWithVisitedHolders = new Set<LockRecord>();
+  readonly #visitedWaiters = new Map<LockRecord, Record<Mode, number>>();
 
   /** Marks the lock's holders as visited. Returns false if they already were. */
-  visitHolders(lock: Lock): boolean {
+  visitHolders(lock: LockRecord): boolean {
     const { size } = this.#locksWithVisitedHolders;
     return this.#locksWithVisitedHolders.add(lock).size > size;
   }
 
   /** Marks `count` waiters of `mode` as visited, from one end of the wait queue. Returns the previous count. */
-  visitWaiters(lock: Lock, mode: Mode, count: number): number {
+  visitWaiters(lock: LockRecord, mode: Mode, count: number): number {
     const counts = getOrInsert(this.#visitedWaiters, lock, () => ({ 1: 0, 2: 0, 3: 0 }));
     const previous = counts[mode];
     counts[mode] = Math.max(previous, count);
@@ -119,7 +119,7 @@ class VisitedSet {
 }
 
 /** Yields edges to the owners that `owner` waits for, in a fixed order, and undefined for a step without an edge. */
-function* outgoingEdges(owner: LockOwner, visited: VisitedSet): Generator<WaitEdge | undefined> {
+function* outgoingEdges(owner: LockOwner, visited: VisitedSet): Generator<WaitForEdge | undefined> {
   for (const { items } of owner.requests) {
     for (const item of items) {
       yield undefined;
@@ -139,7 +139,7 @@ function* outgoingEdges(owner: LockOwner, visited: VisitedSet): Generator<WaitEd
   }
 }
 
-function* incomingEdges(blocker: LockOwner, visited: VisitedSet): Generator<WaitEdge | undefined> {
+function* incomingEdges(blocker: LockOwner, visited: VisitedSet): Generator<WaitForEdge | undefined> {
   for (let hold = blocker.firstHold; hold !== undefined; hold = hold.next) {
     yield undefined;
     yield* edgesFromWaiters(blocker, hold.lock, hold.mode, hold.mode, -1, visited);
@@ -155,12 +155,12 @@ function* incomingEdges(blocker: LockOwner, visited: VisitedSet): Generator<Wait
 /** Yields edges from the owners whose requests are after `order` in the lock's wait queue and conflict with `mode`. */
 function* edgesFromWaiters(
   blocker: LockOwner,
-  lock: Lock,
+  lock: LockRecord,
   mode: Mode,
   heldMode: Mode | 0,
   order: number,
   visited: VisitedSet,
-): Generator<WaitEdge | undefined> {
+): Generator<WaitForEdge | undefined> {
   const { queue } = lock;
   if (queue === undefined) return;
   for (const conflictingMode of CONFLICTING_MODES[mode]) {
@@ -174,7 +174,7 @@ function* edgesFromWaiters(
   }
 }
 
-function unvisitedConflictingHolds(lock: Lock, mode: Mode, visited: VisitedSet): readonly Hold[] {
+function unvisitedConflictingHolds(lock: LockRecord, mode: Mode, visited: VisitedSet): readonly HoldRecord[] {
   const { holds, strongHold } = lock;
   if (mode === EXCLUSIVE) return visited.visitHolders(lock) ? holds : [];
   return strongHold !== undefined && CONFLICTING_MODES[mode].includes(strongHold.mode) ? [strongHold] : [];

@@ -10,16 +10,16 @@ import {
 import type { LockCounts } from './counts.js';
 import {
   findHold,
-  type Hold,
+  type HoldRecord,
   hasConflictingHold,
   isConversion,
-  type Lock,
+  type LockRecord,
   type LockRequest,
   type RequestItem,
 } from './model.js';
 import { EXCLUSIVE, type Mode } from './modes.js';
 import type { LockRejections } from './rejections.js';
-import type { LockState } from './state.js';
+import type { LockTables } from './state.js';
 import type { LockWaitQueue } from './wait-queue.js';
 import { encodeGrant, encodeGrants } from './wire.js';
 
@@ -30,16 +30,16 @@ export interface ApplyContext {
 }
 
 export class GrantRules {
-  readonly state: LockState;
+  readonly state: LockTables;
   readonly #counts: LockCounts;
   readonly #rejections: LockRejections;
   /** Locks whose wait queues must be rechecked because a hold has ended or a request has been removed. */
-  #locksToServe: Lock[] = [];
+  #locksToServe: LockRecord[] = [];
   /** The request of the command being applied, while `wait` runs. Its outcome is returned instead of settled. */
   #currentRequest: LockRequest | undefined;
   #currentOutcome: Outcome = PENDING;
 
-  constructor(state: LockState, counts: LockCounts, rejections: LockRejections) {
+  constructor(state: LockTables, counts: LockCounts, rejections: LockRejections) {
     this.state = state;
     this.#counts = counts;
     this.#rejections = rejections;
@@ -87,7 +87,7 @@ export class GrantRules {
    * the entry's command. A token is the index of its entry, so a second grant in that entry could not raise the token.
    * The lock therefore gets a delay of 1 ms of cluster time, which defers the next grant to a later entry.
    */
-  endHold(hold: Hold, context: ApplyContext): void {
+  endHold(hold: HoldRecord, context: ApplyContext): void {
     const { lock, owner } = hold;
     const { index, time } = context.at;
     const isTokenFromThisEntry = lock.token === index;
@@ -102,7 +102,7 @@ export class GrantRules {
     }
   }
 
-  downgrade(hold: Hold, mode: Mode, context: ApplyContext): void {
+  downgrade(hold: HoldRecord, mode: Mode, context: ApplyContext): void {
     const { lock, owner } = hold;
     const wasExclusive = hold.mode === EXCLUSIVE;
     this.state.setMode(hold, mode);
@@ -114,7 +114,7 @@ export class GrantRules {
     }
   }
 
-  endDelay(lock: Lock): void {
+  endDelay(lock: LockRecord): void {
     this.state.setDelay(lock, 0);
     this.#markForServing(lock);
   }
@@ -124,7 +124,7 @@ export class GrantRules {
     if (this.#locksToServe.length === 0) return;
     // Granting or failing a request can append more locks to this list.
     for (let i = 0; i < this.#locksToServe.length; i++) {
-      const lock = this.#locksToServe[i] as Lock;
+      const lock = this.#locksToServe[i] as LockRecord;
       lock.needsServing = false;
       while (lock.queue !== undefined && lock.delayUntil === 0 && this.#serveQueueFront(lock, lock.queue, context));
     }
@@ -135,7 +135,7 @@ export class GrantRules {
    * Tries the requests ahead of the first exclusive request, then that request. If the lock is held exclusively, tries
    * only the holder's other requests. Returns true if any request was served.
    */
-  #serveQueueFront(lock: Lock, queue: LockWaitQueue<RequestItem>, context: ApplyContext): boolean {
+  #serveQueueFront(lock: LockRecord, queue: LockWaitQueue<RequestItem>, context: ApplyContext): boolean {
     const { strongHold } = lock;
     if (strongHold?.mode === EXCLUSIVE) return this.#serveAny(strongHold.owner.requests, context);
     const exclusive = queue.firstInMode(EXCLUSIVE);
@@ -196,7 +196,7 @@ export class GrantRules {
     if (mode === EXCLUSIVE) this.state.renewToken(lock, index);
   }
 
-  #markForServing(lock: Lock): void {
+  #markForServing(lock: LockRecord): void {
     if (lock.needsServing) return;
     lock.needsServing = true;
     this.#locksToServe.push(lock);

@@ -36,22 +36,22 @@ interface LockEventListener {
   readonly deadline: number;
 }
 
-type Pair = readonly [number, number];
+type NumberPair = readonly [number, number];
 
-const EVENT = tuple(u53, u53, text(LIMITS.name_length_max), u53, u53);
+const EVENT_FIELDS = tuple(u53, u53, text(LIMITS.name_length_max), u53, u53);
 const EVENT_ROW: RowCodec<unknown, LockEventRow> = {
   pack: ({ kind, owner, lock, token, ms }) => [kind, owner, lock, token, ms],
   unpack(packed) {
-    const [kind, owner, lock, token, ms] = EVENT.check(packed);
+    const [kind, owner, lock, token, ms] = EVENT_FIELDS.check(packed);
     return { kind, owner, lock, token, ms };
   },
 };
 
-const LISTENER = tuple(u53, u53);
+const LISTENER_FIELDS = tuple(u53, u53);
 const LISTENER_ROW: RowCodec<unknown, LockEventListener> = {
   pack: ({ lane, deadline }) => [lane, deadline],
   unpack(packed) {
-    const [lane, deadline] = LISTENER.check(packed);
+    const [lane, deadline] = LISTENER_FIELDS.check(packed);
     return { lane, deadline };
   },
 };
@@ -61,11 +61,11 @@ const NO_EVENTS = result(encode([]));
 
 export class LockEvents {
   /** Lock events by (session, sequence number). All sessions share one sequence counter. */
-  readonly #events: Table<Pair, LockEventRow>;
+  readonly #events: Table<NumberPair, LockEventRow>;
   readonly #sequenceCounter: Table<string, number>;
   readonly #listenersBySession: Table<number, LockEventListener>;
   /** Index of the listeners by (deadline in cluster time, session). Not stored. */
-  readonly #byDeadline: SortedIndex<Pair, null> = createIndex(comparePairs);
+  readonly #listenersByDeadline: SortedIndex<NumberPair, null> = createIndex(comparePairs);
   readonly #limits: LockLimits;
   readonly #countsBySession = new Map<number, number>();
   /** Sessions that have a waiting listener and received a lock event in the current log entry. */
@@ -78,10 +78,10 @@ export class LockEvents {
     this.#limits = limits;
   }
 
-  restored(): void {
+  onRestored(): void {
     for (const [[session]] of this.#events.scan()) addCount(this.#countsBySession, session, 1);
     for (const [session, { deadline }] of this.#listenersBySession.scan())
-      this.#byDeadline.put([deadline, session], null);
+      this.#listenersByDeadline.put([deadline, session], null);
   }
 
   get size(): number {
@@ -124,7 +124,7 @@ export class LockEvents {
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
     const listener = { lane, deadline: at.time + wait_ms };
     this.#listenersBySession.put(session, listener);
-    this.#byDeadline.put([listener.deadline, session], null);
+    this.#listenersByDeadline.put([listener.deadline, session], null);
     return PENDING;
   }
 
@@ -141,17 +141,17 @@ export class LockEvents {
   }
 
   expireListeners(time: number, effects: Effects): void {
-    for (const [[deadline, session]] of this.#byDeadline.scan()) {
+    for (const [[deadline, session]] of this.#listenersByDeadline.scan()) {
       if (deadline > time) return;
       const listener = this.#listenersBySession.get(session);
-      this.#byDeadline.delete([deadline, session]);
+      this.#listenersByDeadline.delete([deadline, session]);
       this.#listenersBySession.delete(session);
       if (listener !== undefined) effects.settle(session, listener.lane, NO_EVENTS);
     }
   }
 
   /** Removes a waiting `lock.news` command. Returns false if that command is not waiting. */
-  abandon(session: number, lane: number): boolean {
+  cancelListener(session: number, lane: number): boolean {
     const listener = this.#listenersBySession.get(session);
     if (listener?.lane !== lane) return false;
     this.#removeListener(session, listener);
@@ -165,7 +165,7 @@ export class LockEvents {
   }
 
   deadline(): number {
-    return earliest(this.#byDeadline);
+    return earliest(this.#listenersByDeadline);
   }
 
   #encodeEvents(session: number): Outcome {
@@ -177,15 +177,15 @@ export class LockEvents {
 
   #removeListener(session: number, { deadline }: LockEventListener): void {
     this.#listenersBySession.delete(session);
-    this.#byDeadline.delete([deadline, session]);
+    this.#listenersByDeadline.delete([deadline, session]);
   }
 
-  #deleteEvent(key: Pair): void {
+  #deleteEvent(key: NumberPair): void {
     const [session] = key;
     if (this.#events.delete(key)) addCount(this.#countsBySession, session, -1);
   }
 }
 
-export function openLockEvents(tables: Tables): Table<Pair, LockEventRow> {
+export function openLockEvents(tables: Tables): Table<NumberPair, LockEventRow> {
   return tables.open('locks.news', pairKey, EVENT_ROW);
 }

@@ -3,17 +3,17 @@
 import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { LOCK_SERVICE, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
 import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
-import { ListingScope } from '../../engine/listing-scope.js';
+import { PermittedNames } from '../../engine/listing-scope.js';
 import type {
   ArgumentReaders,
   Command,
   CommandId,
   Effects,
+  GroupResourceUsage,
+  GroupService,
   Handlers,
   Outcome,
   Position,
-  ResourceUsage,
-  Service,
 } from '../../engine/service.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import { AcquireHandler } from './acquire-handler.js';
@@ -25,14 +25,14 @@ import type { Mode } from './modes.js';
 import { LockQueries, type LockView } from './queries.js';
 import { type ClientNameLookup, LockRejections } from './rejections.js';
 import { ReleaseHandler } from './release-handler.js';
-import { LockState } from './state.js';
+import { LockTables } from './state.js';
 import { decodeAcquire, decodeRelease } from './wire.js';
 
-export class LockService implements Service<typeof LOCK_SERVICE> {
+export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   readonly declaration = LOCK_SERVICE;
   readonly counts: LockCounts;
   readonly #limits: LockLimits;
-  readonly #state: LockState;
+  readonly #state: LockTables;
   readonly #grantRules: GrantRules;
   readonly #acquireHandler: AcquireHandler;
   readonly #releaseHandler: ReleaseHandler;
@@ -57,8 +57,8 @@ export class LockService implements Service<typeof LOCK_SERVICE> {
     'lock.find': (argument, _query, { time }) => this.#queries.find(argument, time),
     'lock.list': (argument) => this.#queries.list(argument),
     'lock.waits': (argument) => this.#queries.listWaits(argument),
-    'lock.list_scoped': ([patterns, argument]) => this.#queries.list(argument, new ListingScope(patterns)),
-    'lock.waits_scoped': ([patterns, argument]) => this.#queries.listWaits(argument, new ListingScope(patterns)),
+    'lock.list_scoped': ([patterns, argument]) => this.#queries.list(argument, new PermittedNames(patterns)),
+    'lock.waits_scoped': ([patterns, argument]) => this.#queries.listWaits(argument, new PermittedNames(patterns)),
     'lock.fence': (argument) => this.#queries.checkFence(argument),
   };
 
@@ -67,7 +67,7 @@ export class LockService implements Service<typeof LOCK_SERVICE> {
     const rejections = new LockRejections(clientOf);
     this.counts = counts;
     this.#limits = limits;
-    this.#state = new LockState(tables);
+    this.#state = new LockTables(tables);
     this.#events = new LockEvents(tables, limits);
     this.#grantRules = new GrantRules(this.#state, this.counts, rejections);
     this.#acquireHandler = new AcquireHandler(this.#grantRules, rejections, this.counts, limits);
@@ -76,8 +76,8 @@ export class LockService implements Service<typeof LOCK_SERVICE> {
   }
 
   onRestored(): void {
-    this.#state.restored();
-    this.#events.restored();
+    this.#state.onRestored();
+    this.#events.onRestored();
   }
 
   holdCountInMode(mode: Mode): number {
@@ -120,7 +120,7 @@ export class LockService implements Service<typeof LOCK_SERVICE> {
     for (const { session, lane } of commands) {
       const request = this.#state.requests.get([session, lane]);
       if (request === undefined) {
-        this.#events.abandon(session, lane);
+        this.#events.cancelListener(session, lane);
         continue;
       }
       this.counts.recordAcquire(request, 'refused');
@@ -173,7 +173,7 @@ export class LockService implements Service<typeof LOCK_SERVICE> {
     return Math.min(this.#state.deadlines.nextTime(), this.#events.deadline());
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     const { locks_max, lock_holds_max, lock_waiters_max, lock_news_max } = this.#limits;
     return {
       locks: { held: this.#state.locks.size, limit: locks_max },

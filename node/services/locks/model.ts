@@ -13,14 +13,14 @@ export const LOCK_LIMITS: LockLimits = toLimitValues(LOCK_SERVICE.limits);
 export const NO_REQUESTS: readonly LockRequest[] = [];
 
 /** A lock has a table row only while it is held, waited for or in a lock delay. */
-export interface Lock {
+export interface LockRecord {
   readonly name: string;
   /** Fencing token of all holders: the log index at which the lock last became held, or entered or left mode X. */
   token: number;
   /** Sorted by session and owner number. Derived from the table of holds. */
-  holds: Hold[];
+  holds: HoldRecord[];
   /** The hold in update or exclusive mode, if any. Derived from the table of holds. */
-  strongHold: Hold | undefined;
+  strongHold: HoldRecord | undefined;
   /** Undefined if no request is waiting. Derived from the table of requests. */
   queue: LockWaitQueue<RequestItem> | undefined;
   /** Cluster time in ms before which the lock is not granted, or 0. Stays in effect until `advance` clears it. */
@@ -39,13 +39,13 @@ export interface LockOwner {
   /** Log index of the owner's first acquire since it was last idle, or a lower one from the client. Lower is older. */
   birthIndex: number;
   /** Head of the unordered linked list of the owner's holds. Not stored. */
-  firstHold: Hold | undefined;
+  firstHold: HoldRecord | undefined;
   /** The owner's waiting requests, oldest first. Derived from the table of requests. */
   requests: readonly LockRequest[];
 }
 
-export interface Hold {
-  lock: Lock;
+export interface HoldRecord {
+  lock: LockRecord;
   owner: LockOwner;
   mode: Mode;
   /** Reentrancy count: the number of acquires that have not been released. */
@@ -59,14 +59,14 @@ export interface Hold {
   delay_ms: number;
   readonly note: string;
   /** Links in the owner's list of holds. Not stored. */
-  previous: Hold | undefined;
-  next: Hold | undefined;
+  previous: HoldRecord | undefined;
+  next: HoldRecord | undefined;
 }
 
 /** One of the locks in a request. */
 export interface RequestItem {
   readonly request: LockRequest;
-  lock: Lock;
+  lock: LockRecord;
   readonly mode: Mode;
   /** The sort key of the item in the lock's wait queue. */
   readonly order: number;
@@ -104,7 +104,7 @@ export function isConversion({ order }: RequestItem): boolean {
   return order < NON_CONVERSION_OFFSET;
 }
 
-export function newLock(name: string, index: number): Lock {
+export function newLock(name: string, index: number): LockRecord {
   return {
     name,
     token: index,
@@ -123,29 +123,29 @@ export function newOwner(session: number, number: number, birthIndex: number): L
 }
 
 /** The strongest mode in which the lock is held, or 0 if the lock is free. */
-export function strongestModeOf({ holds, strongHold }: Lock): Mode | 0 {
+export function strongestModeOf({ holds, strongHold }: LockRecord): Mode | 0 {
   return strongHold?.mode ?? (holds.length > 0 ? SHARED : 0);
 }
 
-export function findHold({ holds }: Lock, owner: LockOwner): Hold | undefined {
+export function findHold({ holds }: LockRecord, owner: LockOwner): HoldRecord | undefined {
   const hold = holds[holdIndexOf(holds, owner)];
   return hold?.owner === owner ? hold : undefined;
 }
 
 /** Binary search for the index of the owner's hold, or for its insertion point. */
-export function holdIndexOf(holds: readonly Hold[], owner: LockOwner): number {
+export function holdIndexOf(holds: readonly HoldRecord[], owner: LockOwner): number {
   let low = 0;
   let high = holds.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    const { session, number } = (holds[middle] as Hold).owner;
+    const { session, number } = (holds[middle] as HoldRecord).owner;
     if (session < owner.session || (session === owner.session && number < owner.number)) low = middle + 1;
     else high = middle;
   }
   return low;
 }
 
-export function hasConflictingHold(lock: Lock, mode: Mode, owner: LockOwner): boolean {
+export function hasConflictingHold(lock: LockRecord, mode: Mode, owner: LockOwner): boolean {
   const { holds, strongHold } = lock;
   if (mode !== EXCLUSIVE) {
     const isCompatible = strongHold === undefined || (mode === SHARED && strongHold.mode !== EXCLUSIVE);
@@ -155,7 +155,12 @@ export function hasConflictingHold(lock: Lock, mode: Mode, owner: LockOwner): bo
 }
 
 /** Returns up to `count_max` holds of other owners that conflict with `mode`, sorted by session and owner number. */
-export function conflictingHolds(lock: Lock, mode: Mode, owner: LockOwner, count_max: number): readonly Hold[] {
+export function conflictingHolds(
+  lock: LockRecord,
+  mode: Mode,
+  owner: LockOwner,
+  count_max: number,
+): readonly HoldRecord[] {
   const { holds, strongHold } = lock;
   if (!hasConflictingHold(lock, mode, owner)) return [];
   if (mode !== EXCLUSIVE) return strongHold === undefined ? [] : [strongHold];

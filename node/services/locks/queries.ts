@@ -5,24 +5,24 @@ import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
-import { ListingScope } from '../../engine/listing-scope.js';
+import { PermittedNames } from '../../engine/listing-scope.js';
 import { ResponsePage } from '../../engine/paging.js';
 import { type Outcome, result } from '../../engine/service.js';
 import {
   conflictingHolds,
   findHold,
-  type Hold,
+  type HoldRecord,
   isConversion,
-  type Lock,
+  type LockRecord,
   type RequestItem,
   strongestModeOf,
 } from './model.js';
 import { CONFLICTING_MODES, EXCLUSIVE, type Mode } from './modes.js';
 import type { ClientNameLookup } from './rejections.js';
-import type { LockState } from './state.js';
+import type { LockTables } from './state.js';
 
-const ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
-const SESSIONS_MAX = LOCK_SERVICE.limits.lock_sessions_max.value;
+const RESPONSE_ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
+const SESSIONS_PER_ROW_MAX = LOCK_SERVICE.limits.lock_sessions_max.value;
 /** Maximum number of locks in the node status, and of holder and waiter sessions listed for each lock. */
 const RECENT_LOCKS_MAX = 8;
 const LISTED_SESSIONS_MAX = 3;
@@ -43,10 +43,10 @@ export interface LockView {
 }
 
 export class LockQueries {
-  readonly #state: LockState;
+  readonly #state: LockTables;
   readonly #clientOf: ClientNameLookup;
 
-  constructor(state: LockState, clientOf: ClientNameLookup) {
+  constructor(state: LockTables, clientOf: ClientNameLookup) {
     this.#state = state;
     this.#clientOf = clientOf;
   }
@@ -57,10 +57,10 @@ export class LockQueries {
     if (lock === undefined) return result(NULL_VALUE);
     const { token, holds, queue, delayUntil } = lock;
     const waiting = queue?.size ?? 0;
-    const holders_max = Math.max(ROWS_MAX / 2, ROWS_MAX - Math.max(0, waiting - knownQueue));
+    const holders_max = Math.max(RESPONSE_ROWS_MAX / 2, RESPONSE_ROWS_MAX - Math.max(0, waiting - knownQueue));
     const pageHolds = holds.slice(knownHolders, knownHolders + holders_max);
     const holders = pageHolds.map((hold) => this.#toHolderRow(hold, time));
-    const frontItems = queue?.firstItems(knownQueue + ROWS_MAX - holders.length) ?? [];
+    const frontItems = queue?.firstItems(knownQueue + RESPONSE_ROWS_MAX - holders.length) ?? [];
     const waiters = frontItems.slice(knownQueue).map((item) => this.#toWaiterRow(item, time));
     const delay_left_ms = Math.max(0, delayUntil - time);
     return result(encode([name, token, holders, waiters, holds.length, waiting, delay_left_ms]));
@@ -83,8 +83,8 @@ export class LockQueries {
   }
 
   /** Lists locks in name order, starting after the name `after`. An empty glob matches all locks. */
-  list([glob, session, limit, after]: readonly [string, number, number, string?], scope = ListingScope.ALL): Outcome {
-    const page = new ResponsePage(Math.min(limit, ROWS_MAX));
+  list([glob, session, limit, after]: readonly [string, number, number, string?], scope = PermittedNames.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
     for (const lock of session > 0
       ? this.#locksHeldBy(session, scope)
       : this.#locksWithPrefix(literalPrefixOf(glob), after, scope)) {
@@ -96,8 +96,8 @@ export class LockQueries {
   }
 
   /** Lists wait-for edges by session. If no holder conflicts, the blocker is the nearest conflicting waiter ahead. */
-  listWaits([limit, skip = 0]: readonly [number, number?], scope = ListingScope.ALL): Outcome {
-    const page = new ResponsePage(Math.min(limit, ROWS_MAX));
+  listWaits([limit, skip = 0]: readonly [number, number?], scope = PermittedNames.ALL): Outcome {
+    const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
     let toSkip = skip;
     for (const [, { session, owner, items }] of this.#state.requests.scan()) {
       for (const item of items) {
@@ -106,7 +106,7 @@ export class LockQueries {
         // Waiters times holders can be billions of rows, so skipped rows are only counted, never built.
         const count = countBlockers(item);
         if (count > toSkip)
-          for (const { blocker, held } of findBlockers(item, toSkip + ROWS_MAX).slice(toSkip))
+          for (const { blocker, held } of findBlockers(item, toSkip + RESPONSE_ROWS_MAX).slice(toSkip))
             page.add([session, owner.number, item.mode, blocker.session, blocker.number, item.lock.name, held]);
         toSkip = Math.max(0, toSkip - count);
       }
@@ -121,7 +121,7 @@ export class LockQueries {
     return result(encode([valid, lock?.token ?? 0]));
   }
 
-  #toHolderRow({ owner, mode, count, grantedAt, expiresAt, note }: Hold, time: number): unknown {
+  #toHolderRow({ owner, mode, count, grantedAt, expiresAt, note }: HoldRecord, time: number): unknown {
     const { session, number } = owner;
     const left_ms = expiresAt > 0 ? Math.max(1, expiresAt - time) : 0;
     return [session, this.#clientOf(session), number, mode, count, Math.max(0, time - grantedAt), left_ms, note];
@@ -134,12 +134,12 @@ export class LockQueries {
     return [session, this.#clientOf(session), owner.number, item.mode, waited_ms, left_ms, isConversion(item)];
   }
 
-  *#locksWithPrefix(prefix: string, after: string | undefined, scope: ListingScope): IterableIterator<Lock> {
+  *#locksWithPrefix(prefix: string, after: string | undefined, scope: PermittedNames): IterableIterator<LockRecord> {
     for (const [, lock] of scope.rows((from) => this.#state.locks.scan(from), prefix, after)) yield lock;
   }
 
-  #locksHeldBy(session: number, scope: ListingScope): Lock[] {
-    const locks = new Map<string, Lock>();
+  #locksHeldBy(session: number, scope: PermittedNames): LockRecord[] {
+    const locks = new Map<string, LockRecord>();
     for (const owner of this.#state.ownersOf(session)) {
       for (const { lock } of this.#state.holdsOf(owner)) if (scope.has(lock.name)) locks.set(lock.name, lock);
     }
@@ -147,7 +147,7 @@ export class LockQueries {
   }
 }
 
-function toLockView(lock: Lock): LockView {
+function toLockView(lock: LockRecord): LockView {
   const { name, holds, queue } = lock;
   const listedHolds = holds.slice(0, LISTED_SESSIONS_MAX);
   return {
@@ -161,12 +161,12 @@ function toLockView(lock: Lock): LockView {
   };
 }
 
-function toLockRow(lock: Lock): unknown {
+function toLockRow(lock: LockRecord): unknown {
   const { name, token, holds, queue } = lock;
   const sessions: number[] = [];
   // Holds are sorted by session, so the holds of one session are adjacent.
   for (const { owner } of holds) {
-    if (sessions.length === SESSIONS_MAX) break;
+    if (sessions.length === SESSIONS_PER_ROW_MAX) break;
     if (sessions.at(-1) !== owner.session) sessions.push(owner.session);
   }
   return [name, token, strongestModeOf(lock), holds.length, queue?.size ?? 0, sessions];

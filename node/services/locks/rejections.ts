@@ -3,7 +3,7 @@ import { clipText } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { lockModeName } from '../../../protocol/schema/services/locks.js';
 import { type Outcome, rejection } from '../../engine/service.js';
-import type { DeadlockCycle, WaitEdge } from './deadlock.js';
+import type { DeadlockCycle, WaitForEdge } from './deadlock.js';
 import { conflictingHolds, type LockOwner, type LockRequest, type RequestItem } from './model.js';
 
 const HOLDERS_IN_DETAILS_MAX = 8;
@@ -44,7 +44,7 @@ export class LockRejections {
 
   /** The deadlock error for two shared holders that both wait to upgrade the same lock to exclusive mode. */
   upgradeDeadlock(item: RequestItem, other: RequestItem): Outcome {
-    const edges = [item, other].map((waiter, i): WaitEdge => {
+    const edges = [item, other].map((waiter, i): WaitForEdge => {
       const next = i === 0 ? other : item;
       return { item: waiter, blocker: next.request.owner, heldMode: 1 };
     });
@@ -105,7 +105,7 @@ export class LockRejections {
 }
 
 /** In each element, `holds` is the mode in which the owner holds the previous element's lock (0: it is only queued). */
-function cycleDetails(edges: readonly WaitEdge[], victim: LockOwner): Record<string, unknown> {
+function cycleDetails(edges: readonly WaitForEdge[], victim: LockOwner): Record<string, unknown> {
   const cycle = edges.slice(0, CYCLE_IN_DETAILS_MAX).map(({ item }, i) => {
     const { session, number } = item.request.owner;
     const previousEdge = edges[(i + edges.length - 1) % edges.length];
@@ -114,7 +114,7 @@ function cycleDetails(edges: readonly WaitEdge[], victim: LockOwner): Record<str
   return { birth: victim.birthIndex, cycle, length: edges.length };
 }
 
-function rotateToVictim(edges: readonly WaitEdge[], victim: LockRequest): readonly WaitEdge[] {
+function rotateToVictim(edges: readonly WaitForEdge[], victim: LockRequest): readonly WaitForEdge[] {
   const start = edges.findIndex(({ item }) => item.request === victim);
   return [...edges.slice(start), ...edges.slice(0, start)];
 }

@@ -6,13 +6,13 @@ import type { LockCounts } from './counts.js';
 import type { LockDeadline } from './deadlines.js';
 import type { ApplyContext, GrantRules } from './grant-rules.js';
 import type { LockEvents } from './lock-events.js';
-import { findHold, type Hold } from './model.js';
+import { findHold, type HoldRecord } from './model.js';
 import type { LockRejections } from './rejections.js';
-import type { LockState } from './state.js';
+import type { LockTables } from './state.js';
 import { encodeIntegers } from './wire.js';
 
 export class ReleaseHandler {
-  readonly #state: LockState;
+  readonly #state: LockTables;
   readonly #grantRules: GrantRules;
   readonly #rejections: LockRejections;
   readonly #events: LockEvents;
@@ -61,7 +61,7 @@ export class ReleaseHandler {
   }
 
   /** Revokes a hold whose user lost the permission. The lock delay applies because the holder may still be running. */
-  revokeUnauthorized(hold: Hold, context: ApplyContext): void {
+  revokeUnauthorized(hold: HoldRecord, context: ApplyContext): void {
     const { lock, owner, delay_ms } = hold;
     this.#events.add(owner, PERMISSION_LOST_EVENT, lock.name, lock.token, 0);
     this.#terminateHold(hold, LOCK_EVENT_KINDS.revoked, context);
@@ -106,7 +106,7 @@ export class ReleaseHandler {
     this.#grantRules.serveWaiters(context);
   }
 
-  #terminateHold(hold: Hold, kind: number, context: ApplyContext): void {
+  #terminateHold(hold: HoldRecord, kind: number, context: ApplyContext): void {
     const { lock, owner, grantedAt } = hold;
     if (kind === LOCK_EVENT_KINDS.revoked) this.#counts.revokedHolds++;
     else this.#counts.expiredHolds++;
@@ -114,13 +114,13 @@ export class ReleaseHandler {
     this.#grantRules.endHold(hold, context);
   }
 
-  #requestRelease(hold: Hold, after_ms: number, { at }: ApplyContext): void {
+  #requestRelease(hold: HoldRecord, after_ms: number, { at }: ApplyContext): void {
     const { lock, owner } = hold;
     this.#state.scheduleRevocation(hold, at.time + after_ms);
     this.#events.add(owner, LOCK_EVENT_KINDS.asked, lock.name, lock.token, hold.expiresAt - at.time);
   }
 
-  #endHoldOfEndedSession(hold: Hold, context: ApplyContext): void {
+  #endHoldOfEndedSession(hold: HoldRecord, context: ApplyContext): void {
     const { lock, delay_ms } = hold;
     this.#counts.holdsLostWithSession++;
     this.#grantRules.endHold(hold, context);

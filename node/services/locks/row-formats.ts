@@ -4,9 +4,9 @@ import { LIMITS } from '../../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import type { RowCodec } from '../../engine/tables/stored-table.js';
 import {
-  type Hold,
-  type Lock,
+  type HoldRecord,
   type LockOwner,
+  type LockRecord,
   type LockRequest,
   newLock,
   newOwner,
@@ -14,7 +14,7 @@ import {
 } from './model.js';
 import { isMode, type Mode } from './modes.js';
 
-type Pair = readonly [number, number];
+type SessionRowKey = readonly [number, number];
 
 /** Sorts by owner first, so that a lock with thousands of shared holders is as fast as any other lock. */
 export type HoldKey = readonly [session: number, owner: number, lock: string];
@@ -36,7 +36,7 @@ const REQUEST_FIELDS = tuple(
   NOTE_FIELD,
 );
 
-export const LOCK_ROW: RowCodec<string, Lock> = {
+export const LOCK_ROW: RowCodec<string, LockRecord> = {
   pack: ({ token, delayUntil }) => [token, delayUntil],
   unpack(packed, name) {
     const [token, delayUntil] = LOCK_FIELDS.check(packed);
@@ -44,7 +44,7 @@ export const LOCK_ROW: RowCodec<string, Lock> = {
   },
 };
 
-export const HOLD_ROW: RowCodec<HoldKey, Hold> = {
+export const HOLD_ROW: RowCodec<HoldKey, HoldRecord> = {
   pack: ({ mode, count, grantedAt, expiresAt, revoked, delay_ms, note }) => [
     mode,
     count,
@@ -62,12 +62,12 @@ export const HOLD_ROW: RowCodec<HoldKey, Hold> = {
   },
 };
 
-export const OWNER_ROW: RowCodec<Pair, LockOwner> = {
+export const OWNER_ROW: RowCodec<SessionRowKey, LockOwner> = {
   pack: ({ birthIndex }) => birthIndex,
   unpack: (packed, [session, number]) => newOwner(session, number, u53.check(packed)),
 };
 
-export const REQUEST_ROW: RowCodec<Pair, LockRequest> = {
+export const REQUEST_ROW: RowCodec<SessionRowKey, LockRequest> = {
   pack({ owner, logIndex, requestedAt, deadline, kind, items, hold_ms, delay_ms, note }) {
     const packedItems = items.map(({ lock, mode, order, alreadyHeld }) => [lock.name, mode, order, alreadyHeld]);
     return [owner.number, logIndex, requestedAt, deadline, kind === 'convert', packedItems, hold_ms, delay_ms, note];

@@ -6,10 +6,10 @@ import { compareStrings, pairKey, stringKey, tupleKey } from '../../engine/table
 import { BadRow, type Tables } from '../../engine/tables/tables.js';
 import { LockDeadlines } from './deadlines.js';
 import {
-  type Hold,
+  type HoldRecord,
   holdIndexOf,
-  type Lock,
   type LockOwner,
+  type LockRecord,
   type LockRequest,
   NO_REQUESTS,
   newLock,
@@ -20,7 +20,7 @@ import { HOLD_ROW, type HoldKey, LOCK_ROW, OWNER_ROW, REQUEST_ROW } from './row-
 import { TokenTracker } from './token-tracker.js';
 import { LockWaitQueue } from './wait-queue.js';
 
-type Pair = readonly [number, number];
+type SessionKey = readonly [number, number];
 
 export interface HoldOptions {
   readonly hold_ms: number;
@@ -28,23 +28,23 @@ export interface HoldOptions {
   readonly note: string;
 }
 
-export class LockState {
-  readonly locks: Table<string, Lock>;
-  readonly #holdRows: Table<HoldKey, Hold>;
+export class LockTables {
+  readonly locks: Table<string, LockRecord>;
+  readonly #holdRows: Table<HoldKey, HoldRecord>;
   /** Owners that have holds or requests, by (session, owner number). */
-  readonly #owners: Table<Pair, LockOwner>;
+  readonly #owners: Table<SessionKey, LockOwner>;
   /** Waiting lock requests by (session, sequence number). */
-  readonly requests: Table<Pair, LockRequest>;
+  readonly requests: Table<SessionKey, LockRequest>;
   /** This field and all fields below it are derived from the tables, and are not stored. */
   readonly deadlines = new LockDeadlines();
   readonly #holdCountsByMode: Record<Mode, number> = { 1: 0, 2: 0, 3: 0 };
   #heldLockCount = 0;
   #waitingItemCount = 0;
   /** For each session, the number of locks that it holds or waits for. */
-  readonly #usageBySession = new Map<number, number>();
+  readonly #holdsAndWaitsBySession = new Map<number, number>();
   readonly #tokenTracker = new TokenTracker();
   readonly recentlyGranted = new RecentNames();
-  #dirtyLocks: Lock[] = [];
+  #dirtyLocks: LockRecord[] = [];
 
   constructor(tables: Tables) {
     this.locks = tables.open('locks', stringKey, LOCK_ROW);
@@ -54,7 +54,7 @@ export class LockState {
   }
 
   /** Links the loaded rows and rebuilds the derived state. Throws `BadRow` if a referenced row is missing. */
-  restored(): void {
+  onRestored(): void {
     for (const [[session, number, name], hold] of this.#holdRows.scan()) {
       hold.lock = requireRow(this.locks.get(name), 'a hold refers to a lock');
       hold.owner = requireRow(this.#owners.get([session, number]), 'a hold refers to an owner');
@@ -63,7 +63,7 @@ export class LockState {
       this.#linkHold(hold);
       this.deadlines.addExpiry(hold);
     }
-    const heldLocks: Lock[] = [];
+    const heldLocks: LockRecord[] = [];
     for (const [, lock] of this.locks.scan()) {
       this.deadlines.addDelay(lock);
       if (lock.holds.length > 0) heldLocks.push(lock);
@@ -96,15 +96,15 @@ export class LockState {
   }
 
   holdAndWaitCountOf(session: number): number {
-    return this.#usageBySession.get(session) ?? 0;
+    return this.#holdsAndWaitsBySession.get(session) ?? 0;
   }
 
   lowestHeldToken(): number {
-    return this.#tokenTracker.lowest();
+    return this.#tokenTracker.lowestHeldToken();
   }
 
   /** Returns the named lock. A new lock gets a table row only once it is held, waited for or delayed. */
-  getOrCreateLock(name: string, index: number): Lock {
+  getOrCreateLock(name: string, index: number): LockRecord {
     return this.locks.get(name) ?? newLock(name, index);
   }
 
@@ -118,8 +118,8 @@ export class LockState {
   }
 
   /** Returns the owner's holds, sorted by lock name. */
-  holdsOf(owner: LockOwner): Hold[] {
-    const holds: Hold[] = [];
+  holdsOf(owner: LockOwner): HoldRecord[] {
+    const holds: HoldRecord[] = [];
     for (let hold = owner.firstHold; hold !== undefined; hold = hold.next) holds.push(hold);
     return holds.sort((a, b) => compareStrings(a.lock.name, b.lock.name));
   }
@@ -135,9 +135,9 @@ export class LockState {
   }
 
   /** Adds a hold. If the lock was free, it gets a new fencing token. */
-  addHold(lock: Lock, owner: LockOwner, mode: Mode, options: HoldOptions, time: number, index: number): void {
+  addHold(lock: LockRecord, owner: LockOwner, mode: Mode, options: HoldOptions, time: number, index: number): void {
     const { hold_ms, delay_ms, note } = options;
-    const hold: Hold = {
+    const hold: HoldRecord = {
       lock,
       owner,
       mode,
@@ -162,7 +162,7 @@ export class LockState {
     this.#markDirty(lock);
   }
 
-  removeHold(hold: Hold): void {
+  removeHold(hold: HoldRecord): void {
     const { lock, owner } = hold;
     this.#holdRows.delete(holdKeyOf(hold));
     if (lock.holds.length === 1) lock.holds.pop();
@@ -173,13 +173,13 @@ export class LockState {
     this.#deleteOwnerIfIdle(owner);
   }
 
-  updateHold(hold: Hold, count: number, delay_ms: number): void {
+  updateHold(hold: HoldRecord, count: number, delay_ms: number): void {
     this.#holdRows.touch(holdKeyOf(hold));
     hold.count = count;
     hold.delay_ms = delay_ms;
   }
 
-  setMode(hold: Hold, mode: Mode): void {
+  setMode(hold: HoldRecord, mode: Mode): void {
     const { lock } = hold;
     this.#holdRows.touch(holdKeyOf(hold));
     this.#holdCountsByMode[hold.mode]--;
@@ -190,7 +190,7 @@ export class LockState {
   }
 
   /** Makes a revoked hold expire at the given cluster time, in ms, unless it already expires earlier. */
-  scheduleRevocation(hold: Hold, expiresAt: number): void {
+  scheduleRevocation(hold: HoldRecord, expiresAt: number): void {
     if (hold.expiresAt > 0 && hold.expiresAt <= expiresAt) return;
     this.#holdRows.touch(holdKeyOf(hold));
     this.deadlines.removeExpiry(hold);
@@ -199,14 +199,14 @@ export class LockState {
     this.deadlines.addExpiry(hold);
   }
 
-  renewToken(lock: Lock, index: number): void {
+  renewToken(lock: LockRecord, index: number): void {
     if (lock.hasRow) this.locks.touch(lock.name);
     lock.token = index;
     if (lock.holds.length > 0) this.#tokenTracker.add(lock, this.#heldLockCount);
   }
 
   /** Blocks grants of the lock in this log entry and until the cluster time `until`, in ms. 0 ends the delay. */
-  setDelay(lock: Lock, until: number): void {
+  setDelay(lock: LockRecord, until: number): void {
     if (lock.hasRow) this.locks.touch(lock.name);
     this.deadlines.removeDelay(lock);
     lock.delayUntil = until;
@@ -248,12 +248,12 @@ export class LockState {
     }
     owner.requests = owner.requests.length === 1 ? NO_REQUESTS : owner.requests.filter((other) => other !== request);
     this.#waitingItemCount -= items.length;
-    addCount(this.#usageBySession, session, -items.length);
+    addCount(this.#holdsAndWaitsBySession, session, -items.length);
     this.#deleteOwnerIfIdle(owner);
   }
 
   /** Records that a lock's holds, wait queue or delay changed, so that `flushRows` updates its row. */
-  #markDirty(lock: Lock): void {
+  #markDirty(lock: LockRecord): void {
     if (lock.isDirty) return;
     lock.isDirty = true;
     this.#dirtyLocks.push(lock);
@@ -269,7 +269,7 @@ export class LockState {
       this.#owners.delete([owner.session, owner.number]);
   }
 
-  #linkHold(hold: Hold): void {
+  #linkHold(hold: HoldRecord): void {
     const { lock, owner, mode } = hold;
     if (lock.holds.length === 1) this.#heldLockCount++;
     if (mode !== SHARED) lock.strongHold = hold;
@@ -277,10 +277,10 @@ export class LockState {
     if (owner.firstHold !== undefined) owner.firstHold.previous = hold;
     owner.firstHold = hold;
     this.#holdCountsByMode[mode]++;
-    addCount(this.#usageBySession, owner.session, 1);
+    addCount(this.#holdsAndWaitsBySession, owner.session, 1);
   }
 
-  #unlinkHold(hold: Hold): void {
+  #unlinkHold(hold: HoldRecord): void {
     const { lock, owner, previous, next } = hold;
     if (lock.holds.length === 0) this.#heldLockCount--;
     if (lock.strongHold === hold) lock.strongHold = undefined;
@@ -288,7 +288,7 @@ export class LockState {
     else previous.next = next;
     if (next !== undefined) next.previous = previous;
     this.#holdCountsByMode[hold.mode]--;
-    addCount(this.#usageBySession, owner.session, -1);
+    addCount(this.#holdsAndWaitsBySession, owner.session, -1);
   }
 
   #linkRequest(request: LockRequest): void {
@@ -300,11 +300,11 @@ export class LockState {
       item.lock.queue.add(item);
     }
     this.#waitingItemCount += items.length;
-    addCount(this.#usageBySession, session, items.length);
+    addCount(this.#holdsAndWaitsBySession, session, items.length);
   }
 }
 
-function holdKeyOf({ owner, lock }: Hold): HoldKey {
+function holdKeyOf({ owner, lock }: HoldRecord): HoldKey {
   return [owner.session, owner.number, lock.name];
 }
 

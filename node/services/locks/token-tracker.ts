@@ -1,23 +1,23 @@
 /** Tracks the lowest fencing token of all held locks. Derived from the locks, and not stored. */
-import type { Lock } from './model.js';
+import type { LockRecord } from './model.js';
 
 const STALE_ITEMS_MAX = 1000;
 
 /** Lists fencing tokens in ascending order of issue. An item is stale once its lock is free or has a new token. */
 export class TokenTracker {
-  #locks: Lock[] = [];
+  #locks: LockRecord[] = [];
   #tokens: number[] = [];
   #stalePrefixLength = 0;
 
   /** Appends the new fencing token of a held lock, which must be the highest token so far. */
-  add(lock: Lock, heldLockCount: number): void {
+  add(lock: LockRecord, heldLockCount: number): void {
     this.#locks.push(lock);
     this.#tokens.push(lock.token);
     if (this.#locks.length - this.#stalePrefixLength > 2 * heldLockCount + STALE_ITEMS_MAX) this.#compact();
   }
 
   /** The lowest fencing token of any held lock, or Infinity if no lock is held. */
-  lowest(): number {
+  lowestHeldToken(): number {
     for (; this.#stalePrefixLength < this.#locks.length; this.#stalePrefixLength++) {
       const token = this.#tokens[this.#stalePrefixLength] as number;
       if (this.#isCurrent(this.#stalePrefixLength)) return token;
@@ -29,13 +29,13 @@ export class TokenTracker {
   }
 
   #isCurrent(index: number): boolean {
-    const lock = this.#locks[index] as Lock;
+    const lock = this.#locks[index] as LockRecord;
     return lock.holds.length > 0 && lock.token === this.#tokens[index];
   }
 
   #compact(): void {
     const currentIndexes = [...this.#locks.keys()].filter((index) => this.#isCurrent(index));
-    this.#locks = currentIndexes.map((index) => this.#locks[index] as Lock);
+    this.#locks = currentIndexes.map((index) => this.#locks[index] as LockRecord);
     this.#tokens = currentIndexes.map((index) => this.#tokens[index] as number);
     this.#stalePrefixLength = 0;
   }

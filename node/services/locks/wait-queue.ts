@@ -2,7 +2,7 @@
 import { CONFLICTING_MODES, EXCLUSIVE, MODES, type Mode, SHARED, UPDATE } from './modes.js';
 
 /** Minimum number of empty slots at the front of a list before the list is compacted. */
-const GAPS_MAX = 64;
+const COMPACTION_GAPS_MIN = 64;
 
 export interface WaitQueueItem {
   readonly mode: Mode;
@@ -109,7 +109,7 @@ class WaiterList<Item extends WaitQueueItem> {
       return;
     }
     this.#items[this.#gaps++] = undefined;
-    if (this.#gaps < GAPS_MAX || this.#gaps < this.size) return;
+    if (this.#gaps < COMPACTION_GAPS_MIN || this.#gaps < this.size) return;
     this.#items = this.#items.slice(this.#gaps);
     this.#gaps = 0;
   }

@@ -7,7 +7,7 @@ import { MsgpackReader } from '../../../protocol/encoding/reader.js';
 import { createScratchBuffer, MsgpackWriter } from '../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
-import { LOCK_LIMITS, type Lock, type RequestItem } from './model.js';
+import { LOCK_LIMITS, type LockRecord, type RequestItem } from './model.js';
 import type { Mode } from './modes.js';
 
 const { name_length_max } = LIMITS;
@@ -34,13 +34,13 @@ export function decodeRelease(body: Buffer): ArgumentOf<'lock.release'> | undefi
   return reader.tryReadArray(body, 4, () => [reader.u53(), reader.text(name_length_max), reader.u53(), reader.u32()]);
 }
 
-export function encodeGrant(lock: Lock, mode: Mode): Buffer {
-  return putGrant(new MsgpackWriter(scratch), lock, mode).copy();
+export function encodeGrant(lock: LockRecord, mode: Mode): Buffer {
+  return writeGrant(new MsgpackWriter(scratch), lock, mode).copy();
 }
 
 export function encodeGrants(items: readonly RequestItem[], heldModeOf: (item: RequestItem) => Mode): Buffer {
   const out = new MsgpackWriter(scratch).array(items.length);
-  for (const item of items) putGrant(out, item.lock, heldModeOf(item));
+  for (const item of items) writeGrant(out, item.lock, heldModeOf(item));
   return out.copy();
 }
 
@@ -51,6 +51,6 @@ export function encodeIntegers(integers: readonly number[]): Buffer {
   return out.copy();
 }
 
-function putGrant(out: MsgpackWriter, { name, token }: Lock, mode: Mode): MsgpackWriter {
+function writeGrant(out: MsgpackWriter, { name, token }: LockRecord, mode: Mode): MsgpackWriter {
   return out.array(3).text(name).uint(mode).uint(token);
 }

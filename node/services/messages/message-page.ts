@@ -30,7 +30,7 @@ const PAGE_MESSAGES_MAX = 256;
  */
 const SEAL_FILL_RATIO = 1 / 4;
 /** A checkpoint rewrites a resident page with a lower ratio of live messages, so one dead letter cannot pin it. */
-const SPARSE_RATIO = 1 / 8;
+const SPARSE_PAGE_RATIO = 1 / 8;
 const DIRTY_BYTES_PER_STATE_CHANGE = 1;
 
 /** The full state of a message: its state bits and the values of its time columns in `PageIndex`. */
@@ -396,7 +396,7 @@ export class MessagePage implements PageSource {
       const clock = clockOf(newState);
       if (due > 0 && due < this.#timerTimes[clock]) this.setTimer(clock, due);
     }
-    const nonDefaultDelta = Number(isNonDefault(bits)) - Number(isNonDefault(oldBits));
+    const nonDefaultDelta = Number(needsFullStateBits(bits)) - Number(needsFullStateBits(oldBits));
     this.#nonDefaultCount += nonDefaultDelta;
     context.nonDefaultCount += nonDefaultDelta;
     if (oldState === newState) return;
@@ -416,7 +416,7 @@ export class MessagePage implements PageSource {
 
   /** True if so few messages remain that the stored bodies row should be rewritten. */
   get #isSparse(): boolean {
-    return this.#hasChangedStates && !this.isEvicted && this.liveCount < this.#storedSlots * SPARSE_RATIO;
+    return this.#hasChangedStates && !this.isEvicted && this.liveCount < this.#storedSlots * SPARSE_PAGE_RATIO;
   }
 
   /** Returns the first slot at or after `slot` whose message is not removed, or the slot count if there is none. */
@@ -472,6 +472,6 @@ function clockOf(state: number): TimerClock {
 }
 
 /** True if the one-bit format of the states row (new or removed) cannot represent the state. */
-function isNonDefault(bits: number): boolean {
+function needsFullStateBits(bits: number): boolean {
   return bits !== REMOVED_BITS && bits !== NEW_BITS;
 }

@@ -7,7 +7,7 @@ import type { BodyArena } from './arena.js';
 import { BODY_LENGTH, BODY_OFFSET, ID_OFFSET, type PageIndex } from './page-index.js';
 import { BodiesRowWriter, encodePageKey, encodeStatesRow, ROW_KIND } from './row-formats.js';
 
-export type RowChange = 'none' | 'put' | 'delete';
+export type PageRowChange = 'none' | 'put' | 'delete';
 
 export interface PageSource {
   readonly queue: string;
@@ -20,12 +20,18 @@ export class PageChanges {
   readonly #source: PageSource;
   readonly #slotCount: number;
   readonly #bytes: number;
-  #bodiesChange: RowChange;
-  readonly #statesChange: RowChange;
+  #bodiesChange: PageRowChange;
+  readonly #statesChange: PageRowChange;
   #capturedStates: Buffer | undefined;
 
   /** If the bodies row is written, each of the `slotCount` slots must hold a message, and `bytes` is their total. */
-  constructor(source: PageSource, slotCount: number, bytes: number, bodiesChange: RowChange, statesChange: RowChange) {
+  constructor(
+    source: PageSource,
+    slotCount: number,
+    bytes: number,
+    bodiesChange: PageRowChange,
+    statesChange: PageRowChange,
+  ) {
     this.#source = source;
     this.#slotCount = slotCount;
     this.#bytes = bytes;

@@ -29,7 +29,7 @@ export const FAILURES_MAX = 2 ** FAILURES_WIDTH - 1;
 export const DELIVERIES_MAX = 2 ** DELIVERIES_WIDTH - 1;
 const EXPIRY_FLAG = 2 ** (DELIVERIES_SHIFT + DELIVERIES_WIDTH);
 const UNCONFIRMED_FLAG = 2 * EXPIRY_FLAG;
-const BITS_LIMIT = 2 * UNCONFIRMED_FLAG;
+const STATE_BITS_LIMIT = 2 * UNCONFIRMED_FLAG;
 
 export function stateOf(bits: number): number {
   return bits & STATE_MASK;
@@ -86,5 +86,7 @@ export function withState(bits: number, state: number): number {
 }
 
 export function isValidStateBits(bits: number): boolean {
-  return bits === REMOVED_BITS || (bits < BITS_LIMIT && stateOf(bits) !== STATES.removed && stateOf(bits) <= STATE_MAX);
+  return (
+    bits === REMOVED_BITS || (bits < STATE_BITS_LIMIT && stateOf(bits) !== STATES.removed && stateOf(bits) <= STATE_MAX)
+  );
 }

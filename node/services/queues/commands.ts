@@ -43,7 +43,7 @@ const DEFAULT_PURGE_MASK = STATE_MASKS.ready | STATE_MASKS.delayed | STATE_MASKS
  * How long the handler of a removed job can keep blocking its message group after `queue.extend` has failed with
  * `NOT_FOUND`. The client may never settle such a delivery.
  */
-const HOLD_GRACE_MS = 30_000;
+const GROUP_HOLD_GRACE_MS = 30_000;
 
 export class QueueCommands {
   readonly #lifecycle: MessageLifecycle;
@@ -186,7 +186,7 @@ export class QueueCommands {
     const visibility_ms = requested_ms || this.#lifecycle.settings.get(queue).visibility_ms;
     if (visibility_ms > visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
     if (this.#lifecycle.groupHolds.has(queue, id, delivery))
-      this.#lifecycle.groupHolds.shorten(queue, id, at.time + HOLD_GRACE_MS);
+      this.#lifecycle.groupHolds.shorten(queue, id, at.time + GROUP_HOLD_GRACE_MS);
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     const { location } = receipt;
@@ -331,10 +331,10 @@ export class QueueCommands {
   ): Outcome | undefined {
     const volumes = new Map<string, MessageVolume>();
     for (const [target, body, , priority] of followUps) {
-      const refused = QUEUE_NAMING.isValid(target)
+      const invalid = QUEUE_NAMING.isValid(target)
         ? this.#produceHandler.validateMessage(body, priority)
         : rejection('INVALID', QUEUE_NAMING.rule);
-      if (refused !== undefined) return refused;
+      if (invalid !== undefined) return invalid;
       const queue = target || DEFAULT_QUEUE;
       volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, volumeOf(body)));
     }

@@ -4,16 +4,16 @@ import { MessageLatencies } from './latencies.js';
 
 /** Why a delivery failed: the worker reported a failure, the visibility timeout expired, or the session ended. */
 export const FAILURE_CAUSES = ['nack', 'timeout', 'lost'] as const;
-export type FailureCause = (typeof FAILURE_CAUSES)[number];
+export type DeliveryFailureCause = (typeof FAILURE_CAUSES)[number];
 
-export class QueueCounts {
+export class ShardQueueCounts {
   produced = 0;
   /** Messages that were dropped by deduplication. */
   duplicates = 0;
   deliveries = 0;
   redeliveries = 0;
   acknowledged = 0;
-  readonly failures: Record<FailureCause, number> = { nack: 0, timeout: 0, lost: 0 };
+  readonly failures: Record<DeliveryFailureCause, number> = { nack: 0, timeout: 0, lost: 0 };
   deadLettered = 0;
   redriven = 0;
   expired = 0;

@@ -16,17 +16,17 @@ export interface FailureDetails {
 }
 
 const MESSAGE_KEY = tupleKey('string', 'number');
-type MessageKey = TupleKey<readonly ['string', 'number']>;
+type DeadLetterKey = TupleKey<readonly ['string', 'number']>;
 
 const { reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
 
-function createTextRowFormat(length_max: number, since: number): PagedRowCodec<MessageKey, string> {
+function createTextRowFormat(length_max: number, since: number): PagedRowCodec<DeadLetterKey, string> {
   return { ...plainRow(text(length_max)), since, bytesOf: ([queue], value) => queue.length + 2 * value.length };
 }
 
 export class DeadLetterReasons {
-  readonly #reasons: SortedIndex<MessageKey, string>;
-  readonly #stacks: SortedIndex<MessageKey, string>;
+  readonly #reasons: SortedIndex<DeadLetterKey, string>;
+  readonly #stacks: SortedIndex<DeadLetterKey, string>;
   readonly #limits: QueueLimits;
 
   constructor(tables: Tables, limits: QueueLimits) {

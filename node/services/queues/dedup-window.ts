@@ -33,9 +33,11 @@ export class DedupWindow {
   /** For each queue, the message ID up to which all deduplication IDs are invalidated. */
   readonly #invalidatedUpTo: Table<string, number>;
   /** Derived index: for each queue, the message IDs by the hash of their deduplication ID. */
-  readonly #hashIndexes = new Map<string, HashIndex>();
+  readonly #hashIndexByQueue = new Map<string, HashIndex>();
   /** Derived index of (cluster time at which the queue's oldest deduplication ID expires, queue). */
-  readonly #byExpiry: SortedIndex<readonly [number, string], null> = createIndex(tupleKey('number', 'string').compare);
+  readonly #queuesByExpiry: SortedIndex<readonly [number, string], null> = createIndex(
+    tupleKey('number', 'string').compare,
+  );
   readonly #expiryByQueue = new Map<string, number>();
 
   /** `windowOf` returns the deduplication window of a queue, in ms. */
@@ -45,7 +47,7 @@ export class DedupWindow {
     this.#invalidatedUpTo = tables.open('queues.forgotten', stringKey, { ...numberRow, since: 4 });
   }
 
-  restored(): void {
+  onRestored(): void {
     for (const queue of this.#ids.nonEmptyQueues()) {
       const hashIndex = this.#hashIndexOf(queue.name);
       for (const backlog of queue.backlogs())
@@ -67,7 +69,7 @@ export class DedupWindow {
 
   /** Returns the ID of the message that was produced with this deduplication ID within the window, if any. */
   find(queue: string, dedupId: string, time: number): number | undefined {
-    const hashIndex = this.#hashIndexes.get(queue);
+    const hashIndex = this.#hashIndexByQueue.get(queue);
     if (hashIndex === undefined) return undefined;
     const probe = encodeDedupId(dedupId, 0);
     const messageId = hashIndex.find(hashDedupId(probe), (id) => {
@@ -89,7 +91,7 @@ export class DedupWindow {
   /** Removes up to two expired IDs of any queue per added ID, then more of `queue` while it exceeds `bytes_max`. */
   removeExpired(queue: string, time: number, addedCount: number, bytes_max: number): void {
     for (let remaining = 2 * addedCount; remaining > 0; ) {
-      const [[expiresAt, oldestQueue]] = this.#byExpiry.first() ?? [[Number.POSITIVE_INFINITY, '']];
+      const [[expiresAt, oldestQueue]] = this.#queuesByExpiry.first() ?? [[Number.POSITIVE_INFINITY, '']];
       if (expiresAt > time) break;
       remaining -= this.#removeExpiredFrom(oldestQueue, time, remaining);
     }
@@ -99,7 +101,7 @@ export class DedupWindow {
   }
 
   removeForMessage(queue: string, id: number): void {
-    const hashIndex = this.#hashIndexes.get(queue);
+    const hashIndex = this.#hashIndexByQueue.get(queue);
     const ids = hashIndex && this.#ids.find(queue);
     const message = ids?.findMessage(id);
     if (hashIndex === undefined || ids === undefined || message === undefined) return;
@@ -111,7 +113,7 @@ export class DedupWindow {
 
   /** Invalidates all deduplication IDs of a queue, up to the message `lastId`. */
   invalidateUpTo(queue: string, lastId: number): void {
-    if (this.#hashIndexes.has(queue)) this.#invalidatedUpTo.put(queue, lastId);
+    if (this.#hashIndexByQueue.has(queue)) this.#invalidatedUpTo.put(queue, lastId);
     this.updateExpiry(queue);
   }
 
@@ -121,11 +123,11 @@ export class DedupWindow {
     const first = this.#ids.find(queue)?.firstReady();
     const expiresAt = first && this.#expiryOf(queue, first.id, first.body);
     if (expiresAt === previous) return;
-    if (previous !== undefined) this.#byExpiry.delete([previous, queue]);
+    if (previous !== undefined) this.#queuesByExpiry.delete([previous, queue]);
     if (expiresAt === undefined) this.#expiryByQueue.delete(queue);
     else {
       this.#expiryByQueue.set(queue, expiresAt);
-      this.#byExpiry.put([expiresAt, queue], null);
+      this.#queuesByExpiry.put([expiresAt, queue], null);
     }
   }
 
@@ -147,7 +149,7 @@ export class DedupWindow {
 
   #afterRemoval(queue: string): void {
     if (this.#ids.find(queue)?.size === 0) {
-      this.#hashIndexes.delete(queue);
+      this.#hashIndexByQueue.delete(queue);
       this.#invalidatedUpTo.delete(queue);
     }
     this.updateExpiry(queue);
@@ -159,10 +161,10 @@ export class DedupWindow {
   }
 
   #hashIndexOf(queue: string): HashIndex {
-    const existing = this.#hashIndexes.get(queue);
+    const existing = this.#hashIndexByQueue.get(queue);
     if (existing !== undefined) return existing;
     const hashIndex = new HashIndex();
-    this.#hashIndexes.set(queue, hashIndex);
+    this.#hashIndexByQueue.set(queue, hashIndex);
     return hashIndex;
   }
 }

@@ -8,10 +8,13 @@ import { DELIVERIES_MAX, deliveriesOf, resetDeliveries } from '../messages/state
 
 export class DeliveryNumbers {
   /** Number of wraps of the delivery counter, by (queue, message ID). */
-  readonly #wraps: Table<TupleKey<readonly ['string', 'number']>, number>;
+  readonly #wrapCountByMessage: Table<TupleKey<readonly ['string', 'number']>, number>;
 
   constructor(tables: Tables) {
-    this.#wraps = tables.open('queues.deliveries', tupleKey('string', 'number'), { ...numberRow, since: 4 });
+    this.#wrapCountByMessage = tables.open('queues.deliveries', tupleKey('string', 'number'), {
+      ...numberRow,
+      since: 4,
+    });
   }
 
   /** Returns the total delivery count of a message, which is also the number of its last delivery. */
@@ -22,15 +25,15 @@ export class DeliveryNumbers {
   /** Call before a delivery. If the delivery counter is full, records a wrap and returns bits with the counter at 0. */
   wrapIfFull(queue: string, id: number, bits: number): number {
     if (deliveriesOf(bits) < DELIVERIES_MAX) return bits;
-    this.#wraps.put([queue, id], this.#wrapCountOf(queue, id) + 1);
+    this.#wrapCountByMessage.put([queue, id], this.#wrapCountOf(queue, id) + 1);
     return resetDeliveries(bits);
   }
 
   remove(queue: string, id: number): void {
-    if (this.#wraps.size > 0) this.#wraps.delete([queue, id]);
+    if (this.#wrapCountByMessage.size > 0) this.#wrapCountByMessage.delete([queue, id]);
   }
 
   #wrapCountOf(queue: string, id: number): number {
-    return this.#wraps.size === 0 ? 0 : (this.#wraps.get([queue, id]) ?? 0);
+    return this.#wrapCountByMessage.size === 0 ? 0 : (this.#wrapCountByMessage.get([queue, id]) ?? 0);
   }
 }

@@ -15,7 +15,7 @@ import {
 } from '../messages/state-bits.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 
-interface Recipient {
+interface ReceivingWorker {
   readonly session: number;
   readonly visibility_ms: number;
 }
@@ -60,7 +60,7 @@ export function deliverAndDelete(
   counts.deliveries++;
   counts.acknowledged++;
   counts.latencies.stopTiming(queue.name, message.id, lifecycle.messages.time, counts.latencies.waiting);
-  lifecycle.events.recordV4(queue.name, message.id, 'completed', at);
+  lifecycle.events.recordSinceV4(queue.name, message.id, 'completed', at);
   const unblockedId = lifecycle.clearDeliveryState(queue.name, message.id);
   queue.removeAt(message);
   lifecycle.unblock(queue.name, unblockedId);
@@ -71,7 +71,7 @@ export function deliver(
   lifecycle: MessageLifecycle,
   queue: MessageQueue,
   message: LocatedMessage,
-  worker: Recipient | undefined,
+  worker: ReceivingWorker | undefined,
   at: Instant,
 ): readonly [delivery: number, failures: number] {
   const { counts, deliveryNumbers } = lifecycle;
@@ -105,7 +105,7 @@ export function deliver(
 /** Deletes a message that needs no acknowledgement, because its session has confirmed its arrival. */
 export function confirmAndDelete(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): void {
   if (!lifecycle.messages.find(queue)?.remove(id)) return;
-  lifecycle.events.recordV4(queue, id, 'completed', at);
+  lifecycle.events.recordSinceV4(queue, id, 'completed', at);
   lifecycle.unblock(queue, lifecycle.clearDeliveryState(queue, id));
   lifecycle.counts.acknowledged++;
 }
@@ -128,7 +128,7 @@ export function confirmDelivery(
   queue: string,
   id: number,
   delivery: number,
-  { session, visibility_ms }: Recipient,
+  { session, visibility_ms }: ReceivingWorker,
   { time }: Instant,
 ): void {
   const messageQueue = lifecycle.messages.find(queue);

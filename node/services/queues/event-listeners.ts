@@ -50,7 +50,7 @@ export class EventListeners {
     this.#source = source;
   }
 
-  restored(): void {
+  onRestored(): void {
     this.#waiters.onRestored();
     for (const queue of this.#waiters.names()) this.#updateUnread(queue);
   }
@@ -108,7 +108,7 @@ export class EventListeners {
     return this.#waiters.ofSession(session);
   }
 
-  abandon(session: number, lane: number): void {
+  cancelListener(session: number, lane: number): void {
     const listener = this.#waiters.cancel(session, lane);
     if (listener !== undefined) this.#updateUnread(listener.name);
   }

@@ -10,11 +10,11 @@ import type { SortedIndex } from '../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
-const PROGRESS = JOB_EVENTS.indexOf('progress');
-const COMPLETED = JOB_EVENTS.indexOf('completed');
-const DEAD = JOB_EVENTS.indexOf('dead');
-const PURGED = JOB_EVENTS.indexOf('purged');
-const REDRIVEN = JOB_EVENTS.indexOf('redriven');
+const PROGRESS_KIND = JOB_EVENTS.indexOf('progress');
+const COMPLETED_KIND = JOB_EVENTS.indexOf('completed');
+const DEAD_KIND = JOB_EVENTS.indexOf('dead');
+const PURGED_KIND = JOB_EVENTS.indexOf('purged');
+const REDRIVEN_KIND = JOB_EVENTS.indexOf('redriven');
 /** A range event covers jobs within one aligned span of this many IDs. A million jobs take about 1,000 events. */
 const IDS_PER_SPAN = 1024;
 /** The status shows the progress of this many jobs, from the last event and `PROGRESS_LOOKBACK` events before it. */
@@ -84,8 +84,8 @@ export class JobEventLog {
   /** Derived index: (queue, block of message IDs) -> the number of each message's last event, or 0. */
   readonly #lastEventByJob: SortedIndex<QueueNumberKey, readonly number[]>;
   /** Derived index of range events. They are not in `#lastEventByJob`, which would need one write per job. */
-  readonly #ranges: PagedIndex<RangeKey, number>;
-  readonly #summaries: SortedIndex<string, EventSummary>;
+  readonly #rangeEvents: PagedIndex<RangeKey, number>;
+  readonly #summaryByQueue: SortedIndex<string, EventSummary>;
   #totalValueBytes = 0;
 
   constructor(tables: Tables) {
@@ -94,14 +94,14 @@ export class JobEventLog {
       index: ([queue, eventNumber], event) => this.#indexEvent(queue, eventNumber, event),
     });
     this.#lastEventByJob = openPagedV5(tables, 'queues.events.newest', QUEUE_NUMBER_KEY, LAST_EVENT_ROW, true);
-    this.#ranges = openPagedV5(tables, 'queues.events.ranges', RANGE_KEY, RANGE_ROW, true);
-    this.#summaries = openPagedV5(tables, 'queues.events.summaries', stringKey, SUMMARY_ROW, true);
+    this.#rangeEvents = openPagedV5(tables, 'queues.events.ranges', RANGE_KEY, RANGE_ROW, true);
+    this.#summaryByQueue = openPagedV5(tables, 'queues.events.summaries', stringKey, SUMMARY_ROW, true);
   }
 
   /** Returns each queue that has job events, with the wall-clock time of its oldest event. */
-  restored(): [queue: string, oldestTimestamp: number][] {
+  onRestored(): [queue: string, oldestTimestamp: number][] {
     const queues: [string, number][] = [];
-    for (const [queue, { valueBytes, oldestTimestamp }] of this.#summaries.scan()) {
+    for (const [queue, { valueBytes, oldestTimestamp }] of this.#summaryByQueue.scan()) {
       this.#totalValueBytes += valueBytes;
       queues.push([queue, oldestTimestamp]);
     }
@@ -117,7 +117,7 @@ export class JobEventLog {
   }
 
   valueBytesOf(queue: string): number {
-    return this.#summaries.get(queue)?.valueBytes ?? 0;
+    return this.#summaryByQueue.get(queue)?.valueBytes ?? 0;
   }
 
   get(queue: string, eventNumber: number): StoredEvent | undefined {
@@ -127,21 +127,24 @@ export class JobEventLog {
   lastEventOf(queue: string, id: number): StoredEvent | undefined {
     const eventNumber = this.#lastEventNumberOf(queue, id);
     const ownEvent = eventNumber === 0 ? undefined : this.get(queue, eventNumber);
-    if (this.#ranges.size === 0 || ownEvent?.kind === COMPLETED) return ownEvent;
+    if (this.#rangeEvents.size === 0 || ownEvent?.kind === COMPLETED_KIND) return ownEvent;
     // No event can follow a purge, and a redrive event can follow only a `dead` event.
-    const purged = this.#findRange(queue, PURGED, id, eventNumber);
+    const purged = this.#findRange(queue, PURGED_KIND, id, eventNumber);
     return (
-      purged ?? (ownEvent?.kind === DEAD ? this.#findRange(queue, REDRIVEN, id, eventNumber) : undefined) ?? ownEvent
+      purged ??
+      (ownEvent?.kind === DEAD_KIND ? this.#findRange(queue, REDRIVEN_KIND, id, eventNumber) : undefined) ??
+      ownEvent
     );
   }
 
   oldestTimestamp(queue: string): number | undefined {
-    return this.#summaries.get(queue)?.oldestTimestamp;
+    return this.#summaryByQueue.get(queue)?.oldestTimestamp;
   }
 
   /** Returns the latest progress percentages of the queue's jobs, newest first, from event `firstNumber` on. */
   recentProgress(queue: string, firstNumber: number): number[] {
-    const recent = this.#summaries.get(queue)?.progress.filter(([eventNumber]) => eventNumber >= firstNumber) ?? [];
+    const recent =
+      this.#summaryByQueue.get(queue)?.progress.filter(([eventNumber]) => eventNumber >= firstNumber) ?? [];
     return recent
       .slice(-PROGRESS_JOBS_MAX)
       .reverse()
@@ -157,18 +160,18 @@ export class JobEventLog {
   /** Removes the queue's oldest job event, whose number must be `eventNumber`. */
   removeOldest(queue: string, eventNumber: number, isLast: boolean): void {
     const event = this.get(queue, eventNumber);
-    const summary = this.#summaries.get(queue);
+    const summary = this.#summaryByQueue.get(queue);
     if (event === undefined || summary === undefined) return;
     const bytes = event.value?.length ?? 0;
     this.#events.delete([queue, eventNumber]);
     this.#totalValueBytes -= bytes;
-    if (isRangeRow(event)) this.#ranges.delete([queue, event.kind, spanOf(event.jobId), eventNumber]);
+    if (isRangeRow(event)) this.#rangeEvents.delete([queue, event.kind, spanOf(event.jobId), eventNumber]);
     else if (this.#lastEventNumberOf(queue, event.jobId) === eventNumber)
       this.#setLastEventNumber(queue, event.jobId, 0);
     const next = isLast ? undefined : this.get(queue, eventNumber + 1);
-    if (next === undefined) this.#summaries.delete(queue);
+    if (next === undefined) this.#summaryByQueue.delete(queue);
     else
-      this.#summaries.put(queue, {
+      this.#summaryByQueue.put(queue, {
         valueBytes: summary.valueBytes - bytes,
         oldestTimestamp: next.timestamp,
         progress: summary.progress,
@@ -179,7 +182,10 @@ export class JobEventLog {
   #findRange(queue: string, kind: number, id: number, after: number): StoredEvent | undefined {
     const span = spanOf(id);
     let scanned = 0;
-    for (const [[, , , eventNumber]] of this.#ranges.scan([queue, kind, span, after], [queue, kind, span + 1, 0])) {
+    for (const [[, , , eventNumber]] of this.#rangeEvents.scan(
+      [queue, kind, span, after],
+      [queue, kind, span + 1, 0],
+    )) {
       const event = this.get(queue, eventNumber);
       if (event !== undefined && coversJob(event, id)) return event;
       if (++scanned === IDS_PER_SPAN) break;
@@ -201,18 +207,18 @@ export class JobEventLog {
 
   #indexEvent(queue: string, eventNumber: number, stored: StoredEvent): void {
     const { timestamp, kind, jobId, value } = stored;
-    const summary = this.#summaries.get(queue);
-    if (isRangeRow(stored)) this.#ranges.put([queue, kind, spanOf(jobId), eventNumber], 0, true);
+    const summary = this.#summaryByQueue.get(queue);
+    if (isRangeRow(stored)) this.#rangeEvents.put([queue, kind, spanOf(jobId), eventNumber], 0, true);
     else this.#setLastEventNumber(queue, jobId, eventNumber);
     let progress = summary?.progress ?? [];
     if (progress.length > 0)
       progress = progress.filter(
         ([reportNumber, job]) => !coversJob(stored, job) && reportNumber >= eventNumber - PROGRESS_LOOKBACK,
       );
-    const percent = kind === PROGRESS ? parsePercent(value) : undefined;
+    const percent = kind === PROGRESS_KIND ? parsePercent(value) : undefined;
     if (percent !== undefined) progress = [...progress, [eventNumber, jobId, percent]];
     const valueBytes = (summary?.valueBytes ?? 0) + (value?.length ?? 0);
-    this.#summaries.put(queue, { valueBytes, oldestTimestamp: summary?.oldestTimestamp ?? timestamp, progress });
+    this.#summaryByQueue.put(queue, { valueBytes, oldestTimestamp: summary?.oldestTimestamp ?? timestamp, progress });
   }
 }
 

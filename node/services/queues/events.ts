@@ -52,14 +52,14 @@ export type LastJobEvent = readonly [event: JobEventKind, ago_ms: number, value:
 type EventRow = readonly [id: number, event: JobEventKind | undefined, ago_ms: number, value: Buffer | null];
 
 /** A queue's retention period, and the numbers of its first and last job events. `first` > `last` if it has none. */
-interface Retention {
+interface EventRetention {
   readonly keep_ms: number;
   readonly first: number;
   readonly last: number;
 }
 
 const RETENTION_FIELDS = tuple(u53, u53, u53);
-const RETENTION_ROW: RowCodec<unknown, Retention> = {
+const RETENTION_ROW: RowCodec<unknown, EventRetention> = {
   since: 4,
   pack: ({ keep_ms, first, last }) => [keep_ms, first, last],
   unpack(packed) {
@@ -70,32 +70,32 @@ const RETENTION_ROW: RowCodec<unknown, Retention> = {
 const compareExpiryKeys = tupleKey('number', 'string').compare;
 
 export class JobEvents {
-  readonly #retentions: Table<string, Retention>;
+  readonly #retentionByQueue: Table<string, EventRetention>;
   readonly #log: JobEventLog;
   readonly #listeners: EventListeners;
   readonly #limits: QueueLimits;
   // The fields below are derived from the tables, and are not stored.
   /** Keys are (wall-clock time at which the queue's oldest job event expires, queue). */
-  readonly #byExpiry: SortedIndex<readonly [number, string], null> = createIndex(compareExpiryKeys);
-  readonly #byCount = new UsageRanking((queue) => {
-    const { first, last } = this.#retentions.get(queue) ?? { first: 1, last: 0 };
+  readonly #queuesByExpiry: SortedIndex<readonly [number, string], null> = createIndex(compareExpiryKeys);
+  readonly #queuesByEventCount = new UsageRanking((queue) => {
+    const { first, last } = this.#retentionByQueue.get(queue) ?? { first: 1, last: 0 };
     return last - first + 1;
   });
-  readonly #byBytes = new UsageRanking((queue) => this.#log.valueBytesOf(queue));
+  readonly #queuesByEventBytes = new UsageRanking((queue) => this.#log.valueBytesOf(queue));
 
   constructor(tables: Tables, limits: QueueLimits) {
-    this.#retentions = tables.open('queues.kept', stringKey, RETENTION_ROW);
+    this.#retentionByQueue = tables.open('queues.kept', stringKey, RETENTION_ROW);
     this.#log = new JobEventLog(tables);
     this.#listeners = new EventListeners(tables, {
-      lastEventNumber: (queue) => this.#retentions.get(queue)?.last ?? 0,
+      lastEventNumber: (queue) => this.#retentionByQueue.get(queue)?.last ?? 0,
       readPage: (queue, after, limit, allKinds, at) => this.#readPage(queue, after, limit, allKinds, at),
     });
     this.#limits = limits;
   }
 
-  restored(): void {
-    this.#listeners.restored();
-    for (const [queue, oldest] of this.#log.restored()) {
+  onRestored(): void {
+    this.#listeners.onRestored();
+    for (const [queue, oldest] of this.#log.onRestored()) {
       this.#updateExpiry(queue, undefined, expiryOf(oldest, this.retentionOf(queue)));
       this.#onUsageChanged(queue);
     }
@@ -103,16 +103,16 @@ export class JobEvents {
 
   /** The queue's retention period for job events, in ms. 0 if the queue records none. */
   retentionOf(queue: string): number {
-    return this.#retentions.size === 0 ? 0 : (this.#retentions.get(queue)?.keep_ms ?? 0);
+    return this.#retentionByQueue.size === 0 ? 0 : (this.#retentionByQueue.get(queue)?.keep_ms ?? 0);
   }
 
   *retainingQueues(): IterableIterator<string> {
-    for (const [queue, { keep_ms }] of this.#retentions.scan()) if (keep_ms > 0) yield queue;
+    for (const [queue, { keep_ms }] of this.#retentionByQueue.scan()) if (keep_ms > 0) yield queue;
   }
 
   /** False if the queue has never retained job events, and the shard has reached its limit of such queues. */
   canRetain(queue: string): boolean {
-    return this.#retentions.size < this.#limits.queues_max || this.#retentions.get(queue) !== undefined;
+    return this.#retentionByQueue.size < this.#limits.queues_max || this.#retentionByQueue.get(queue) !== undefined;
   }
 
   /** Event numbers continue after a change of the retention period, because clients may be listening. */
@@ -120,21 +120,21 @@ export class JobEvents {
     // Wake the listeners, which would otherwise learn only at their timeout that no more events will come.
     if (keep_ms === 0 && at.rules >= RULES_V4 && this.#listeners.hasListeners(queue))
       this.#append(queue, 0, WAKE_UP_KIND, null, at);
-    const previous = this.#retentions.get(queue);
+    const previous = this.#retentionByQueue.get(queue);
     if (previous === undefined && keep_ms === 0) return;
     const { first, last } = previous ?? { first: 1, last: 0 };
-    this.#retentions.put(queue, { keep_ms, first, last });
+    this.#retentionByQueue.put(queue, { keep_ms, first, last });
     const oldest = this.#log.oldestTimestamp(queue);
     this.#updateExpiry(queue, expiryOf(oldest, previous?.keep_ms ?? 0), expiryOf(oldest, keep_ms));
   }
 
   /** Records a job event if the queue retains events. Copies `value`. */
   record(queue: string, id: number, event: JobEventKind, value: Buffer | null, at: Instant): void {
-    if (this.#retentions.size > 0) this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
+    if (this.#retentionByQueue.size > 0) this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
   }
 
   /** Records a job event only under `RULES_V4`, because release 0.2.0 did not record it. */
-  recordV4(queue: string, id: number, event: JobEventKind, at: Instant): void {
+  recordSinceV4(queue: string, id: number, event: JobEventKind, at: Instant): void {
     if (at.rules >= RULES_V4) this.record(queue, id, event, null, at);
   }
 
@@ -150,12 +150,12 @@ export class JobEvents {
   }
 
   #append(queue: string, jobId: number, kind: number, value: Buffer | null, { date: timestamp, rules }: Instant): void {
-    const retention = this.#retentions.get(queue);
+    const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.keep_ms === 0) return;
     const { keep_ms, first } = retention;
     const last = retention.last + 1;
     this.#log.append(queue, last, { timestamp, kind, jobId, value: value && Buffer.from(value) });
-    this.#retentions.put(queue, { keep_ms, first, last });
+    this.#retentionByQueue.put(queue, { keep_ms, first, last });
     this.#onUsageChanged(queue);
     if (first === last) this.#updateExpiry(queue, undefined, expiryOf(timestamp, keep_ms));
     if (rules >= RULES_V4) this.#evict();
@@ -173,7 +173,7 @@ export class JobEvents {
     at: Position,
     effects: Effects,
   ): Outcome {
-    const retention = this.#retentions.get(queue);
+    const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.keep_ms === 0)
       return rejection('INVALID', `queue ${queue} does not retain job events: set its keep_ms first`);
     if (after === null) return result(encode([retention.last, 0, []]));
@@ -196,7 +196,7 @@ export class JobEvents {
 
   /** Returns the latest progress percentages of the queue's jobs, newest first. */
   recentProgress(queue: string): number[] {
-    const retention = this.#retentions.size === 0 ? undefined : this.#retentions.get(queue);
+    const retention = this.#retentionByQueue.size === 0 ? undefined : this.#retentionByQueue.get(queue);
     return retention === undefined ? [] : this.#log.recentProgress(queue, retention.first);
   }
 
@@ -209,7 +209,7 @@ export class JobEvents {
   advance(at: Position, effects: Effects): void {
     const bytes_min = at.rules < RULES_V4 ? -1 : this.#log.totalValueBytes - REMOVED_BYTES_PER_ENTRY_MAX;
     for (let i = 0; i < REMOVALS_PER_ENTRY_MAX && this.#log.totalValueBytes > bytes_min; i++) {
-      const [[expiresAt, oldestQueue]] = this.#byExpiry.first() ?? [[Number.POSITIVE_INFINITY]];
+      const [[expiresAt, oldestQueue]] = this.#queuesByExpiry.first() ?? [[Number.POSITIVE_INFINITY]];
       const queue = expiresAt <= at.date ? oldestQueue : this.#chooseEvictionQueue();
       if (queue === undefined) break;
       this.#removeOldest(queue);
@@ -221,8 +221,8 @@ export class JobEvents {
     return this.#listeners.ofSession(session);
   }
 
-  abandon(session: number, lane: number): void {
-    this.#listeners.abandon(session, lane);
+  cancelListener(session: number, lane: number): void {
+    this.#listeners.cancelListener(session, lane);
   }
 
   endSession(session: number): void {
@@ -234,12 +234,12 @@ export class JobEvents {
   }
 
   dateDeadline(): number {
-    return earliest(this.#byExpiry);
+    return earliest(this.#queuesByExpiry);
   }
 
   /** Builds the response to `queue.listen`: [last event number, missed events, [[id, event, ms ago, value]...]]. */
   #readPage(queue: string, after: number, limit: number, allKinds: boolean, { date, rules }: Position): Outcome {
-    const { first, last } = this.#retentions.get(queue) ?? { first: 1, last: 0 };
+    const { first, last } = this.#retentionByQueue.get(queue) ?? { first: 1, last: 0 };
     const lastSeen = Math.min(after, last);
     const start = Math.max(first, lastSeen + 1);
     const rowsUpTo = (count: number) => this.#responseRows(queue, start, Math.min(last, start + count - 1), date);
@@ -270,8 +270,10 @@ export class JobEvents {
 
   /** Returns the queue that uses the most of an exceeded limit, or undefined if the shard is within its limits. */
   #chooseEvictionQueue(): string | undefined {
-    if (this.#log.size > this.#limits.job_events_max) return this.#byCount.largest();
-    return this.#log.totalValueBytes > this.#limits.job_events_bytes_max ? this.#byBytes.largest() : undefined;
+    if (this.#log.size > this.#limits.job_events_max) return this.#queuesByEventCount.largest();
+    return this.#log.totalValueBytes > this.#limits.job_events_bytes_max
+      ? this.#queuesByEventBytes.largest()
+      : undefined;
   }
 
   /** One large value can displace thousands of small events, so the limit can stay exceeded until `advance` runs. */
@@ -284,18 +286,18 @@ export class JobEvents {
   }
 
   #onUsageChanged(queue: string): void {
-    this.#byCount.invalidate(queue);
-    this.#byBytes.invalidate(queue);
+    this.#queuesByEventCount.invalidate(queue);
+    this.#queuesByEventBytes.invalidate(queue);
   }
 
   /** Returns false if the queue has no job events. */
   #removeOldest(queue: string): boolean {
-    const retention = this.#retentions.get(queue);
+    const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.first > retention.last) return false;
     const { keep_ms, first, last } = retention;
     const oldExpiry = expiryOf(this.#log.oldestTimestamp(queue), keep_ms);
     this.#log.removeOldest(queue, first, first === last);
-    this.#retentions.put(queue, { keep_ms, first: first + 1, last });
+    this.#retentionByQueue.put(queue, { keep_ms, first: first + 1, last });
     this.#updateExpiry(queue, oldExpiry, expiryOf(this.#log.oldestTimestamp(queue), keep_ms));
     this.#onUsageChanged(queue);
     return true;
@@ -304,8 +306,8 @@ export class JobEvents {
   /** Moves a queue within `byExpiry`. An undefined time means that the queue has no job events. */
   #updateExpiry(queue: string, oldExpiry: number | undefined, newExpiry: number | undefined): void {
     if (oldExpiry === newExpiry) return;
-    if (oldExpiry !== undefined) this.#byExpiry.delete([oldExpiry, queue]);
-    if (newExpiry !== undefined) this.#byExpiry.put([newExpiry, queue], null);
+    if (oldExpiry !== undefined) this.#queuesByExpiry.delete([oldExpiry, queue]);
+    if (newExpiry !== undefined) this.#queuesByExpiry.put([newExpiry, queue], null);
   }
 }
 

@@ -19,7 +19,7 @@ export interface GroupHold {
 const JOB_KEY = tupleKey('string', 'number');
 type JobKey = TupleKey<readonly ['string', 'number']>;
 const compareIndexKeys = tupleKey('number', 'string', 'number').compare;
-type IndexKey = TupleKey<readonly ['number', 'string', 'number']>;
+type HoldIndexKey = TupleKey<readonly ['number', 'string', 'number']>;
 
 const HOLD_FIELDS = tuple(u53, u53, u53);
 const HOLD_ROW: RowCodec<unknown, GroupHold> = {
@@ -34,15 +34,15 @@ const HOLD_ROW: RowCodec<unknown, GroupHold> = {
 export class GroupHolds {
   readonly #table: Table<JobKey, GroupHold>;
   readonly #holds_max: number;
-  readonly #byDeadline: SortedIndex<IndexKey, JobKey> = createIndex(compareIndexKeys);
-  readonly #bySession: SortedIndex<IndexKey, JobKey> = createIndex(compareIndexKeys);
+  readonly #byDeadline: SortedIndex<HoldIndexKey, JobKey> = createIndex(compareIndexKeys);
+  readonly #bySession: SortedIndex<HoldIndexKey, JobKey> = createIndex(compareIndexKeys);
 
   constructor(tables: Tables, holds_max: number) {
     this.#table = tables.open('queues.groups.holds', JOB_KEY, HOLD_ROW);
     this.#holds_max = holds_max;
   }
 
-  restored(): void {
+  onRestored(): void {
     for (const [job, hold] of this.#table.scan()) this.#indexHold(job, hold);
   }
 

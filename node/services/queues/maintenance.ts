@@ -9,7 +9,7 @@ import type { MessageLifecycle } from './message-lifecycle.js';
 import { STATE_MASKS, stateNameAt } from './state-names.js';
 
 /** Maximum number of messages, and of body bytes, that one call of `repairPriorities` moves. */
-const REPAIRED_MAX = 1000;
+const REPAIRED_MESSAGES_MAX = 1000;
 const REPAIRED_BYTES_MAX = 4 << 20;
 
 /** Requeues up to `limit` dead letters with a failure count of 0, while the queue has capacity. Returns the count. */
@@ -59,7 +59,7 @@ export function removeMessage(
   const location = lifecycle.messages.find(queue)?.find(id);
   if (location === undefined || location.page.stateAt(location.slot) === STATES.reserved) return undefined;
   const state = stateNameAt(location);
-  lifecycle.events.recordV4(queue, id, 'removed', at);
+  lifecycle.events.recordSinceV4(queue, id, 'removed', at);
   lifecycle.cancel(queue, location, at);
   return state;
 }
@@ -74,7 +74,7 @@ export function repairPriorities(
   { rules }: Instant,
 ): void {
   if (queue?.hasInvalidPriorities !== true || rules < RULES_V4) return;
-  for (let count = 0, bytes = 0; count < REPAIRED_MAX && bytes < REPAIRED_BYTES_MAX; count++) {
+  for (let count = 0, bytes = 0; count < REPAIRED_MESSAGES_MAX && bytes < REPAIRED_BYTES_MAX; count++) {
     const body = queue.shiftInvalidPriority();
     if (body === undefined) return;
     queue.append(lifecycle.ids.next(queue.name), body, PRIORITY.highest);

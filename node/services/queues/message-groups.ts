@@ -29,14 +29,14 @@ const NEXT_IDS_MAX = 32;
 const EMPTY_BLOCKED_LIST: BlockedList = { nextIds: [], overflowCount: 0 };
 
 const MESSAGE_KEY = tupleKey('string', 'number');
-type MessageKey = TupleKey<readonly ['string', 'number']>;
+type GroupMemberKey = TupleKey<readonly ['string', 'number']>;
 const GROUP_KEY = tupleKey('string', 'string');
 type GroupKey = TupleKey<readonly ['string', 'string']>;
 const OVERFLOW_KEY = tupleKey('string', 'string', 'number');
 type OverflowKey = TupleKey<readonly ['string', 'string', 'number']>;
 
 const MEMBER_FIELDS = tuple(text(LIMITS.name_length_max), u32);
-const MEMBER_ROW: PagedRowCodec<MessageKey, GroupMember> = {
+const MEMBER_ROW: PagedRowCodec<GroupMemberKey, GroupMember> = {
   since: 4,
   bytesOf: ([queue], { group }) => 80 + queue.length + group.length,
   pack: ({ group, state }) => [group, state],
@@ -60,7 +60,7 @@ const OVERFLOW_ROW: PagedRowCodec<OverflowKey, number> = {
 };
 
 export class MessageGroups {
-  readonly #members: PagedIndex<MessageKey, GroupMember>;
+  readonly #members: PagedIndex<GroupMemberKey, GroupMember>;
   /** Derived index. How IDs are split between it and `#overflow` depends on history and must affect no result. */
   readonly #blockedLists: SortedIndex<GroupKey, BlockedList>;
   readonly #overflow: PagedIndex<OverflowKey, number>;

@@ -22,7 +22,7 @@ import {
   withState,
 } from '../messages/state-bits.js';
 import type { QueueCapacity } from './capacity.js';
-import type { QueueCounts } from './counts.js';
+import type { ShardQueueCounts } from './counts.js';
 import { DeadLetterReasons } from './dead-letter-reasons.js';
 import { DedupWindow } from './dedup-window.js';
 import { DeliveryNumbers } from './delivery-numbers.js';
@@ -49,7 +49,7 @@ export interface NewMessage {
 export class MessageLifecycle {
   readonly messages: MessageStore;
   readonly capacity: QueueCapacity;
-  readonly counts: QueueCounts;
+  readonly counts: ShardQueueCounts;
   readonly settings: QueueSettingsStore;
   /** The deduplication IDs of recurring messages, and of all messages until the shard has wall-clock time. */
   readonly recurringDedupIds: RecurringDedupIds;
@@ -68,7 +68,7 @@ export class MessageLifecycle {
     messages: MessageStore,
     capacity: QueueCapacity,
     limits: QueueLimits,
-    counts: QueueCounts,
+    counts: ShardQueueCounts,
   ) {
     this.messages = messages;
     this.capacity = capacity;
@@ -198,7 +198,7 @@ export class MessageLifecycle {
   }
 
   expire(queue: string, location: MessageLocation, at: Instant): void {
-    this.events.recordV4(queue, location.id, 'expired', at);
+    this.events.recordSinceV4(queue, location.id, 'expired', at);
     this.cancel(queue, location, at);
     this.counts.expired++;
   }

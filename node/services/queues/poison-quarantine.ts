@@ -21,7 +21,7 @@ const QUARANTINE_MS_MAX = 43_200_000;
 const UNCONFIRMED_DELIVERIES_MAX = 20;
 
 const MESSAGE_KEY = tupleKey('string', 'number');
-type MessageKey = TupleKey<readonly ['string', 'number']>;
+type QuarantineKey = TupleKey<readonly ['string', 'number']>;
 
 /** The position of a message in its queue's delivery order. */
 export interface DeliveryRank {
@@ -75,21 +75,21 @@ export type DeliveryChoice = number | 'next' | 'later';
 export class PoisonQuarantine {
   /** Sessions whose isolation has ended. The code that reads this set must clear it. */
   readonly releasedSessions = new Set<number>();
-  readonly #table: Table<MessageKey, QuarantineRecord>;
+  readonly #table: Table<QuarantineKey, QuarantineRecord>;
   /** Derived index of the quarantined messages that wait for an idle session, in delivery order. */
   readonly #waitingMessages: SortedIndex<TupleKey<readonly ['string', 'number', 'number']>, null> = createIndex(
     RANK_KEY.compare,
   );
-  readonly #waitingCounts = new Map<string, number>();
+  readonly #waitingCountByQueue = new Map<string, number>();
   /** Derived index: (end of the isolation, session) -> the message that the session has in isolation. */
-  readonly #byIsolationEnd: SortedIndex<readonly [number, number], MessageKey> = createIndex(comparePairs);
+  readonly #byIsolationEnd: SortedIndex<readonly [number, number], QuarantineKey> = createIndex(comparePairs);
   readonly #isolatedSessions = new Set<number>();
 
   constructor(tables: Tables) {
     this.#table = tables.open('queues.returned', MESSAGE_KEY, RECORD_ROW);
   }
 
-  restored(): void {
+  onRestored(): void {
     for (const [key, record] of this.#table.scan()) this.#addToIndexes(key, record);
   }
 
@@ -98,7 +98,7 @@ export class PoisonQuarantine {
   }
 
   waitingCountOf(queue: string): number {
-    return this.#waitingCounts.get(queue) ?? 0;
+    return this.#waitingCountByQueue.get(queue) ?? 0;
   }
 
   /**
@@ -180,7 +180,7 @@ export class PoisonQuarantine {
   /** Ends the quarantine of a message that was deleted, or whose effect on workers is now known. */
   remove(queue: string, id: number): void {
     if (this.isEmpty) return;
-    const key: MessageKey = [queue, id];
+    const key: QuarantineKey = [queue, id];
     const record = this.#table.get(key);
     if (record === undefined) return;
     this.#removeFromIndexes(key, record);
@@ -204,31 +204,34 @@ export class PoisonQuarantine {
     return this.isEmpty ? EMPTY_RECORD : (this.#table.get([queue, id]) ?? EMPTY_RECORD);
   }
 
-  #put(key: MessageKey, record: QuarantineRecord): void {
+  #put(key: QuarantineKey, record: QuarantineRecord): void {
     const previous = this.#table.get(key);
     if (previous !== undefined) this.#removeFromIndexes(key, previous);
     this.#table.put(key, record);
     this.#addToIndexes(key, record);
   }
 
-  #addToIndexes(key: MessageKey, { priority, awaitsIdleSession, session, isolatedUntil }: QuarantineRecord): void {
+  #addToIndexes(key: QuarantineKey, { priority, awaitsIdleSession, session, isolatedUntil }: QuarantineRecord): void {
     const [queue, id] = key;
     if (awaitsIdleSession) {
       this.#waitingMessages.put([queue, invertPriority(priority), id], null);
-      this.#waitingCounts.set(queue, this.waitingCountOf(queue) + 1);
+      this.#waitingCountByQueue.set(queue, this.waitingCountOf(queue) + 1);
     }
     if (session === 0) return;
     this.#byIsolationEnd.put([isolatedUntil, session], key);
     this.#isolatedSessions.add(session);
   }
 
-  #removeFromIndexes(key: MessageKey, { priority, awaitsIdleSession, session, isolatedUntil }: QuarantineRecord): void {
+  #removeFromIndexes(
+    key: QuarantineKey,
+    { priority, awaitsIdleSession, session, isolatedUntil }: QuarantineRecord,
+  ): void {
     const [queue, id] = key;
     if (awaitsIdleSession) {
       this.#waitingMessages.delete([queue, invertPriority(priority), id]);
       const remaining = this.waitingCountOf(queue) - 1;
-      if (remaining > 0) this.#waitingCounts.set(queue, remaining);
-      else this.#waitingCounts.delete(queue);
+      if (remaining > 0) this.#waitingCountByQueue.set(queue, remaining);
+      else this.#waitingCountByQueue.delete(queue);
     }
     if (session === 0) return;
     this.#byIsolationEnd.delete([isolatedUntil, session]);

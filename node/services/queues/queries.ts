@@ -4,7 +4,7 @@ import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { toPositional } from '../../../protocol/schema/services/queue-settings.js';
 import { LEGACY_STATES, MESSAGE_STATES, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { matchesGlob } from '../../engine/glob.js';
-import { ListingScope } from '../../engine/listing-scope.js';
+import { PermittedNames } from '../../engine/listing-scope.js';
 import { listAllOrReject, ResponsePage } from '../../engine/paging.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import type { Instant, Outcome } from '../../engine/service.js';
@@ -16,7 +16,7 @@ import type { MessageLifecycle } from './message-lifecycle.js';
 import type { Schedules } from './schedules.js';
 import { BASIC_STATE_MASKS, basicStateName, STATE_MASKS, stateNameAt } from './state-names.js';
 
-const ROWS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+const RESPONSE_ROWS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** Maximum size of the message bodies that one response contains or loads, unless a single body is larger. */
 export const RESPONSE_BYTES_MAX = 500_000;
 const ALL_STATES_MASK = MESSAGE_STATES.reduce((stateMask, state) => stateMask | STATE_MASKS[state], 0);
@@ -34,7 +34,7 @@ export function peekMessages(
 ): unknown[] {
   const [state, fromPriority, id, limit] = argument;
   const stateMask = state === '' ? ALL_STATES_MASK : (allStates ? STATE_MASKS : BASIC_STATE_MASKS)[state];
-  const responsePage = new ResponsePage(Math.min(limit, ROWS_MAX));
+  const responsePage = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
   let bytes = 0;
   for (const [location, priority] of lifecycle.messages.find(queue)?.messagesAfter(fromPriority, id, stateMask) ?? []) {
     const { page } = location;
@@ -123,7 +123,7 @@ export function listQueues(
   schedules: Schedules,
   argument: ArgumentOf<'queue.list'>,
   now: Instant,
-  scope = ListingScope.ALL,
+  scope = PermittedNames.ALL,
 ): unknown[] {
   const [glob, after, limit] = argument;
   const names = new Set([...waiters.names(), ...lifecycle.settings.configuredQueues()]);
@@ -138,7 +138,7 @@ export function listQueues(
   const matching = [...names]
     .filter((name) => name > after && scope.has(name) && (glob === '' || matchesGlob(name, glob)))
     .sort(compareStrings);
-  const page = new ResponsePage(Math.min(limit, ROWS_MAX));
+  const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
   for (const name of matching)
     if (
       page.isFull ||
@@ -178,7 +178,7 @@ export function listSchedules(
   [after, limit]: ArgumentOf<'queue.schedules'>,
   now: Instant,
 ): unknown[] {
-  const page = new ResponsePage(Math.min(limit, ROWS_MAX));
+  const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
   let bytes = 0;
   for (const [
     name,

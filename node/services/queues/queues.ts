@@ -21,7 +21,7 @@ import {
   writeMessage,
 } from '../../engine/fast-codec.js';
 import { RESPONSE_FORGOTTEN } from '../../engine/lanes.js';
-import { ListingScope } from '../../engine/listing-scope.js';
+import { PermittedNames } from '../../engine/listing-scope.js';
 import type { InternalEntry } from '../../engine/log-entries.js';
 import { rejectMalformed } from '../../engine/operation-dispatcher.js';
 import { RecentNames } from '../../engine/recent-names.js';
@@ -31,16 +31,16 @@ import {
   type Command,
   type CommandId,
   type Effects,
+  type GroupResourceUsage,
+  type GroupService,
   type Handlers,
   type Instant,
   type Outcome,
   PENDING,
   type Position,
   type Reservations,
-  type ResourceUsage,
   rejection,
   result,
-  type Service,
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
   type UnplannedSchedule,
@@ -54,7 +54,7 @@ import { CLOCKS } from '../messages/store-context.js';
 import { QueueCapacity } from './capacity.js';
 import { queueHoldClaims, queueWaitClaims } from './claims.js';
 import { INVALID_VISIBILITY_TIMEOUT, type QueueCommandContext, QueueCommands } from './commands.js';
-import { QueueCounts } from './counts.js';
+import { ShardQueueCounts } from './counts.js';
 import {
   allowedDeliveries,
   cancelDelivery,
@@ -122,7 +122,7 @@ export function openQueueWaiters(tables: Tables): WaitQueues {
   return new WaitQueues(tables, 'queues.waiters', WAITER_ROW);
 }
 
-export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations {
+export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Reservations {
   readonly declaration = QUEUE_SERVICE;
   readonly reservations = this;
   readonly #limits: QueueLimits;
@@ -134,7 +134,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
   /** Commands that wait for messages. No command waits while a message can be delivered to it. */
   readonly #waiters: WaitQueues;
   readonly #unconfirmed: UnconfirmedDeliveries;
-  readonly #recentlyActive = new RecentNames();
+  readonly #recentQueues = new RecentNames();
   readonly #configure = this.#wrapHandler((argument: ArgumentOf<'queue.configure'>, context) =>
     this.#commands.configure(argument, context),
   );
@@ -192,7 +192,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
       result(encode(listQueues(this.#lifecycle, this.#waiters, this.schedules, argument, now))),
     'queue.list_scoped': ([patterns, argument], _query, now) =>
       result(
-        encode(listQueues(this.#lifecycle, this.#waiters, this.schedules, argument, now, new ListingScope(patterns))),
+        encode(listQueues(this.#lifecycle, this.#waiters, this.schedules, argument, now, new PermittedNames(patterns))),
       ),
     'queue.find': withQueueName((_, queue, now) => {
       const { events, rates } = this.#lifecycle;
@@ -237,7 +237,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     tables: Tables,
     messages = new MessageStore(),
     limits: QueueLimits = QUEUE_LIMITS,
-    counts = new QueueCounts(),
+    counts = new ShardQueueCounts(),
   ) {
     tables.add(MESSAGES_TABLE, messages);
     this.#limits = limits;
@@ -254,21 +254,21 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     // Before `RULES_V4`, the rate limiter reads this clock. The checkpoint's time is the closest known value.
     this.#messages.setTime(time);
     this.#waiters.onRestored();
-    this.#unconfirmed.restored();
-    this.#lifecycle.recurringDedupIds.restored();
-    this.#lifecycle.dedupWindow.restored();
-    this.#lifecycle.quarantine.restored();
-    this.#lifecycle.events.restored();
-    this.#lifecycle.groupHolds.restored();
-    this.#lifecycle.rates.restored(time);
+    this.#unconfirmed.onRestored();
+    this.#lifecycle.recurringDedupIds.onRestored();
+    this.#lifecycle.dedupWindow.onRestored();
+    this.#lifecycle.quarantine.onRestored();
+    this.#lifecycle.events.onRestored();
+    this.#lifecycle.groupHolds.onRestored();
+    this.#lifecycle.rates.onRestored(time);
     let count = 0;
     for (const { name } of this.#messages.nonEmptyQueues())
-      if (count++ < INITIAL_RECENT_QUEUES_MAX) this.#recentlyActive.touch(name);
+      if (count++ < INITIAL_RECENT_QUEUES_MAX) this.#recentQueues.touch(name);
   }
 
   /** Returns the most recently active queues that still have messages or workers. */
   recentQueues(): QueueView[] {
-    return [...this.#recentlyActive.all()]
+    return [...this.#recentQueues.all()]
       .map((name) => toQueueView(this.#lifecycle, this.#waiters, name))
       .filter(({ ready, delayed, taken, dead, sessions }) => ready + delayed + taken + dead + sessions.length > 0);
   }
@@ -283,7 +283,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     for (const { session, lane } of commands) {
       this.#waiters.cancel(session, lane);
       this.#unconfirmed.delete(session, lane);
-      this.#lifecycle.events.abandon(session, lane);
+      this.#lifecycle.events.cancelListener(session, lane);
     }
   }
 
@@ -336,7 +336,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
       const due = this.#messages.firstDue(at);
       if (due !== undefined && due.overdue_ms >= at.time - this.#waiters.deadline()) {
         fireTimer(this.#lifecycle, due, at);
-        this.#recentlyActive.touch(due.queue);
+        this.#recentQueues.touch(due.queue);
         this.#serveWaiters(due.queue, at, effects);
         continue;
       }
@@ -426,7 +426,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     return this.schedules.wallDeadline();
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     const { recurringDedupIds, dedupWindow } = this.#lifecycle;
     const { messages_max, bytes_max, waiters_max, queues_max, full_queues_max, dedup_ids_max, dedup_bytes_max } =
       this.#limits;
@@ -456,7 +456,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
     const queue = name || DEFAULT_QUEUE;
     this.#messages.setTime(at.time);
     repairPriorities(this.#lifecycle, this.#messages.find(queue), at);
-    this.#recentlyActive.touch(queue);
+    this.#recentQueues.touch(queue);
     return queue;
   }
 
@@ -476,7 +476,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
   }
 
   applyInternalEntry(entry: InternalEntry, at: Position): boolean {
-    return this.schedules.housekeep(entry, at);
+    return this.schedules.applyPlanEntry(entry, at);
   }
 
   #setSchedule(queue: string, argument: ArgumentOf<'queue.schedule'>, at: Position): Outcome {
@@ -493,7 +493,7 @@ export class QueueService implements Service<typeof QUEUE_SERVICE>, Reservations
       const priority = at.rules >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
       if (this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
       this.#lifecycle.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
-      this.#recentlyActive.touch(queue);
+      this.#recentQueues.touch(queue);
       this.#serveWaiters(queue, at, effects);
     }
   }

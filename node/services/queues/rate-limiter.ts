@@ -38,22 +38,22 @@ const compareThrottleKeys = tupleKey('number', 'string').compare;
 export class RateLimiter {
   readonly #table: Table<string, RateState>;
   /** Empty before `RULES_V4`. */
-  readonly #windows: Table<string, RateWindow>;
+  readonly #windowByQueue: Table<string, RateWindow>;
   /**
    * Derived index of (time in ms at which the queue can deliver again, queue). It must contain exactly the queues whose
    * time is after the last log entry, or this replica would serve a queue that other replicas do not.
    */
-  readonly #throttled: SortedIndex<readonly [number, string], null> = createIndex(compareThrottleKeys);
+  readonly #throttledQueues: SortedIndex<readonly [number, string], null> = createIndex(compareThrottleKeys);
 
   constructor(tables: Tables) {
     this.#table = tables.open('queues.rates', stringKey, RATE_ROW);
-    this.#windows = tables.open('queues.rates.windows', stringKey, WINDOW_ROW);
+    this.#windowByQueue = tables.open('queues.rates.windows', stringKey, WINDOW_ROW);
   }
 
   /** `time` is the cluster time of the last applied log entry, in ms. */
-  restored(time: number): void {
+  onRestored(time: number): void {
     for (const [queue, { next_us }] of this.#table.scan())
-      if (earliestDeliveryTime(next_us) > time) this.#throttled.put([earliestDeliveryTime(next_us), queue], null);
+      if (earliestDeliveryTime(next_us) > time) this.#throttledQueues.put([earliestDeliveryTime(next_us), queue], null);
   }
 
   get size(): number {
@@ -72,16 +72,16 @@ export class RateLimiter {
   /** Sets the queue's rate limit in messages per second. 0 removes the limit. */
   set(queue: string, rate: number, time: number, rules: number): void {
     const previous = this.#table.get(queue);
-    if (previous !== undefined) this.#throttled.delete([earliestDeliveryTime(previous.next_us), queue]);
+    if (previous !== undefined) this.#throttledQueues.delete([earliestDeliveryTime(previous.next_us), queue]);
     const next_us = previous?.next_us ?? 0;
     if (rate === 0) {
       this.#table.delete(queue);
-      this.#windows.delete(queue);
+      this.#windowByQueue.delete(queue);
     } else if (rules < RULES_V4) this.#put(queue, { rate, next_us }, time);
     else {
       // A higher rate applies immediately. Deliveries under the previous rate count against the new rate.
       const paced = Math.min(next_us, time * 1000 + BURST_ALLOWANCE_US + intervalOf(rate));
-      this.#put(queue, { rate, next_us: nextPacedTime(paced, this.#windows.get(queue) ?? [], rate, time) }, time);
+      this.#put(queue, { rate, next_us: nextPacedTime(paced, this.#windowByQueue.get(queue) ?? [], rate, time) }, time);
     }
   }
 
@@ -92,44 +92,44 @@ export class RateLimiter {
     const allowance_us = now_us + BURST_ALLOWANCE_US - Math.max(state.next_us, now_us);
     if (allowance_us < 0) return 0;
     const paced = Math.floor(allowance_us / (SECOND_US / state.rate)) + 1;
-    const window = this.#windows.get(queue);
+    const window = this.#windowByQueue.get(queue);
     return window === undefined ? paced : Math.min(paced, state.rate - countDeliveriesAt(window, time));
   }
 
   recordDelivery(queue: string, time: number, rules: number): void {
     const state = this.#table.size === 0 ? undefined : this.#table.get(queue);
     if (state === undefined) return;
-    this.#throttled.delete([earliestDeliveryTime(state.next_us), queue]);
+    this.#throttledQueues.delete([earliestDeliveryTime(state.next_us), queue]);
     const { rate } = state;
     const paced_us = Math.max(state.next_us, time * 1000);
     if (rules < RULES_V4) {
       this.#put(queue, { rate, next_us: paced_us + Math.ceil(SECOND_US / rate) }, time);
       return;
     }
-    const window = withDelivery(this.#windows.get(queue) ?? [], time);
-    this.#windows.put(queue, window);
+    const window = withDelivery(this.#windowByQueue.get(queue) ?? [], time);
+    this.#windowByQueue.put(queue, window);
     this.#put(queue, { rate, next_us: nextPacedTime(paced_us + intervalOf(rate), window, rate, time) }, time);
   }
 
   /** Removes and returns the next throttled queue that can deliver again at `time`. */
   shiftUnthrottled(time: number): string | undefined {
-    const [first] = this.#throttled.first() ?? [];
+    const [first] = this.#throttledQueues.first() ?? [];
     if (first === undefined) return undefined;
     const [allowedAt, queue] = first;
     if (allowedAt > time) return undefined;
-    this.#throttled.delete(first);
+    this.#throttledQueues.delete(first);
     return queue;
   }
 
   /** The cluster time in ms at which the next throttled queue can deliver again, or Infinity. */
   deadline(): number {
-    return earliest(this.#throttled);
+    return earliest(this.#throttledQueues);
   }
 
   #put(queue: string, state: RateState, time: number): void {
     this.#table.put(queue, state);
     if (earliestDeliveryTime(state.next_us) > time)
-      this.#throttled.put([earliestDeliveryTime(state.next_us), queue], null);
+      this.#throttledQueues.put([earliestDeliveryTime(state.next_us), queue], null);
   }
 }
 

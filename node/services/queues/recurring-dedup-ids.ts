@@ -26,7 +26,7 @@ export class RecurringDedupIds {
     this.#table = tables.open('queues.produced', DEDUP_KEY, DEDUP_ROW);
   }
 
-  restored(): void {
+  onRestored(): void {
     for (const [[queue, dedupId], [id, expiresAt]] of this.#table.scan())
       this.#addToIndexes(queue, dedupId, id, expiresAt);
   }

@@ -27,7 +27,7 @@ const MISSED_AFTER_MS = 60_000;
 export const CATCH_UP_MS = 5000;
 /** Shorter intervals never catch up on overdue runs, because that would delay the shard's other schedules. */
 export const CATCH_UP_INTERVAL_MS_MIN = 1000;
-const NEVER = Number.MAX_SAFE_INTEGER;
+const NEVER_DUE = Number.MAX_SAFE_INTEGER;
 /** The due time of a cron schedule whose next run the leader has not computed yet. */
 const UNPLANNED = 0;
 /** Limits on the schedules that one log entry runs, by count and body bytes. The next entry continues. */
@@ -36,7 +36,7 @@ const RUN_BYTES_PER_ENTRY_MAX = 4 << 20;
 /** Planning rewrites a schedule's body, so one log entry stops at this many bytes. The leader replans the rest. */
 const PLANNED_BYTES_MAX = 16 << 20;
 
-export interface Schedule {
+export interface StoredSchedule {
   readonly body: Buffer;
   readonly priority: number;
   /** A cron expression, or '' for an interval schedule. */
@@ -71,7 +71,7 @@ const COMMON_FIELDS = [bytes(LIMITS.body_bytes_max), u32, NAME_FIELD, NAME_FIELD
 const SCHEDULE_FIELDS = tuple(...COMMON_FIELDS);
 /** The row format with a wall-clock plan. Written only under `RULES_V4`. */
 const WALL_SCHEDULE_FIELDS = tuple(...COMMON_FIELDS, tuple(u53, PROBLEM_FIELD));
-const SCHEDULE_ROW: PagedRowCodec<ScheduleKey, Schedule> = {
+const SCHEDULE_ROW: PagedRowCodec<ScheduleKey, StoredSchedule> = {
   since: 4,
   bytesOf: ([queue, name], { body, cron }) => 250 + queue.length + name.length + cron.length + body.length,
   pack: ({ body, priority, cron, timezone, every_ms, skipsMissed, changedAtIndex, due, wallTime, wallPlan }) => [
@@ -145,9 +145,9 @@ export class Schedules {
   plansApplied = 0;
   /** Number of applied `wallPlan` entries that stopped early at `PLANNED_BYTES_MAX`. */
   plansTruncated = 0;
-  readonly #table: SortedIndex<ScheduleKey, Schedule>;
+  readonly #table: SortedIndex<ScheduleKey, StoredSchedule>;
   /** Derived index of the schedules that are due on the timeline, by (due time, queue, name). */
-  readonly #byDue: PagedIndex<ScheduleDueKey, number>;
+  readonly #byDueTime: PagedIndex<ScheduleDueKey, number>;
   readonly #unplannedIndex: PagedIndex<ScheduleKey, UnplannedSchedule>;
   /** Derived index of the planned cron schedules, by the wall-clock time of their next run, or `NEVER`. */
   readonly #byWallTime: PagedIndex<ScheduleDueKey, PlannedCron>;
@@ -163,7 +163,7 @@ export class Schedules {
         this.#adjustCount(queue, 1);
       },
     });
-    this.#byDue = openPagedV5(tables, 'queues.schedules.due', DUE_KEY, DUE_ROW, true);
+    this.#byDueTime = openPagedV5(tables, 'queues.schedules.due', DUE_KEY, DUE_ROW, true);
     this.#unplannedIndex = openPagedV5(tables, 'queues.schedules.unplanned', SCHEDULE_KEY, UNPLANNED_ROW, true);
     this.#byWallTime = openPagedV5(tables, 'queues.schedules.wall', DUE_KEY, CRON_ROW, true);
     this.#countsByQueue = openPagedV5(tables, 'queues.schedules.counts', stringKey, numberRow, true);
@@ -219,7 +219,7 @@ export class Schedules {
     return this.#unplannedIndex.get([queue, name]);
   }
 
-  get(queue: string, name: string): Schedule | undefined {
+  get(queue: string, name: string): StoredSchedule | undefined {
     return this.#table.get([queue, name]);
   }
 
@@ -232,7 +232,7 @@ export class Schedules {
     queue: string,
     after: string,
     now: Instant,
-  ): IterableIterator<readonly [name: string, Schedule, left_ms: number | null]> {
+  ): IterableIterator<readonly [name: string, StoredSchedule, left_ms: number | null]> {
     for (const [[scheduleQueue, name], schedule] of this.#table.scan([queue, after])) {
       if (scheduleQueue !== queue) return;
       if (name !== after || after === '') yield [name, schedule, timeUntilNextRun(schedule, now)];
@@ -251,7 +251,7 @@ export class Schedules {
   }
 
   /** Applies a log entry with the next runs that the leader has computed. Returns false for any other entry. */
-  housekeep(entry: InternalEntry, at: Instant): boolean {
+  applyPlanEntry(entry: InternalEntry, at: Instant): boolean {
     if (entry.kind === 'plan') this.#applyTimelinePlans(entry.wall, entry.plans, at);
     else if (entry.kind === 'wallPlan' && at.rules >= RULES_V4) this.#applyWallPlans(entry.plans);
     else return false;
@@ -268,7 +268,7 @@ export class Schedules {
       bytes += schedule?.body.length ?? 0;
       // Skip the plan if the schedule changed after it was computed, or if it was proposed twice.
       if (schedule === undefined || schedule.changedAtIndex !== made || schedule.due !== UNPLANNED) continue;
-      const due = next === 0 ? NEVER : addClamped(date, Math.max(1, next - leaderWallTime));
+      const due = next === 0 ? NEVER_DUE : addClamped(date, Math.max(1, next - leaderWallTime));
       this.#put(queue, name, schedule, { ...schedule, due, wallTime: next });
     }
   }
@@ -292,12 +292,12 @@ export class Schedules {
         continue;
       // A next run at or before the last run means that the clocks were wrong then, so the last run is disregarded.
       const wallPlan = { last: next !== 0 && next <= last ? 0 : last, problem };
-      this.#put(queue, name, schedule, { ...schedule, due: NEVER, wallTime: next, wallPlan });
+      this.#put(queue, name, schedule, { ...schedule, due: NEVER_DUE, wallTime: next, wallPlan });
     }
   }
 
   /** Advances all due schedules and yields them, except those that skip a missed run. */
-  *takeDue(at: Instant): IterableIterator<{ readonly queue: string; readonly schedule: Schedule }> {
+  *takeDue(at: Instant): IterableIterator<{ readonly queue: string; readonly schedule: StoredSchedule }> {
     let [runCount, bytes] = [0, 0];
     // Loop, because an interval schedule that is catching up becomes due again immediately.
     for (
@@ -318,27 +318,27 @@ export class Schedules {
 
   /** Returns the due schedules, most overdue first. One scan is far cheaper than a state store search for each. */
   #findDue({ date, wall = 0 }: Instant, limit: number): DueSchedule[] {
-    const due = [...scanDue(this.#byDue, date, limit), ...scanDue(this.#byWallTime, wall, limit)];
+    const due = [...scanDue(this.#byDueTime, date, limit), ...scanDue(this.#byWallTime, wall, limit)];
     return due.sort((a, b) => b.overdue_ms - a.overdue_ms);
   }
 
   /** The earliest time on the Raft group's timeline at which a schedule is due, or Infinity. */
   deadline(): number {
-    return earliestDueIn(this.#byDue);
+    return earliestDueIn(this.#byDueTime);
   }
 
   wallDeadline(): number {
     return earliestDueIn(this.#byWallTime);
   }
 
-  #put(queue: string, name: string, previous: Schedule | undefined, schedule: Schedule): void {
+  #put(queue: string, name: string, previous: StoredSchedule | undefined, schedule: StoredSchedule): void {
     if (previous !== undefined) this.#removeFromIndexes(queue, name, previous);
     this.#addToIndexes(queue, name, schedule);
     this.#table.put([queue, name], schedule);
   }
 
   /** The schedule must not be in any index yet. */
-  #addToIndexes(queue: string, name: string, schedule: Schedule): void {
+  #addToIndexes(queue: string, name: string, schedule: StoredSchedule): void {
     const { due, changedAtIndex, cron, timezone, wallTime, wallPlan } = schedule;
     const last = lastRunOf(schedule);
     if (due === UNPLANNED) {
@@ -346,7 +346,7 @@ export class Schedules {
       return;
     }
     const isOnTimeline = wallPlan === undefined;
-    if (isOnTimeline) this.#byDue.put([due, queue, name], 0, true);
+    if (isOnTimeline) this.#byDueTime.put([due, queue, name], 0, true);
     if (cron === '') return;
     const state = {
       queue,
@@ -362,13 +362,13 @@ export class Schedules {
     this.#byWallTime.put([dueWallTimeOf(schedule), queue, name], state, true);
   }
 
-  #removeFromIndexes(queue: string, name: string, schedule: Schedule): void {
+  #removeFromIndexes(queue: string, name: string, schedule: StoredSchedule): void {
     const { due, cron, wallPlan } = schedule;
     if (due === UNPLANNED) {
       this.#unplannedIndex.delete([queue, name]);
       return;
     }
-    if (wallPlan === undefined) this.#byDue.delete([due, queue, name]);
+    if (wallPlan === undefined) this.#byDueTime.delete([due, queue, name]);
     if (cron !== '') this.#byWallTime.delete([dueWallTimeOf(schedule), queue, name]);
   }
 
@@ -380,11 +380,11 @@ export class Schedules {
 }
 
 function advanceSchedule(
-  schedule: Schedule,
+  schedule: StoredSchedule,
   overdue_ms: number,
   isSkipped: boolean,
   { date, wall = 0, rules }: Instant,
-): Schedule {
+): StoredSchedule {
   const { every_ms } = schedule;
   if (every_ms > 0) {
     const catchesUp = rules >= RULES_V4 && overdue_ms <= CATCH_UP_MS && every_ms >= CATCH_UP_INTERVAL_MS_MIN;
@@ -392,29 +392,29 @@ function advanceSchedule(
   }
   // The leader plans the first run after `last`, or after the current time if `last` is 0.
   const isCoalesced = rules >= RULES_V4 && overdue_ms > CATCH_UP_MS;
-  const last = !isCoalesced ? schedule.wallTime : isSkipped ? 0 : Math.min(wall, NEVER);
+  const last = !isCoalesced ? schedule.wallTime : isSkipped ? 0 : Math.min(wall, NEVER_DUE);
   return { ...schedule, due: UNPLANNED, wallTime: last, wallPlan: undefined };
 }
 
 /** The wall-clock time up to which a cron schedule's runs have been produced, or 0 if unknown. */
-function lastRunOf({ due, wallTime, wallPlan }: Schedule): number {
+function lastRunOf({ due, wallTime, wallPlan }: StoredSchedule): number {
   return due === UNPLANNED ? wallTime : (wallPlan?.last ?? 0);
 }
 
-function dueWallTimeOf({ wallTime, wallPlan }: Schedule): number {
-  return wallPlan === undefined || wallTime === 0 ? NEVER : wallTime;
+function dueWallTimeOf({ wallTime, wallPlan }: StoredSchedule): number {
+  return wallPlan === undefined || wallTime === 0 ? NEVER_DUE : wallTime;
 }
 
-function timeUntilNextRun(schedule: Schedule, { date, wall = 0 }: Instant): number | null {
+function timeUntilNextRun(schedule: StoredSchedule, { date, wall = 0 }: Instant): number | null {
   const [due, now] = schedule.wallPlan === undefined ? [schedule.due, date] : [dueWallTimeOf(schedule), wall];
-  return due === UNPLANNED || due === NEVER ? null : Math.max(0, due - now);
+  return due === UNPLANNED || due === NEVER_DUE ? null : Math.max(0, due - now);
 }
 
 function scanDue(index: SortedIndex<ScheduleDueKey, unknown>, now: number, limit: number): DueSchedule[] {
   const due: DueSchedule[] = [];
   if (earliestDueIn(index) > now) return due;
   for (const [[time, queue, name]] of index.scan()) {
-    if (time > now || time === NEVER || due.length === limit) break;
+    if (time > now || time === NEVER_DUE || due.length === limit) break;
     due.push({ queue, name, overdue_ms: now - time });
   }
   return due;
@@ -422,9 +422,9 @@ function scanDue(index: SortedIndex<ScheduleDueKey, unknown>, now: number, limit
 
 function earliestDueIn(index: SortedIndex<ScheduleDueKey, unknown>): number {
   const due = earliest(index);
-  return due === NEVER ? Number.POSITIVE_INFINITY : due;
+  return due === NEVER_DUE ? Number.POSITIVE_INFINITY : due;
 }
 
 function addClamped(date: number, ms: number): number {
-  return Math.min(date + ms, NEVER - 1);
+  return Math.min(date + ms, NEVER_DUE - 1);
 }

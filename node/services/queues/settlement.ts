@@ -16,7 +16,7 @@ import {
   stateOf,
   withExpiryFlag,
 } from '../messages/state-bits.js';
-import type { FailureCause } from './counts.js';
+import type { DeliveryFailureCause } from './counts.js';
 import type { FailureDetails } from './dead-letter-reasons.js';
 import { dueTimeAfter, type MessageLifecycle } from './message-lifecycle.js';
 
@@ -33,7 +33,7 @@ const BACKOFF_MIN_MS = 1000;
 const BACKOFF_MAX_MS = 300_000;
 
 /** The failure reasons that a dead letter gets if its worker did not report one. */
-const DEFAULT_REASONS: Readonly<Record<FailureCause, FailureDetails>> = {
+const DEFAULT_REASONS: Readonly<Record<DeliveryFailureCause, FailureDetails>> = {
   nack: { reason: '', stack: '' },
   timeout: { reason: 'the visibility timeout expired before the worker acknowledged the message', stack: '' },
   lost: { reason: "the worker's session ended while this was its only message in flight", stack: '' },
@@ -79,7 +79,7 @@ export function failJob(
   lifecycle: MessageLifecycle,
   queue: string,
   location: MessageLocation,
-  cause: FailureCause,
+  cause: DeliveryFailureCause,
   delay_ms: number | null,
   at: Instant,
   details: FailureDetails = (at.rules >= RULES_V4 ? DEFAULT_REASONS : DEFAULT_REASONS_V3)[cause],
@@ -127,7 +127,7 @@ export function recoverJob(
   );
   // Shards do not coordinate, so jitter keeps the messages of one worker from being redelivered together.
   const delay_ms = jitterDelay(queue, location.id, lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits));
-  if (!wasAlone) lifecycle.events.recordV4(queue, location.id, 'released', at);
+  if (!wasAlone) lifecycle.events.recordSinceV4(queue, location.id, 'released', at);
   if (wasAlone) failJob(lifecycle, queue, location, 'lost', delay_ms, at);
   else lifecycle.requeue(messageQueue, location, withoutExpiry(bits), at, delay_ms);
 }
@@ -141,7 +141,7 @@ export function releaseJob(
   at: Instant,
 ): void {
   lifecycle.quarantine.remove(queue, location.id);
-  lifecycle.events.recordV4(queue, location.id, 'released', at);
+  lifecycle.events.recordSinceV4(queue, location.id, 'released', at);
   lifecycle.requeue(
     lifecycle.messages.getOrCreate(queue),
     location,

@@ -63,7 +63,7 @@ export class UnconfirmedDeliveries {
     this.#table = tables.open('queues.loans', pairKey, DELIVERY_ROW);
   }
 
-  restored(): void {
+  onRestored(): void {
     for (const [[session, lane], { waited }] of this.#table.scan()) if (!waited) this.#indexImmediate(session, lane);
   }
 

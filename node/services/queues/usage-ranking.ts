@@ -8,7 +8,7 @@ import { tupleKey } from '../../engine/tables/table-keys.js';
 export class UsageRanking {
   readonly #usageOf: (queue: string) => number;
   readonly #changedQueues = new Set<string>();
-  readonly #rankedUsage = new Map<string, number>();
+  readonly #usageByQueue = new Map<string, number>();
   /** Keys are (negated usage, queue), so that the largest queue sorts first. */
   readonly #ranks: SortedIndex<readonly [number, string], null> = createIndex(tupleKey('number', 'string').compare);
 
@@ -24,12 +24,12 @@ export class UsageRanking {
   /** Returns undefined if no queue uses the resource. */
   largest(): string | undefined {
     for (const queue of this.#changedQueues) {
-      const previous = this.#rankedUsage.get(queue) ?? 0;
+      const previous = this.#usageByQueue.get(queue) ?? 0;
       const usage = this.#usageOf(queue);
       if (usage === previous) continue;
       if (previous > 0) this.#ranks.delete([-previous, queue]);
       if (usage > 0) this.#ranks.put([-usage, queue], null);
-      this.#rankedUsage.set(queue, usage);
+      this.#usageByQueue.set(queue, usage);
     }
     this.#changedQueues.clear();
     const [[, largest]] = this.#ranks.first() ?? [[]];

@@ -13,14 +13,14 @@ import {
   type Command,
   type CommandId,
   type Effects,
+  type GroupResourceUsage,
+  type GroupService,
   type Handlers,
   type Outcome,
   PENDING,
   type Position,
-  type ResourceUsage,
   rejection,
   result,
-  type Service,
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
@@ -37,7 +37,7 @@ export type SemaphoreLimits = LimitValues<typeof SEMAPHORE_SERVICE.limits>;
 
 export const SEMAPHORE_LIMITS: SemaphoreLimits = toLimitValues(SEMAPHORE_SERVICE.limits);
 
-export interface Semaphore {
+export interface SemaphoreRow {
   limit: number;
   /** Number of permits that are held, derived from the permits table. Can exceed `limit` after that was lowered. */
   held: number;
@@ -52,7 +52,7 @@ type PermitKey = readonly [session: number, owner: number, name: string];
 type HolderKey = readonly [name: string, session: number, owner: number];
 
 const HOLDER_KEY = tupleKey('string', 'number', 'number');
-const SEMAPHORE_ROW: RowCodec<unknown, Semaphore> = {
+const SEMAPHORE_ROW: RowCodec<unknown, SemaphoreRow> = {
   pack: ({ limit }) => limit,
   unpack: (packed) => ({ limit: u32.check(packed), held: 0 }),
 };
@@ -68,11 +68,11 @@ const WAITER_ROW: WaiterCodec<PermitWaiter> = {
 /** Maximum holders named in an error message. Client names can be long, and the message has a length limit. */
 const HOLDERS_IN_MESSAGE_MAX = 2;
 
-export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
+export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> {
   readonly declaration = SEMAPHORE_SERVICE;
   /** Notifies a holder that its permits were revoked because its user lost the permission. */
   onPermitsRevoked: (session: number, owner: number, name: string, effects: Effects) => void = () => {};
-  readonly #semaphores: Table<string, Semaphore>;
+  readonly #semaphores: Table<string, SemaphoreRow>;
   readonly #permits: Table<PermitKey, number>;
   /** Derived index: the `permits` table, keyed by semaphore name first. */
   readonly #holders: SortedIndex<HolderKey, number> = createIndex(HOLDER_KEY.compare);
@@ -111,7 +111,7 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     for (const [[holderSemaphore, session, owner], permits] of this.#holders.scan([name, 0, 0])) {
       if (holderSemaphore !== name || !holders.add([session, this.#clientOf(session), owner, permits])) break;
     }
-    return result(encode([semaphore.limit, free(semaphore), holders.rows, this.#waiters.lengthOf(name)]));
+    return result(encode([semaphore.limit, freePermits(semaphore), holders.rows, this.#waiters.lengthOf(name)]));
   }
 
   permitsOf(session: number, owner: number, name: string): number {
@@ -166,7 +166,7 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
       const { name, permits, session, lane } = waiter;
       const semaphore = this.#semaphores.get(name);
       const message = `${this.#describeShortage(name, permits, semaphore)}; timed out waiting for ${permits}`;
-      effects.settle(session, lane, rejection('LOCK_TIMEOUT', message, { name, free: free(semaphore) }));
+      effects.settle(session, lane, rejection('LOCK_TIMEOUT', message, { name, free: freePermits(semaphore) }));
       this.#serveWaiters(name, effects);
     }
   }
@@ -175,7 +175,7 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     return this.#waiters.deadline();
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     const { semaphores_max, semaphore_holders_max, semaphore_waiters_max } = this.#limits;
     return {
       semaphores: { held: this.#semaphores.size, limit: semaphores_max },
@@ -196,7 +196,7 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     semaphore.limit = limit;
     this.#rejectWaitersOverLimit(name, limit, effects);
     this.#serveWaiters(name, effects);
-    return result(encodeIntegers([limit, free(semaphore), semaphore.held]));
+    return result(encodeIntegers([limit, freePermits(semaphore), semaphore.held]));
   }
 
   #acquire(command: Command, argument: ArgumentOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
@@ -206,14 +206,14 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     if (semaphore === undefined) return noSuchSemaphoreError(name);
     if (permits === 0) return rejection('INVALID', 'the number of permits to acquire must be at least 1');
     if (permits > semaphore.limit) return tooManyPermitsError(name, permits, semaphore.limit);
-    if (this.#waiters.lengthOf(name) === 0 && permits <= free(semaphore)) {
+    if (this.#waiters.lengthOf(name) === 0 && permits <= freePermits(semaphore)) {
       if (this.#isHolderLimitReached(session, owner, name)) return this.#holderLimitError();
       return this.#permitsResponse(this.#adjustPermits(name, session, owner, permits), semaphore);
     }
     if (wait_ms === 0)
       return rejection('WOULD_BLOCK', this.#describeShortage(name, permits, semaphore), {
         name,
-        free: free(semaphore),
+        free: freePermits(semaphore),
       });
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
     if (this.#waiters.size >= this.#limits.semaphore_waiters_max)
@@ -222,8 +222,8 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     return PENDING;
   }
 
-  #describeShortage(name: string, permits: number, semaphore: Semaphore | undefined): string {
-    const available = free(semaphore);
+  #describeShortage(name: string, permits: number, semaphore: SemaphoreRow | undefined): string {
+    const available = freePermits(semaphore);
     const summary = `semaphore ${name} has ${available} of ${semaphore?.limit ?? 0} permits free`;
     if (permits <= available) return `${summary}, but an earlier request is waiting for them`;
     const holders: string[] = [];
@@ -259,14 +259,14 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     const semaphore = this.#semaphores.get(name);
     if (semaphore === undefined) return;
     for (const waiter of this.#waiters.waitersFor(name)) {
-      if (waiter.permits > free(semaphore)) return;
+      if (waiter.permits > freePermits(semaphore)) return;
       this.#waiters.remove(waiter);
       effects.settle(waiter.session, waiter.lane, this.#grantToWaiter(waiter, semaphore, effects));
     }
     if (semaphore.limit === 0 && semaphore.held === 0) this.#semaphores.delete(name);
   }
 
-  #grantToWaiter({ name, session, owner, permits }: PermitWaiter, semaphore: Semaphore, effects: Effects): Outcome {
+  #grantToWaiter({ name, session, owner, permits }: PermitWaiter, semaphore: SemaphoreRow, effects: Effects): Outcome {
     if (!effects.hasCapacity(session)) return TOO_MANY_UNCONFIRMED;
     if (this.#isHolderLimitReached(session, owner, name)) return this.#holderLimitError();
     return this.#permitsResponse(this.#adjustPermits(name, session, owner, permits), semaphore);
@@ -309,12 +309,12 @@ export class SemaphoreService implements Service<typeof SEMAPHORE_SERVICE> {
     );
   }
 
-  #permitsResponse(heldPermits: number, semaphore: Semaphore): Outcome {
-    return result(encodeIntegers([semaphore.limit, free(semaphore), heldPermits]));
+  #permitsResponse(heldPermits: number, semaphore: SemaphoreRow): Outcome {
+    return result(encodeIntegers([semaphore.limit, freePermits(semaphore), heldPermits]));
   }
 }
 
-export function openSemaphores(tables: Tables): Table<string, Semaphore> {
+export function openSemaphores(tables: Tables): Table<string, SemaphoreRow> {
   return tables.open('semaphores', stringKey, SEMAPHORE_ROW);
 }
 
@@ -326,7 +326,7 @@ export function openPermitWaiters(tables: Tables): WaitQueues<PermitWaiter> {
   return new WaitQueues(tables, 'semaphores.lines', WAITER_ROW);
 }
 
-function free(semaphore: Semaphore | undefined): number {
+function freePermits(semaphore: SemaphoreRow | undefined): number {
   return semaphore === undefined ? 0 : Math.max(0, semaphore.limit - semaphore.held);
 }
 

@@ -12,13 +12,13 @@ import type { InternalEntry } from '../../engine/log-entries.js';
 import {
   type Command,
   type Effects,
+  type GroupResourceUsage,
+  type GroupService,
   type Handlers,
   type Outcome,
   type Position,
-  type ResourceUsage,
   rejection,
   result,
-  type Service,
 } from '../../engine/service.js';
 import { numberRow, plainRow, type RowCodec } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
@@ -35,11 +35,11 @@ export interface OpenSession {
   readonly openedAt: number;
 }
 
-const SESSION = tuple(text(LIMITS.name_length_max), u53, u53);
+const SESSION_FIELDS = tuple(text(LIMITS.name_length_max), u53, u53);
 export const SESSION_ROW: RowCodec<number, OpenSession> = {
   pack: ({ client, ttl_ms, openedAt }) => [client, ttl_ms, openedAt],
   unpack(packed, id) {
-    const [client, ttl_ms, openedAt] = SESSION.check(packed);
+    const [client, ttl_ms, openedAt] = SESSION_FIELDS.check(packed);
     return { id, client, ttl_ms, openedAt };
   },
 };
@@ -60,16 +60,16 @@ export interface SessionsProvider {
 }
 
 /** The open sessions. Keepalives are not logged: the leader tracks the TTLs and proposes `expire` entries. */
-export class SessionService implements Service<typeof SESSION_SERVICE> {
+export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   readonly declaration = SESSION_SERVICE;
   readonly #table: Table<number, OpenSession>;
   /** Sessions that can no longer be renewed (closed caches, removed users) -> index of the entry that marked them. */
-  readonly #expiring: Table<number, number>;
+  readonly #expiringSessions: Table<number, number>;
   /** Sessions of ordinary clients that are named like a node's cache -> index of the entry that opened them. */
   readonly #cacheLookalikes: Table<number, number>;
   /** The user of each authenticated session. Ownership must be checked because session IDs can be guessed. */
-  readonly #users: Table<number, string>;
-  readonly #byUser = new Map<string, Set<number>>();
+  readonly #userBySession: Table<number, string>;
+  readonly #sessionsByUser = new Map<string, Set<number>>();
   readonly #sessions_max: number;
   readonly handlers: Handlers<typeof SESSION_SERVICE> = {
     'session.open': (argument, command, at) => this.#open(argument, command, at),
@@ -83,14 +83,14 @@ export class SessionService implements Service<typeof SESSION_SERVICE> {
 
   constructor(tables: Tables, sessions_max: number = limits.sessions_max.value) {
     this.#table = tables.open('sessions', numberKey, SESSION_ROW);
-    this.#expiring = tables.open('sessions.leaving', numberKey, { ...numberRow, since: 3 });
+    this.#expiringSessions = tables.open('sessions.leaving', numberKey, { ...numberRow, since: 3 });
     this.#cacheLookalikes = tables.open('sessions.namesakes', numberKey, { ...numberRow, since: 4 });
-    this.#users = tables.open('sessions.users', numberKey, USER_ROW);
+    this.#userBySession = tables.open('sessions.users', numberKey, USER_ROW);
     this.#sessions_max = sessions_max;
   }
 
   onRestored(): void {
-    for (const [id, user] of this.#users.scan()) this.#indexByUser(id, user);
+    for (const [id, user] of this.#userBySession.scan()) this.#indexByUser(id, user);
   }
 
   get size(): number {
@@ -103,12 +103,12 @@ export class SessionService implements Service<typeof SESSION_SERVICE> {
 
   /** Returns the user who opened the session, or '' if no login was required. */
   userOf(id: number): string {
-    return this.#users.get(id) ?? '';
+    return this.#userBySession.get(id) ?? '';
   }
 
   /** Returns the IDs of a user's open sessions, in ascending order. */
   sessionsOf(user: string): number[] {
-    return [...(this.#byUser.get(user) ?? [])];
+    return [...(this.#sessionsByUser.get(user) ?? [])];
   }
 
   /**
@@ -116,12 +116,12 @@ export class SessionService implements Service<typeof SESSION_SERVICE> {
    * ended here, their clients would not be notified of the revocation.
    */
   stopRenewals(user: string, at: Position): void {
-    for (const id of this.sessionsOf(user)) if (!this.isExpiring(id)) this.#expiring.put(id, at.index);
+    for (const id of this.sessionsOf(user)) if (!this.isExpiring(id)) this.#expiringSessions.put(id, at.index);
   }
 
   /** True if the session can no longer be renewed. */
   isExpiring(id: number): boolean {
-    return this.#expiring.get(id) !== undefined;
+    return this.#expiringSessions.get(id) !== undefined;
   }
 
   /**
@@ -160,7 +160,7 @@ export class SessionService implements Service<typeof SESSION_SERVICE> {
     return true;
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     return { sessions: { held: this.#table.size, limit: this.#sessions_max } };
   }
 
@@ -181,14 +181,14 @@ export class SessionService implements Service<typeof SESSION_SERVICE> {
       this.#cacheLookalikes.put(at.index, at.index);
     const { principal = '' } = command;
     if (principal !== '' && (at.version === undefined || at.version >= SESSION_USER_SINCE)) {
-      this.#users.put(at.index, principal);
+      this.#userBySession.put(at.index, principal);
       this.#indexByUser(at.index, principal);
     }
     return result(writeInteger(at.index));
   }
 
   #indexByUser(id: number, user: string): void {
-    this.#byUser.set(user, (this.#byUser.get(user) ?? new Set<number>()).add(id));
+    this.#sessionsByUser.set(user, (this.#sessionsByUser.get(user) ?? new Set<number>()).add(id));
   }
 
   #isCacheLookalike(id: number): boolean {
@@ -199,17 +199,17 @@ export class SessionService implements Service<typeof SESSION_SERVICE> {
     // The first release had no caches, and ended every closed session immediately.
     const canDefer = at.version === undefined || at.version >= DEFERRED_CLOSE_SINCE;
     if (!canDefer || !this.shouldDeferClose(id, by)) return this.#end(id, effects);
-    if (!this.isExpiring(id)) this.#expiring.put(id, at.index);
+    if (!this.isExpiring(id)) this.#expiringSessions.put(id, at.index);
     return true;
   }
 
   #end(id: number, effects: Effects): boolean {
-    this.#expiring.delete(id);
+    this.#expiringSessions.delete(id);
     this.#cacheLookalikes.delete(id);
     const user = this.userOf(id);
-    const userSessions = this.#byUser.get(user);
-    if (userSessions?.delete(id) && userSessions.size === 0) this.#byUser.delete(user);
-    this.#users.delete(id);
+    const userSessions = this.#sessionsByUser.get(user);
+    if (userSessions?.delete(id) && userSessions.size === 0) this.#sessionsByUser.delete(user);
+    this.#userBySession.delete(id);
     if (!this.#table.delete(id)) return false;
     effects.endSession(id);
     return true;

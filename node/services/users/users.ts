@@ -21,13 +21,13 @@ import { rejectMalformed } from '../../engine/operation-dispatcher.js';
 import { ResponsePage } from '../../engine/paging.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import {
+  type GroupResourceUsage,
+  type GroupService,
   type Handlers,
   type Outcome,
   type Position,
-  type ResourceUsage,
   rejection,
   result,
-  type Service,
 } from '../../engine/service.js';
 import type { RowCodec } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
@@ -61,7 +61,7 @@ export type UserLimits = LimitValues<typeof USER_SERVICE.limits>;
 /** Release 0.2.0 stored `time + ttl_ms` even if the sum exceeded 2^53 - 1. */
 const EXPIRY_FIELD: Field<number> = {
   typeName: u53.typeName,
-  check: (value) => u53.check(typeof value === 'number' ? saturate(value) : value),
+  check: (value) => u53.check(typeof value === 'number' ? clampToSafeInteger(value) : value),
 };
 const USER_FIELDS = tuple(
   PERMISSION_LIST,
@@ -85,7 +85,7 @@ const USER_ROW: RowCodec<string, User> = {
     return {
       rights: unpackPermissions(rights),
       ...packSecrets(secrets.map((hash, i) => copySecret(hash, ids[i] ?? null))),
-      expiresAt: saturate(ends),
+      expiresAt: clampToSafeInteger(ends),
     };
   },
 };
@@ -93,7 +93,7 @@ const USER_ROW: RowCodec<string, User> = {
 /** A dummy hash to compare against, so that authentication takes the same time for an unknown user. */
 const DUMMY_HASH = Buffer.alloc(SECRET_HASH_BYTES);
 
-export class UserService implements Service<typeof USER_SERVICE> {
+export class UserService implements GroupService<typeof USER_SERVICE> {
   readonly declaration = USER_SERVICE;
   readonly #table: Table<string, User>;
   readonly #limits: UserLimits;
@@ -194,7 +194,7 @@ export class UserService implements Service<typeof USER_SERVICE> {
     return this.#nextExpiry;
   }
 
-  resourceUsage(): ResourceUsage {
+  resourceUsage(): GroupResourceUsage {
     return { users: { held: this.#table.size, limit: this.#limits.users_max } };
   }
 
@@ -217,7 +217,7 @@ export class UserService implements Service<typeof USER_SERVICE> {
     this.#table.put(name, {
       rights,
       ...packSecrets(secrets),
-      expiresAt: ttl_ms === 0 ? 0 : saturate(at.time + ttl_ms),
+      expiresAt: ttl_ms === 0 ? 0 : clampToSafeInteger(at.time + ttl_ms),
     });
     // A new user must not inherit the sessions of a removed user with the same name.
     if (existing === undefined) this.#revokeSessions(name, at);
@@ -288,6 +288,6 @@ function keepsAllPermissions(before: readonly Permission[], after: readonly Perm
   );
 }
 
-function saturate(time: number): number {
+function clampToSafeInteger(time: number): number {
   return Math.min(time, Number.MAX_SAFE_INTEGER);
 }

@@ -3,7 +3,7 @@
  * or early, even if the clocks jump. Each cron expression must be a step in seconds that divides a minute.
  */
 
-import { QueueService } from '../../../node/services/queues/queues.js';
+import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { CATCH_UP_MS, MISSED_MS } from './schedule-check.js';
@@ -65,7 +65,8 @@ export class CronRunChecker {
     this.#schedules = new Map();
     this.#isPredictable = true;
     const now = { time: 0, date: 0, hasTimestamp: true, rules: machine.rules.version };
-    for (const [name, schedule] of machine.service(QueueService)?.schedules.listForQueue(this.#queue, '', now) ?? []) {
+    for (const [name, schedule] of machine.service(ShardQueueService)?.schedules.listForQueue(this.#queue, '', now) ??
+      []) {
       const { cron, changedAtIndex, skipsMissed, due, wallTime, wallPlan } = schedule;
       if (wallPlan === undefined && due !== 0) {
         this.#isPredictable = false;

@@ -35,7 +35,7 @@ export class RestoredCluster extends SimulatedCluster {
   async #restore(from: string): Promise<void> {
     const machine = this.machine(NODE);
     const process = this.time.createProcess('restore', true);
-    const options = { id: NODE, cluster: CLUSTER_NAME, address: machine.address, data: `/${NODE}`, from };
+    const options = { id: NODE, cluster: CLUSTER_NAME, advertisedAddress: machine.address, data: `/${NODE}`, from };
     let isSettled = false;
     const markSettled = () => {
       isSettled = true;

@@ -3,7 +3,7 @@
  * sessions and crash. Every read and write is checked against one register per key.
  */
 import { expect } from 'chai';
-import { type BackupRecord, BackupRecords } from '../../../node/cache/backup-records.js';
+import { BackupRecords, type UnflushedRecord } from '../../../node/cache/backup-records.js';
 import type { CacheAction, CacheControllerSettings } from '../../../protocol/coherence/actions.js';
 import type { CacheWrite, LineRecord } from '../../../protocol/coherence/cache-line.js';
 import { CacheController } from '../../../protocol/coherence/controller.js';
@@ -61,7 +61,7 @@ export interface CacheSimulationOptions {
 
 /** A record in flight to a backup replica, or its acknowledgement with the stored version. */
 type BackupMessage = { readonly owner: number; readonly backup: number; readonly key: string } & (
-  | { readonly record: BackupRecord }
+  | { readonly record: UnflushedRecord }
   | { readonly kept: number }
 );
 

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
-import { CACHE_SETTINGS } from '../../../node/cache/node-cache.js';
+import { DEFAULT_CACHE_SETTINGS } from '../../../node/cache/node-cache.js';
 import { readConfig } from '../../../node/config/config.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../../node/raft/types.js';
 import { baseUnitOfSetting, formatQuantity } from '../../../protocol/config/quantity.js';
@@ -112,7 +112,7 @@ describe('documentation of node settings', () => {
 
   it('states the same defaults as the Raft and cache modules use', () => {
     const { election_ms, heartbeat_ms } = DEFAULT_RAFT_SETTINGS;
-    const { flush_ms, lines_max, bytes_max } = CACHE_SETTINGS;
+    const { flush_ms, lines_max, bytes_max } = DEFAULT_CACHE_SETTINGS;
     const defaults = (...names: (keyof typeof SETTINGS)[]) =>
       names.map((name) => (SETTINGS[name] as SettingDeclaration).default);
     expect(defaults('election_ms', 'heartbeat_ms')).to.deep.equal([election_ms, heartbeat_ms]);

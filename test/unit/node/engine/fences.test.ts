@@ -9,7 +9,7 @@ import {
   encodeSweepEntry,
 } from '../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
-import { QueueService } from '../../../../node/services/queues/queues.js';
+import { ShardQueueService } from '../../../../node/services/queues/queues.js';
 import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import { LIMITS } from '../../../../protocol/limits.js';
@@ -360,7 +360,9 @@ describe('fenced commands in a Raft group', () => {
     const createGroupWithOwnFloor = (marks_max: number) => {
       const tables = new Tables();
       const fences = new FencingTokens(tables, marks_max, () => floor);
-      s0 = new TestReplica(new GroupMachine('s0', tables, [new QueueService(tables)], undefined, undefined, fences));
+      s0 = new TestReplica(
+        new GroupMachine('s0', tables, [new ShardQueueService(tables)], undefined, undefined, fences),
+      );
     };
 
     beforeEach(() => {

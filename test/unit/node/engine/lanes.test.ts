@@ -4,7 +4,7 @@
 import { serialize } from 'node:v8';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { LANE_LIMITS, type Lane, type LaneLimits, Lanes, VOIDED } from '../../../../node/engine/lanes.js';
+import { LANE_LIMITS, type LaneLimits, type LaneState, Lanes, VOIDED } from '../../../../node/engine/lanes.js';
 import { ResponseCache } from '../../../../node/engine/response-cache.js';
 import { RULES_V3, RULES_V4 } from '../../../../node/engine/rules.js';
 import { type Outcome, PENDING, rejection, result } from '../../../../node/engine/service.js';
@@ -22,7 +22,7 @@ const SESSION = 7;
 function setUpLanes(limits: Partial<LaneLimits> = {}) {
   const tables = new Tables();
   const lanes = new Lanes(tables, { ...LANE_LIMITS, ...limits });
-  const laneOf = (session: number): Lane => lanes.find(session) ?? lanes.create(session);
+  const laneOf = (session: number): LaneState => lanes.find(session) ?? lanes.create(session);
   return {
     tables,
     lanes,
@@ -234,7 +234,7 @@ describe('lanes (command sequencing and deduplication)', () => {
     loadRows(rowsOf(tables), copy);
     restoredLanes.onRestored();
     expect(restoredLanes.hasCapacity(SESSION)).to.equal(false);
-    restoredLanes.confirm(restoredLanes.find(SESSION) as Lane, [1]);
+    restoredLanes.confirm(restoredLanes.find(SESSION) as LaneState, [1]);
     expect(restoredLanes.hasCapacity(SESSION)).to.equal(true);
   });
 });

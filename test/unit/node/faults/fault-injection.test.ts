@@ -104,12 +104,12 @@ describe('fault injection', () => {
 
   it('partitions links in one or both directions, and combines successive partitions', () => {
     expect(activeFaultsAfter('partition', { peers: ['n2'], way: 'out' })).to.deep.equal([partitionFault('n2', 'out')]);
-    expect(injection.peerHandlers.faultsOf('n2')).to.include({ dropsOutgoing: true, dropsIncoming: false });
+    expect(injection.links.faultsOf('n2')).to.include({ dropsOutgoing: true, dropsIncoming: false });
     expect(activeFaultsAfter('partition', { peers: ['n3'], way: 'in' })).to.deep.equal([
       partitionFault('n2', 'out'),
       partitionFault('n3', 'in'),
     ]);
-    expect(injection.peerHandlers.faultsOf('n3')).to.include({ dropsOutgoing: false, dropsIncoming: true });
+    expect(injection.links.faultsOf('n3')).to.include({ dropsOutgoing: false, dropsIncoming: true });
     expect(activeFaultsAfter('partition', { peers: ['n2'], way: 'in' })).to.deep.equal([
       partitionFault('n2', 'both'),
       partitionFault('n3', 'in'),
@@ -154,7 +154,7 @@ describe('fault injection', () => {
       ['slow', null],
     ]);
     expect(activeFaultsAfter('heal', { peers: null })).to.deep.equal([]);
-    expect(injection.peerHandlers.isCut('n3')).to.equal(false);
+    expect(injection.links.isCut('n3')).to.equal(false);
   });
 
   it('rejects invalid arguments without changing the active faults', () => {

@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import { decodeEntry, encodePlanEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
 import { CronPlanner } from '../../../../node/leader/cron-planner.js';
 import { findCronProblem } from '../../../../node/requests/cron-check.js';
-import { QueueService } from '../../../../node/services/queues/queues.js';
+import { ShardQueueService } from '../../../../node/services/queues/queues.js';
 import { TimeZone, UnknownTimeZoneError } from '../../../../protocol/cron/time-zone.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, ResultOf } from '../../../../protocol/schema/operations.js';
@@ -296,7 +296,7 @@ describe('queue listing', () => {
     expect(names(leader)).to.deep.equal(['jobs']);
     leader.ask(PRODUCER, 'queue.unschedule', ['b']);
     expect(names(leader)).to.deep.equal([]);
-    expect(leader.replica.machine.service(QueueService)?.schedules.hasPlanned).to.equal(false);
+    expect(leader.replica.machine.service(ShardQueueService)?.schedules.hasPlanned).to.equal(false);
   });
 
   it('includes a queue whose only setting is `keep_ms`', () => {

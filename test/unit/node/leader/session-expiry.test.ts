@@ -58,7 +58,7 @@ describe('session expiry on the leader', () => {
       keepAlive(renewed);
     }
     expect([isAlive(renewed), isAlive(idle)]).to.deep.equal([true, false]);
-    expect(fixture.node('n1').sessionWatch.idleTimeOf(renewed)).to.be.at.most(SLACK_MS);
+    expect(fixture.node('n1').sessionExpirer.idleTimeOf(renewed)).to.be.at.most(SLACK_MS);
     fixture.advance(TTL_MS + SLACK_MS);
     expect(isAlive(renewed)).to.equal(false);
   });
@@ -216,10 +216,10 @@ describe('session expiry on the leader', () => {
   it('discards its keepalive times when it loses the leadership', () => {
     const session = fixture.openSession('n1', TTL_MS);
     fixture.advance(100);
-    expect(fixture.node('n1').sessionWatch.idleTimeOf(session)).to.be.a('number');
+    expect(fixture.node('n1').sessionExpirer.idleTimeOf(session)).to.be.a('number');
     fixture.makeLeader('n2', 'c');
-    expect(fixture.node('n1').sessionWatch.idleTimeOf(session)).to.equal(undefined);
-    expect(fixture.node('n1').sessionWatch.timeUntilCheck()).to.equal(Number.POSITIVE_INFINITY);
+    expect(fixture.node('n1').sessionExpirer.idleTimeOf(session)).to.equal(undefined);
+    expect(fixture.node('n1').sessionExpirer.timeUntilCheck()).to.equal(Number.POSITIVE_INFINITY);
   });
 
   it('retries an expiry proposal that was rejected', () => {

@@ -79,7 +79,7 @@ describe('metrics registry', () => {
 
   it('reports request counts by operation and outcome', () => {
     const tally = new RequestCounts();
-    metrics.addTally('commands_total', tally);
+    metrics.addRequestCounts('commands_total', tally);
     expect(formattedRows()).to.deep.equal([]);
     const { number } = OPERATIONS['queue.enqueue'];
     for (const outcome of [REQUEST_OUTCOMES.done, REQUEST_OUTCOMES.done, REQUEST_OUTCOMES.unknown])

@@ -1,6 +1,6 @@
 /** Tests the response to the `sessions` admin request on a simulated cluster. */
 import { expect } from 'chai';
-import type { SessionRow } from '../../../../node/monitoring/node-status.js';
+import type { SessionListingRow } from '../../../../node/monitoring/node-status.js';
 import { SimulatedCluster } from '../../../simulation/cluster.js';
 import { makeLeader } from '../../../simulation/scenario-helpers.js';
 
@@ -17,7 +17,7 @@ describe('session listing', () => {
     await cluster.result(a.lock('n').acquire());
     void Promise.allSettled([b.lock('k').acquire(), b.queue().dequeue({ wait_ms: 60_000 })]);
     await cluster.advance(500);
-    const rows = (await cluster.result(a.admin('sessions', null))).value as readonly SessionRow[];
+    const rows = (await cluster.result(a.admin('sessions', null))).value as readonly SessionListingRow[];
     const clientRows = rows.filter(({ client }) => !client.startsWith('cache:'));
     expect(clientRows.map(({ client, locks, inflight }) => [client, locks, inflight])).to.deep.equal([
       ['a', 3, 0],

@@ -3,7 +3,7 @@
  */
 import assert from 'node:assert';
 import { expect } from 'chai';
-import { PUSH_INTERVAL_MS_MIN, StatusFeed, type StatusSink } from '../../../../node/monitoring/status-feed.js';
+import { PUSH_INTERVAL_MS_MIN, type StatusConnection, StatusFeed } from '../../../../node/monitoring/status-feed.js';
 import type { GroupState, NodeState } from '../../../../protocol/schema/node-state.js';
 import type { MessageOf, WireMessage } from '../../../../protocol/wire/messages.js';
 
@@ -48,7 +48,7 @@ const INITIAL_STATE: NodeState = {
   repair: null,
 };
 
-class RecordingSubscriber implements StatusSink {
+class RecordingSubscriber implements StatusConnection {
   readonly received: MessageOf<'status'>[] = [];
 
   send(message: WireMessage): void {

@@ -41,7 +41,7 @@ class PlacementFixture {
       isEstablishedLeader: true,
       commit: 0,
       view: () => ({ configuration: { ...this.#target, outgoing: [] }, aim: null }),
-      contactAt: (id: string) => {
+      lastContactAt: (id: string) => {
         const since = this.#joinedAt.get(id);
         return since === undefined ? undefined : Math.max(this.#down.get(id) ?? this.#now, since);
       },

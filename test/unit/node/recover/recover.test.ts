@@ -66,7 +66,7 @@ describe('recover: replay of a surviving log', () => {
     const proposals = Array.from({ length: 20 }, () => toProposal(encodeCommandEntry(encodeEnvelope(open))));
     const run = encodeEntryBatch('c', 1, 1, 0, proposals);
     const write = { add() {}, commit: (_: unknown, done: (error: null) => void) => done(null) };
-    const survivor = { store: { begin: () => write }, readEntryBatch: async () => run.bytes };
+    const survivor = { scratchStore: { begin: () => write }, readEntryBatch: async () => run.bytes };
     const replica = { survivor, group: 'c', batches: [run], checkpoint: { space: 1, index: 0 } };
     return replayReplica(createRealEnvironment(), replica as unknown as SurvivingReplica, () => false);
   }

@@ -1,7 +1,7 @@
 /** Tests which cluster members a node reports to clients. */
 import { expect } from 'chai';
 import type { Groups } from '../../../../node/groups/groups.js';
-import type { Network } from '../../../../node/network/network.js';
+import type { NodeNetwork } from '../../../../node/network/network.js';
 import { Redirects } from '../../../../node/requests/redirects.js';
 
 describe('member list that a node reports to clients', () => {
@@ -15,7 +15,11 @@ describe('member list that a node reports to clients', () => {
       applied < 30 ? { changedIndex: 20, members: () => old } : { changedIndex: 30, members: () => old.slice(1) };
     const groups = { clusterMap, coordination: { suspended: false, applied }, replicas: () => [] };
     const members = { identity: { asOf: 30 }, allIds: () => ['n2', 'n3'], addressOf: (id: string) => `${id}:1` };
-    const redirects = new Redirects('n2', groups as unknown as Groups, { members, shards: 1 } as unknown as Network);
+    const redirects = new Redirects(
+      'n2',
+      groups as unknown as Groups,
+      { members, shards: 1 } as unknown as NodeNetwork,
+    );
     return { ids: redirects.members().map(([id]) => id), map: Object(redirects.leadersMessage()).map };
   }
 

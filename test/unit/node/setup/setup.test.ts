@@ -8,8 +8,8 @@ import { parse } from 'yaml';
 import { validateSetting } from '../../../../node/config/setting-values.js';
 import { explainNativeError, GLIBC_MIN, GLIBCXX_MIN } from '../../../../node/runtime/native-error.js';
 import { formatConfigFile } from '../../../../node/setup/config-files.js';
-import { checkUnused, clearData, isNodeDirectory } from '../../../../node/setup/data-directory.js';
-import { withCluster } from '../../../../node/setup/operator.js';
+import { checkDirectoryUnused, deleteNodeFiles, isNodeDirectory } from '../../../../node/setup/data-directory.js';
+import { addClusterToYaml } from '../../../../node/setup/operator.js';
 import { chooseAddress, validateOptions } from '../../../../node/setup/plan.js';
 import { renderUnit, type UnitOptions } from '../../../../node/setup/systemd-unit.js';
 import { formatJoinInstructions } from '../../../../protocol/client/admin/invitation.js';
@@ -20,13 +20,13 @@ const SYSTEMD_ANALYZE = '/usr/bin/systemd-analyze';
 describe('concord-node setup', () => {
   it("adds the cluster to the operator's list of clusters, and preserves existing entries and comments", () => {
     const before = '# mine\nshop: 10.0.0.1:7101 # the old one\n';
-    const after = withCluster(before, 'concord', '10.0.0.11:7101');
+    const after = addClusterToYaml(before, 'concord', '10.0.0.11:7101');
     expect(after.startsWith(before)).to.equal(true);
     expect(parse(after)).to.deep.equal({
       shop: '10.0.0.1:7101',
       concord: { nodes: ['10.0.0.11:7101'], secret_file: 'concord.secret' },
     });
-    expect(withCluster(after, 'concord', '10.0.0.12:7101')).to.equal(after.replace('10.0.0.11', '10.0.0.12'));
+    expect(addClusterToYaml(after, 'concord', '10.0.0.12:7101')).to.equal(after.replace('10.0.0.11', '10.0.0.12'));
   });
 
   it('writes settings that a node accepts', () => {
@@ -74,11 +74,11 @@ describe('concord-node setup', () => {
     it('accepts the leftovers of a node that stored no data, and rejects other files', () => {
       mkdirSync(join(data, 'log'));
       put('node.log');
-      checkUnused(data);
+      checkDirectoryUnused(data);
       put('notes.txt');
-      expect(() => checkUnused(data)).to.throw(/already contains notes.txt/);
+      expect(() => checkDirectoryUnused(data)).to.throw(/already contains notes.txt/);
       put('log/syslog');
-      expect(() => checkUnused(data)).to.throw(/already contains log/);
+      expect(() => checkDirectoryUnused(data)).to.throw(/already contains log/);
     });
 
     for (const markerFile of ['identity.json', 'identity.json.deleted', 'log/restore-in-progress'])
@@ -86,14 +86,14 @@ describe('concord-node setup', () => {
         for (const path of ['log/1', 'base.damaged-1/1', 'node.log', 'node.3.lock', 'notes.txt']) put(path);
         put(markerFile, IDENTITY);
         expect(isNodeDirectory(data, false)).to.equal(true);
-        clearData(data);
+        deleteNodeFiles(data);
         expect(readdirSync(data).sort()).to.deep.equal(['lost+found', 'notes.txt']);
       });
 
     it('deletes nothing if the directory never held a node', () => {
       for (const path of ['log/syslog', 'files/photo', 'lib/state']) put(path);
       put('identity.json', '{"user": "ann"}');
-      clearData(data);
+      deleteNodeFiles(data);
       expect(readdirSync(data).sort()).to.deep.equal(['files', 'identity.json', 'lib', 'log', 'lost+found']);
     });
 
@@ -106,7 +106,11 @@ describe('concord-node setup', () => {
 });
 
 describe('the systemd unit', () => {
-  const baseOptions: UnitOptions = { program: ['/usr/bin/node', '/opt/main.js'], user: 'concord', writable: ['/data'] };
+  const baseOptions: UnitOptions = {
+    program: ['/usr/bin/node', '/opt/main.js'],
+    user: 'concord',
+    writableDirectories: ['/data'],
+  };
   const linesOf = (options: Partial<UnitOptions>) => renderUnit({ ...baseOptions, ...options }).split('\n');
 
   it("always restarts the node, except after a configuration error or the node's removal", () => {
@@ -121,20 +125,23 @@ describe('the systemd unit', () => {
   });
 
   it('quotes paths with spaces', () => {
-    expect(linesOf({ program: ['/usr/bin/node', '/my tools/main.js'], writable: ['/my data'] })).to.include.members([
+    expect(
+      linesOf({ program: ['/usr/bin/node', '/my tools/main.js'], writableDirectories: ['/my data'] }),
+    ).to.include.members([
       'ExecStart=/usr/bin/node "/my tools/main.js" --config /etc/concord/node.yaml',
       'ReadWritePaths="-/my data"',
     ]);
   });
 
   it('rejects paths with characters that systemd interprets', () => {
-    for (const character of '%$"\'\\\n') expect(() => linesOf({ writable: [`/a${character}b`] })).to.throw(/special/);
+    for (const character of '%$"\'\\\n')
+      expect(() => linesOf({ writableDirectories: [`/a${character}b`] })).to.throw(/special/);
   });
 
   it('relaxes only those sandbox restrictions that would keep the node from running', () => {
     expect(linesOf({})).to.include.members(['ProtectHome=yes', 'PrivateTmp=yes', 'AmbientCapabilities=']);
     expect(linesOf({ program: ['/home/ann/.nvm/node', '/opt/main.js'] })).to.include('ProtectHome=read-only');
-    expect(linesOf({ writable: ['/var/tmp/data'] })).to.include('PrivateTmp=no');
+    expect(linesOf({ writableDirectories: ['/var/tmp/data'] })).to.include('PrivateTmp=no');
     expect(linesOf({ hasPrivilegedPort: true })).to.include('AmbientCapabilities=CAP_NET_BIND_SERVICE');
   });
 
@@ -143,7 +150,10 @@ describe('the systemd unit', () => {
       const directory = mkdtempSync(join(tmpdir(), 'concord-unit-'));
       const unit = join(directory, 'concord-node.service');
       const program = [process.execPath, '/home/my tools/main.js'];
-      writeFileSync(unit, renderUnit({ ...baseOptions, program, writable: ['/tmp/my data'], hasPrivilegedPort: true }));
+      writeFileSync(
+        unit,
+        renderUnit({ ...baseOptions, program, writableDirectories: ['/tmp/my data'], hasPrivilegedPort: true }),
+      );
       const analyze = (...args: string[]) => spawnSync(SYSTEMD_ANALYZE, [...args, unit], { encoding: 'utf8' });
       const [verified, scored] = [analyze('verify'), analyze('security', '--offline=true', '--threshold=30')];
       rmSync(directory, { recursive: true });

@@ -4,7 +4,7 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { assignReplicas, type NodeOption } from '../../../../node/shards/assignment.js';
+import { assignReplicas, type CandidateNode } from '../../../../node/shards/assignment.js';
 
 const nodes = ['a', 'b', 'c', 'd'];
 
@@ -18,7 +18,7 @@ function combinations<T>(items: readonly T[], count: number): T[][] {
  * Returns the total cost of an assignment. A node's nth replica adds the nth element of `loadCosts`, or Infinity if
  * there is none.
  */
-function costOf(assignment: readonly (readonly NodeOption[])[], loadCosts: readonly number[]): number {
+function costOf(assignment: readonly (readonly CandidateNode[])[], loadCosts: readonly number[]): number {
   const loads = new Map<string, number>();
   let sum = 0;
   for (const { node, cost } of assignment.flat()) {
@@ -47,7 +47,7 @@ describe('assignment of shard replicas to nodes', () => {
     fc.assert(
       fc.property(cases, ({ shards, copies, burdens: unsortedCosts }) => {
         const loadCosts = unsortedCosts.toSorted((a, b) => a - b);
-        let assignments: NodeOption[][][] = [[]];
+        let assignments: CandidateNode[][][] = [[]];
         for (const shard of shards)
           assignments = assignments.flatMap((assignment) =>
             combinations(shard, copies).map((chosen) => [...assignment, chosen]),

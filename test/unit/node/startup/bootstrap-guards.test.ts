@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { resolveConfig } from '../../../../node/config/config.js';
 import { Bootstrap } from '../../../../node/network/bootstrap.js';
 import { checkBootstrap, recordRestore } from '../../../../node/startup/bootstrap-guard.js';
-import { chooseId } from '../../../../node/startup/rejoin.js';
+import { chooseRejoinId } from '../../../../node/startup/rejoin.js';
 import { isFromFormerCluster } from '../../../../node/startup/second-cluster.js';
 import { newIdentity } from '../../../../node/storage/identity.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
@@ -77,24 +77,24 @@ describe('node ID selection with `rejoin`', () => {
   const nodeConfig = { id: 'pod-1', data: '/data' };
 
   it('uses the configured ID if the cluster has never had it', () => {
-    expect(chooseId(nodeConfig, [row('pod-10', 'member'), row('pod-10-r2', 'member')])).to.equal('pod-1');
+    expect(chooseRejoinId(nodeConfig, [row('pod-10', 'member'), row('pod-10-r2', 'member')])).to.equal('pod-1');
   });
 
   it("uses the next suffix (`-r3` after `-r2`) if the node's previous ID was removed from the cluster", () => {
-    expect(chooseId(nodeConfig, [row('pod-1', 'removed'), row('pod-1-r2', 'leaving')])).to.equal('pod-1-r3');
+    expect(chooseRejoinId(nodeConfig, [row('pod-1', 'removed'), row('pod-1-r2', 'leaving')])).to.equal('pod-1-r3');
   });
 
   it("fails while the node's previous ID is still a member", () => {
     const members = [row('pod-1', 'removed'), row('pod-1-r2', 'member')];
-    expect(() => chooseId(nodeConfig, members, 'another')).to.throw(/concord remove pod-1-r2 /);
+    expect(() => chooseRejoinId(nodeConfig, members, 'another')).to.throw(/concord remove pod-1-r2 /);
   });
 
   it('keeps the ID if an interrupted join has succeeded', () => {
-    expect(chooseId(nodeConfig, [row('pod-1-r2', 'member')], 'of-pod-1-r2')).to.equal('pod-1-r2');
+    expect(chooseRejoinId(nodeConfig, [row('pod-1-r2', 'member')], 'of-pod-1-r2')).to.equal('pod-1-r2');
   });
 
   it('shortens a long ID to 32 characters and keeps its end', () => {
     const id = `${'p'.repeat(30)}-1`;
-    expect(chooseId({ ...nodeConfig, id }, [row(id, 'removed')])).to.equal(`${'p'.repeat(27)}-1-r2`);
+    expect(chooseRejoinId({ ...nodeConfig, id }, [row(id, 'removed')])).to.equal(`${'p'.repeat(27)}-1-r2`);
   });
 });

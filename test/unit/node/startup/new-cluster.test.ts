@@ -7,16 +7,16 @@ import { MessageIds } from '../../../../node/services/messages/message-ids.js';
 import {
   createRowTransform,
   initialRows,
-  type NewCluster,
   newCheckpointMetadata,
   RESTORE_JUMP,
+  type RestoredCluster,
 } from '../../../../node/startup/new-cluster.js';
 import { createCoordinationMachine } from '../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { responseOf, TestReplica } from '../../../support/services/test-replica.js';
 
 const INDEX = RESTORE_JUMP + 9;
-const CLUSTER: NewCluster = {
+const CLUSTER: RestoredCluster = {
   cluster: 'shop#2',
   node: 'm1',
   address: '127.0.0.1:7101',

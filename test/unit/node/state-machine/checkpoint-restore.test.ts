@@ -11,9 +11,9 @@ import {
   encodeSweepEntry,
   encodeTickEntry,
 } from '../../../../node/engine/log-entries.js';
-import type { ResourceUsage } from '../../../../node/engine/service.js';
+import type { GroupResourceUsage } from '../../../../node/engine/service.js';
 import type { CheckpointView } from '../../../../node/engine/tables/checkpoint-view.js';
-import type { LockService } from '../../../../node/services/locks/locks.js';
+import type { ClusterLockService } from '../../../../node/services/locks/locks.js';
 import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import type { ApplyResult, GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
@@ -33,7 +33,7 @@ type GroupName = 'c' | 's0';
 interface ObservedState {
   readonly fingerprint: string;
   readonly deadline: number;
-  readonly holdings: ResourceUsage;
+  readonly holdings: GroupResourceUsage;
   /** The responses to a fixed set of reads, and in group `c` also the fencing token low-water mark. */
   readonly responses: readonly unknown[];
 }
@@ -64,7 +64,7 @@ const anyActions = fc.array(fc.tuple(fc.nat(120), action), { maxLength: 90, size
 class CheckpointedReplica {
   tables = new StrictTables();
   machine: GroupMachine;
-  #locks: LockService | undefined;
+  #locks: ClusterLockService | undefined;
   readonly group: GroupName;
   /** Every log entry, with the result of applying it. */
   readonly log: { readonly entry: Buffer; readonly time: number; readonly applied: ApplyResult }[] = [];

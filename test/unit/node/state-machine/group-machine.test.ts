@@ -11,7 +11,7 @@ import {
   encodeSweepEntry,
   encodeTickEntry,
 } from '../../../../node/engine/log-entries.js';
-import { PENDING, type Service } from '../../../../node/engine/service.js';
+import { type GroupService, PENDING } from '../../../../node/engine/service.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { GroupMachine } from '../../../../node/state-machine/group-machine.js';
@@ -146,7 +146,7 @@ describe('Raft group state machine', () => {
       limits: {},
       metrics: {},
     } as const;
-    const misbehavingService: Service<typeof declaration> = {
+    const misbehavingService: GroupService<typeof declaration> = {
       declaration,
       handlers: {
         'queue.dequeue': (_, command, _at, effects) => {

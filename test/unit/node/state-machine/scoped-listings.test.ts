@@ -1,7 +1,7 @@
 /** Tests that a user without `read all` lists exactly the names that their permissions cover. */
 import { expect } from 'chai';
 import { matchesGlob } from '../../../../node/engine/glob.js';
-import { ListingScope } from '../../../../node/engine/listing-scope.js';
+import { PermittedNames } from '../../../../node/engine/listing-scope.js';
 import type { Cluster, OperationOptions } from '../../../../protocol/client/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
 import type { OperationName } from '../../../../protocol/schema/operations.js';
@@ -22,7 +22,7 @@ function scan(names: readonly string[], patterns: readonly string[], prefix = ''
       yield [name, null] as const;
     }
   }
-  return { found: [...new ListingScope(patterns).rows(from, prefix, after)].map(([name]) => name), visited };
+  return { found: [...new PermittedNames(patterns).rows(from, prefix, after)].map(([name]) => name), visited };
 }
 
 describe('a listing restricted to permitted name patterns', () => {

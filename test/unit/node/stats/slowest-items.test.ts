@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { EntryTimes } from '../../../../node/raft/view.js';
 import { isForegroundOperation, longestWaits } from '../../../../node/replicas/slow-command.js';
-import { SLOWEST_MAX, SlowestItems } from '../../../../node/stats/slowest-items.js';
+import { SLOWEST_ITEMS_MAX, SlowestItems } from '../../../../node/stats/slowest-items.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 
 const MINUTE = 60_000;
@@ -18,12 +18,12 @@ describe('list of the slowest commands in the last hour', () => {
   it('keeps the 20 slowest commands, slowest first', () => {
     const slowest = new SlowestItems<number>();
     for (let ms = 1; ms <= 100; ms++) offer(slowest, ms, 0);
-    expect(slowest.list(1)).to.deep.equal(Array.from({ length: SLOWEST_MAX }, (_, i) => 100 - i));
+    expect(slowest.list(1)).to.deep.equal(Array.from({ length: SLOWEST_ITEMS_MAX }, (_, i) => 100 - i));
   });
 
   it('declines a command that is faster than all commands in a full list', () => {
     const slowest = new SlowestItems<number>();
-    for (let i = 0; i < SLOWEST_MAX; i++) offer(slowest, 50 + i, 0);
+    for (let i = 0; i < SLOWEST_ITEMS_MAX; i++) offer(slowest, 50 + i, 0);
     expect(offer(slowest, 49, 1)).to.equal(false);
     expect(offer(slowest, 51, 1)).to.equal(true);
   });
@@ -33,7 +33,7 @@ describe('list of the slowest commands in the last hour', () => {
     offer(slowest, 900, 0);
     for (let i = 0; i < 30; i++) offer(slowest, 10, 30 * MINUTE + i);
     expect(slowest.list(54 * MINUTE)[0]).to.equal(900);
-    expect(slowest.list(61 * MINUTE)).to.deep.equal(new Array(SLOWEST_MAX).fill(10));
+    expect(slowest.list(61 * MINUTE)).to.deep.equal(new Array(SLOWEST_ITEMS_MAX).fill(10));
     expect(slowest.list(1000 * MINUTE)).to.deep.equal([]);
     expect(offer(slowest, 1, 1001 * MINUTE)).to.equal(true);
   });

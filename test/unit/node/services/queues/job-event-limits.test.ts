@@ -4,7 +4,7 @@
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V4 } from '../../../../../node/engine/rules.js';
-import { QueueService } from '../../../../../node/services/queues/queues.js';
+import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import type { ApplyResult } from '../../../../../node/state-machine/group-machine.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
@@ -88,7 +88,7 @@ describe('job event limits', () => {
     for (const value of values) produce(value);
     consume(ANN, values.length);
     for (const [i, value] of values.entries()) ask(ANN, 'queue.progress', [i + 1, 1, value]);
-    expect(replica.machine.service(QueueService)?.recentQueues()[0]?.progress).to.deep.equal([40]);
+    expect(replica.machine.service(ShardQueueService)?.recentQueues()[0]?.progress).to.deep.equal([40]);
   });
 
   it('responds to all listeners in one log entry before the switch to v4 rules', () => {

@@ -1,7 +1,7 @@
 /** Tests job events: queues with a retention period store them, and listeners receive each event once. */
 import { expect } from 'chai';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
-import { QueueService } from '../../../../../node/services/queues/queues.js';
+import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import type { ApplyResult } from '../../../../../node/state-machine/group-machine.js';
 import { JobEventSubscription } from '../../../../../protocol/client/queues/job-events.js';
@@ -82,7 +82,7 @@ describe('job events and results', () => {
 
   it('includes the numeric progress of in-flight jobs in the queue status', () => {
     const { produce, consume, ask, ack, replica } = shardWithRetention();
-    const statusProgress = () => replica.machine.service(QueueService)?.recentQueues()[0]?.progress;
+    const statusProgress = () => replica.machine.service(ShardQueueService)?.recentQueues()[0]?.progress;
     for (const value of ['a', 'b', 'c']) produce(value);
     consume(ANN, 3);
     expect(statusProgress()).to.equal(undefined);

@@ -8,7 +8,7 @@ import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { GroupRows } from '../../../../../node/groups/group-rows.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/limits.js';
 import { MessageGroups } from '../../../../../node/services/queues/message-groups.js';
-import { QueueService } from '../../../../../node/services/queues/queues.js';
+import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../../../../protocol/schema/operations.js';
@@ -124,7 +124,7 @@ class TestShard {
       replica.query('queue.stacks', [[1, 20, 21]], 'dead'),
       replica.query('queue.schedules', ['s3', 2], 'jobs'),
       replica.machine
-        .service(QueueService)
+        .service(ShardQueueService)
         ?.recentQueues()
         .find(({ name }) => name === 'jobs')?.progress,
       [...replica.machine.unplannedSchedules()],

@@ -6,7 +6,7 @@ import type { Command, Effects, Position } from '../../../../../node/engine/serv
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { MessageStore } from '../../../../../node/services/messages/message-store.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/limits.js';
-import { QueueService } from '../../../../../node/services/queues/queues.js';
+import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { type ArgumentOf, OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { encodeArgument, responseOf } from '../../../../support/services/test-replica.js';
 
@@ -155,7 +155,7 @@ describe('queues of a shard under random operations', () => {
   class RealShard {
     readonly messages = new MessageStore();
     readonly #tables = new Tables();
-    readonly service = new QueueService(this.#tables, this.messages, limits);
+    readonly service = new ShardQueueService(this.#tables, this.messages, limits);
     readonly #operations = new OperationDispatcher([this.service]);
 
     run<N extends 'queue.enqueue' | 'queue.dequeue'>(

@@ -1,13 +1,13 @@
 /** Tests the list of recently active queues that a node reports for display. */
 import { expect } from 'chai';
-import { QueueService } from '../../../../../node/services/queues/queues.js';
+import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import type { GroupMachine } from '../../../../../node/state-machine/group-machine.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
 
 describe('recently active queues', () => {
-  const recentQueuesOf = (machine: GroupMachine) => machine.service(QueueService)?.recentQueues() ?? [];
+  const recentQueuesOf = (machine: GroupMachine) => machine.service(ShardQueueService)?.recentQueues() ?? [];
 
   it('lists at most the eight most recently active queues that have messages or workers', () => {
     const machine = createShardMachine('s0');
