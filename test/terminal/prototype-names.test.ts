@@ -10,7 +10,7 @@ import { tableRows } from '../../tui/screen/view/table.js';
 import { createTheme } from '../../tui/screen/view/theme.js';
 import { getReplyField } from '../../tui/tools/batch/reply-fields.js';
 import { buildFrame } from '../../tui/tools/dashboard/dashboard.js';
-import { LogView } from '../../tui/tools/dashboard/log-view.js';
+import { MergedLogView } from '../../tui/tools/dashboard/log-view.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { waitForLeader } from '../simulation/scenario-helpers.js';
 import { TuiRecorder } from '../simulation/tui-recorder.js';
@@ -78,7 +78,7 @@ describe('resources named like Object.prototype members', () => {
   });
 
   it('shows a healthy dashboard row for each such node', () => {
-    const measurements = { commits: new Map(), latencies: new Map(), messagesByShard: [], logs: new LogView() };
+    const measurements = { commits: new Map(), latencies: new Map(), messagesByShard: [], logs: new MergedLogView() };
     const { title, nodes } = buildFrame(recording.stateAt(recording.endTime), THEME, measurements);
     expect(title).to.include(' AVAILABLE');
     expect(nodes.rows.map(([id]) => id)).to.deep.equal(NODES);

@@ -85,8 +85,8 @@ async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<n
 async function runOneBatch(batch: Batch, options: GlobalOptions): Promise<number> {
   const [out, stderr] = [standardOutput(), standardError()];
   const target = chooseTarget(batch.target, await resolveAddresses(options, batch.target.kind === 'local'));
-  const style = detectStyle(process.stdout, options.ascii);
-  const { interrupt, hurry: forceStop, stopListening } = listenForInterrupts();
+  const style = detectReportStyle(process.stdout, options.ascii);
+  const { interrupt, forceStop, stopListening } = listenForInterrupts();
   const sessions = createSessions(batch, target, options);
   if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
   for (const note of batch.notes ?? []) await stderr.writeLine(note);
@@ -122,14 +122,14 @@ async function runOneBatch(batch: Batch, options: GlobalOptions): Promise<number
 }
 
 /** The first interrupt still runs the `finally` steps, the second skips them, and the third exits immediately. */
-export function listenForInterrupts(): { interrupt: AbortSignal; hurry: AbortSignal; stopListening: () => void } {
-  const [interrupt, hurry] = [new AbortController(), new AbortController()];
+export function listenForInterrupts(): { interrupt: AbortSignal; forceStop: AbortSignal; stopListening: () => void } {
+  const [interrupt, forceStop] = [new AbortController(), new AbortController()];
   const stopListening = onInterrupt(() => {
-    if (hurry.signal.aborted) process.exit(EXIT.interrupted);
-    if (interrupt.signal.aborted) hurry.abort();
+    if (forceStop.signal.aborted) process.exit(EXIT.interrupted);
+    if (interrupt.signal.aborted) forceStop.abort();
     interrupt.abort();
   });
-  return { interrupt: interrupt.signal, hurry: hurry.signal, stopListening };
+  return { interrupt: interrupt.signal, forceStop: forceStop.signal, stopListening };
 }
 
 export function createSessions(batch: Batch, target: BatchTarget, options: GlobalOptions): BatchSessions {
@@ -152,7 +152,7 @@ export function formatBatchError(error: unknown, file: string): string {
   return renderText(errorReply('', error, null), null);
 }
 
-export function detectStyle(stream: NodeJS.WriteStream, ascii: boolean): ReportStyle {
+export function detectReportStyle(stream: NodeJS.WriteStream, ascii: boolean): ReportStyle {
   const isTty = stream.isTTY === true;
   return {
     colour: isTty && supportsColour(process.env),

@@ -4,7 +4,7 @@ import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { onInterrupt } from '../line-mode/line-mode.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
-import { bench } from '../tools/bench/bench.js';
+import { runBenchmark } from '../tools/bench/bench.js';
 import type { BenchKind } from '../tools/bench/load/options.js';
 
 /** Runs a benchmark. The first interrupt stops it gracefully, and the second exits immediately. */
@@ -15,7 +15,7 @@ export async function runBench(kind: BenchKind, options: GlobalOptions): Promise
     interruption.abort();
   });
   const outputs = { out: standardOutput(), notes: standardError() };
-  const code = await bench(kind, options, interruption.signal, outputs);
+  const code = await runBenchmark(kind, options, interruption.signal, outputs);
   stopListening();
   return interruption.signal.aborted ? EXIT.interrupted : code;
 }

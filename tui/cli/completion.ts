@@ -1,7 +1,7 @@
 /** The `concord completion` subcommand: generates shell completion scripts from the command definitions. */
 import type { Command } from 'commander';
 import { getCommandDefinition, getSupportedFlags, resolveCommandName } from '../commands/parser/command-lookup.js';
-import { complete, NO_NAMES } from '../commands/parser/complete.js';
+import { complete, NO_COMPLETION_NAMES } from '../commands/parser/complete.js';
 
 export const SHELLS = ['bash', 'zsh', 'fish'] as const;
 export type Shell = (typeof SHELLS)[number];
@@ -21,7 +21,7 @@ interface SubcommandItem extends CompletionItem {
   readonly options: readonly OptionItem[];
 }
 
-const SHELL_SAFE = /^[\w@.-]+$/;
+const SHELL_SAFE_PATTERN = /^[\w@.-]+$/;
 /** No command has completable choices after this argument position. */
 const ARGUMENTS_MAX = 4;
 
@@ -73,8 +73,8 @@ function valueOptionsPattern(options: readonly OptionItem[]): string {
 /** Returns the completions for all argument positions of a command that are known without a cluster. */
 function getStaticChoices(name: string): CompletionItem[] {
   const lines = Array.from({ length: ARGUMENTS_MAX }, (_, i) => `${name} ${'x '.repeat(i)}`);
-  const candidates = lines.flatMap((line) => complete(line, line.length, NO_NAMES).candidates);
-  return dedupeByText(candidates.filter(({ text }) => SHELL_SAFE.test(text) && !text.startsWith('-')));
+  const candidates = lines.flatMap((line) => complete(line, line.length, NO_COMPLETION_NAMES).candidates);
+  return dedupeByText(candidates.filter(({ text }) => SHELL_SAFE_PATTERN.test(text) && !text.startsWith('-')));
 }
 
 function dedupeByText<T extends CompletionItem>(items: readonly T[]): T[] {

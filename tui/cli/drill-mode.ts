@@ -32,7 +32,7 @@ import {
 import { runDrill } from '../tools/drill/run-drill.js';
 import {
   createSessions,
-  detectStyle,
+  detectReportStyle,
   formatBatchError,
   listenForInterrupts,
   openSessions,
@@ -65,11 +65,11 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
   if (code !== EXIT.ok) return code;
 
   const results: (DrillResult | DrillError)[] = [];
-  const { interrupt, hurry, stopListening } = listenForInterrupts();
+  const { interrupt, forceStop, stopListening } = listenForInterrupts();
   for (const batch of batches) {
     if (interrupt.aborted) break;
     try {
-      const outcome = await runOneDrill(batch, options, interrupt, hurry);
+      const outcome = await runOneDrill(batch, options, interrupt, forceStop);
       if (outcome === null) break;
       const { result, recording } = outcome;
       results.push(result);
@@ -105,7 +105,7 @@ async function runOneDrill(
 ): Promise<{ readonly result: DrillResult; readonly recording: Recording } | null> {
   const out = standardOutput();
   const target = chooseTarget(batch.target, options);
-  const style = detectStyle(process.stdout, options.ascii);
+  const style = detectReportStyle(process.stdout, options.ascii);
   const stepStyle = { ...style, columns: style.columns - TIME_COLUMN_WIDTH - 1 };
   const sessions = createSessions(batch, target, options);
   const recorder = new DrillRecorder();

@@ -30,7 +30,7 @@ import { runAndReport } from './run-and-report.js';
 
 /** Serializes renewals, because two concurrent ones would leave the nodes trusting neither certificate. */
 const RENEWAL_LOCK = 'concord certs renew';
-const UNREACHABLE_MS_MAX = 15_000;
+const RETRY_TIMEOUT_MS = 15_000;
 const RETRY_DELAY_MS = 200;
 const UNREACHABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNREACHABLE',
@@ -153,7 +153,7 @@ class MemberCertificates {
 
   /** Retries while the member is unreachable. This is safe because replacing the files is idempotent. */
   async #callNode(node: string, argument: object): Promise<unknown> {
-    const deadline = performance.now() + UNREACHABLE_MS_MAX;
+    const deadline = performance.now() + RETRY_TIMEOUT_MS;
     for (;;) {
       this.#signal.throwIfAborted();
       try {

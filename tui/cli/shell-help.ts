@@ -1,7 +1,7 @@
 /** The text of `concord --help`, and the examples of the commands that exist only in a shell. */
 import type { Command } from 'commander';
 import { getCommandDefinition } from '../commands/parser/command-lookup.js';
-import { formatTerms, wrapParagraph } from '../commands/parser/text-layout.js';
+import { formatDefinitionList, wrapParagraph } from '../commands/parser/text-layout.js';
 import { HELP_TOPICS, type ShellOnlyName, type SubcommandName } from '../commands/parser/topics.js';
 
 const HELP_WIDTH = 80;
@@ -49,7 +49,7 @@ export function formatProgramHelp(program: Command): string {
   const nameWidth = Math.max(...[...descriptions.keys()].map((name) => name.length));
   const formatSection = (title: string, names: readonly string[]) => {
     const rows = names.map((name) => [name, descriptions.get(name) ?? ''] as const);
-    return `${title}:\n${formatTerms(rows, HELP_WIDTH, nameWidth)}`;
+    return `${title}:\n${formatDefinitionList(rows, HELP_WIDTH, nameWidth)}`;
   };
   const options = program
     .createHelp()
@@ -61,7 +61,7 @@ export function formatProgramHelp(program: Command): string {
     formatSection('Common commands', COMMON_COMMANDS),
     'All commands and options follow. For details, run `concord <command> --help`.',
     ...Object.entries(HELP_TOPICS).map(([title, names]) => formatSection(title, names)),
-    `Options:\n${formatTerms(options, HELP_WIDTH)}`,
+    `Options:\n${formatDefinitionList(options, HELP_WIDTH)}`,
     wrapText(getCommandDefinition('exit').details),
   ];
   return `${sections.join('\n\n')}\n`;

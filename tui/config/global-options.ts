@@ -106,7 +106,7 @@ export async function resolveAddresses(options: GlobalOptions, useDefaultCluster
   const fromEnv = process.env['CONCORD_CONNECT'] ?? '';
   const isUnspecified = useDefaultCluster && connect.length === 0 && !temp && config === null && data === null;
   if (!isUnspecified || fromEnv === '') {
-    const own = isUnspecified ? await findOwnConnection() : null;
+    const own = isUnspecified ? await findOwnNodeConnection() : null;
     if (own !== null) return { ...options, ...own, isOwnNode: true };
     return { ...options, ...(await resolveConnection(connect, options)) };
   }
@@ -132,7 +132,7 @@ async function resolveConnection(
 }
 
 /** Returns the connection settings of this machine's node; null if there is none or this user cannot read them. */
-async function findOwnConnection(): Promise<Pick<GlobalOptions, 'connect' | 'login'> | null> {
+async function findOwnNodeConnection(): Promise<Pick<GlobalOptions, 'connect' | 'login'> | null> {
   const { findOwnNode, connectionForNode } = await import('./own-node.js');
   const node = findOwnNode();
   return node === null ? null : connectionForNode(node);

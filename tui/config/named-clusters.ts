@@ -66,12 +66,12 @@ export function withKnownMembers(
   if (members.length === 0) return addresses;
   const isOwnCluster =
     addresses.some((address) => members.includes(address)) ||
-    (secretFile !== null && isSecretFor(secretFile, join(dirname(membersFile), 'cert.pem')));
+    (secretFile !== null && isSecretForCert(secretFile, join(dirname(membersFile), 'cert.pem')));
   return isOwnCluster ? filterValidAddresses([...addresses, ...members]) : addresses;
 }
 
 /** True if the secret pins the certificate itself, as after setup. A CA is no proof: clusters can share one. */
-function isSecretFor(secretFile: string, certFile: string): boolean {
+function isSecretForCert(secretFile: string, certFile: string): boolean {
   try {
     const root = keyIdOf(new X509Certificate(readFileSync(certFile)));
     return parseSecrets(readSecretFile(secretFile), secretFile).some((secret) => secret.authorityId.equals(root));

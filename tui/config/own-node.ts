@@ -20,7 +20,7 @@ import { decodeTextFile } from '../../protocol/util/text-decoding.js';
 import { tryOr } from '../platform/control-flow.js';
 import type { LoginSource } from './login.js';
 
-type EnvVariables = Readonly<Record<string, string | undefined>>;
+type NodeEnvVariables = Readonly<Record<string, string | undefined>>;
 
 /** The settings of a node that the CLI needs. They are not validated: `concord-node --check` does that. */
 export interface OwnNode {
@@ -50,7 +50,7 @@ export function isReadable(path: string): boolean {
 }
 
 /** Returns null if this machine has no node whose settings this user can read. @throws ConcordError BAD_CONFIG */
-export function findOwnNode(variables: EnvVariables = process.env): OwnNode | null {
+export function findOwnNode(variables: NodeEnvVariables = process.env): OwnNode | null {
   const configPath = variables[toEnvVarName('config')] ?? '';
   const hasVariables = configPath !== '' || Boolean(variables[toEnvVarName('listen')]);
   const file = configPath !== '' ? resolve(configPath) : isReadable(NODE_CONFIG_FILE) ? NODE_CONFIG_FILE : '';
@@ -59,7 +59,7 @@ export function findOwnNode(variables: EnvVariables = process.env): OwnNode | nu
 }
 
 /** Variables override the file, as they do for the node. @throws ConcordError BAD_CONFIG */
-export function readOwnNode(file: string, variables: EnvVariables = process.env): OwnNode {
+export function readOwnNode(file: string, variables: NodeEnvVariables = process.env): OwnNode {
   const stored = file === '' ? {} : readSettings(file);
   const variable = (name: string) => unquote(variables[toEnvVarName(name)] ?? '');
   const value = (name: string): unknown => variable(name) || (stored[name] ?? '');

@@ -8,13 +8,13 @@ import { redactSecrets, SECRET_BYTES_MAX } from '../../protocol/secrets/secret-t
 const RETRY_DELAY_MS = 10;
 
 /** The contents of pipes and descriptors by path. They can be read only once, and are needed for every reconnect. */
-const consumedPipes = new Map<string, Buffer>();
-const regularFiles = new Set<string>();
+const pipeContentsByPath = new Map<string, Buffer>();
+const regularFilePaths = new Set<string>();
 
 /** Returns at most one byte more than `SECRET_BYTES_MAX`. @throws ConcordError BAD_CONFIG */
 export function readSecretFile(path: string): Buffer {
   try {
-    return consumedPipes.get(path) ?? readUncached(path);
+    return pipeContentsByPath.get(path) ?? readUncached(path);
   } catch (error) {
     const name = redactSecrets(path);
     const advice = name === path ? '' : '; give the path of a file, or put the secret itself in CONCORD_SECRET';
@@ -33,14 +33,14 @@ function readUncached(path: string): Buffer {
   // Linux cannot open /dev/stdin if it is a socket, as it is under Node.js and systemd, or a pipe of another user.
   const inheritedFd = /^\/(?:dev|proc\/self)\/fd\/(\d+)$/.exec(path === '/dev/stdin' ? '/dev/fd/0' : path)?.[1];
   // The first read waits for the writer of a FIFO. A read at a reconnect must not block the event loop.
-  const flags = constants.O_RDONLY | (regularFiles.has(path) ? constants.O_NONBLOCK : 0);
+  const flags = constants.O_RDONLY | (regularFilePaths.has(path) ? constants.O_NONBLOCK : 0);
   const fd = inheritedFd === undefined ? openSync(path, flags) : Number(inheritedFd);
   try {
     const isRegular = inheritedFd === undefined && fstatSync(fd).isFile();
-    if (regularFiles.has(path) && !isRegular) throw new Error('it is no longer a regular file');
+    if (regularFilePaths.has(path) && !isRegular) throw new Error('it is no longer a regular file');
     const bytes = readBounded(fd);
-    if (isRegular) regularFiles.add(path);
-    else consumedPipes.set(path, bytes);
+    if (isRegular) regularFilePaths.add(path);
+    else pipeContentsByPath.set(path, bytes);
     return bytes;
   } finally {
     if (inheritedFd === undefined) closeSync(fd);

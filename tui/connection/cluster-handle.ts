@@ -27,11 +27,11 @@ export class Lazy<T> {
   }
 
   get(): Promise<T> {
-    this.#opening ??= this.#start();
+    this.#opening ??= this.#openAndCache();
     return this.#opening;
   }
 
-  async #start(): Promise<T> {
+  async #openAndCache(): Promise<T> {
     try {
       this.#value = await this.#open();
       return this.#value;
@@ -73,7 +73,7 @@ export class ClusterHandle {
   readonly context: CommandContext;
   readonly loginEnv: ReturnType<typeof createLoginEnv>;
   readonly #options: ClusterHandleOptions;
-  readonly #supervisor = new Lazy(() => this.#attach());
+  readonly #supervisor = new Lazy(() => this.#attachSupervisor());
   readonly #cluster = new Lazy(() => this.#connect());
 
   constructor(options: ClusterHandleOptions) {
@@ -119,7 +119,7 @@ export class ClusterHandle {
     await this.supervisor?.detach();
   }
 
-  async #attach(): Promise<Supervisor | null> {
+  async #attachSupervisor(): Promise<Supervisor | null> {
     const { connect, temp, config = null, data = null, nodes, faults = temp ? 'on' : 'off' } = this.#options;
     if (connect.length > 0) return null;
     const options = { config, data, temp, faults, ...(nodes === undefined ? {} : { nodes }) };

@@ -115,7 +115,7 @@ export async function runWithReceipt<T>(
 }
 
 /** The parts that every parsed command has, in addition to its own arguments. */
-export interface CommandBasics {
+export interface CommonCommandFields {
   readonly node: string | null;
   readonly line: string;
   readonly flags: { readonly timeout?: number; readonly json?: true; readonly fence?: Fence };
@@ -127,7 +127,7 @@ export class CommandCall {
   readonly locks: OwnLocks;
   /** The TLS name and root that new users' secrets inherit; null if authentication is disabled. */
   readonly secretTemplate: SecretTemplate | null;
-  readonly #command: CommandBasics;
+  readonly #command: CommonCommandFields;
   readonly #context: CommandContext;
   readonly #signal: AbortSignal;
   readonly getHelp: (commandName: string | undefined) => object;
@@ -138,7 +138,7 @@ export class CommandCall {
   #lastProgress = '';
 
   constructor(
-    command: CommandBasics,
+    command: CommonCommandFields,
     context: CommandContext,
     signal: AbortSignal,
     getHelp: (commandName: string | undefined) => object,

@@ -18,16 +18,16 @@ export class OwnLocks {
   }
 
   latestHold(name: string): Lock | undefined {
-    return this.#held.findLast((lock) => lock.name === name);
+    return this.#heldLocks.findLast((lock) => lock.name === name);
   }
 
   holdCount(name: string): number {
-    return this.#held.filter((lock) => lock.name === name).length;
+    return this.#heldLocks.filter((lock) => lock.name === name).length;
   }
 
   /** The names of the locks that are held, in the order in which they were acquired. */
   get names(): readonly string[] {
-    return [...new Set(this.#held.map((lock) => lock.name))];
+    return [...new Set(this.#heldLocks.map((lock) => lock.name))];
   }
 
   /** Subscribes to events about this owner's locks. Returns a function that unsubscribes. */
@@ -36,7 +36,7 @@ export class OwnLocks {
     return () => this.#listeners.delete(listener);
   }
 
-  get #held(): readonly Lock[] {
+  get #heldLocks(): readonly Lock[] {
     return (this.#context?.held ?? []).filter((lock) => lock.state === 'held');
   }
 }

@@ -33,7 +33,7 @@ export function formatCountOrDash(value: number | null): string {
 }
 
 /** Formats a count in at most five characters: `212`, `1,042`, `12.4k`, `1.2M`. */
-export function formatCompact(value: number): string {
+export function formatCompactCount(value: number): string {
   if (value < 10_000) return formatCount(value);
   return value < 999_950 ? `${(value / 1000).toFixed(value < 99_950 ? 1 : 0)}k` : `${(value / 1e6).toFixed(1)}M`;
 }

@@ -7,7 +7,7 @@ import { isEmptyValue, truncate } from './format.js';
 export const CELL_LENGTH_MAX = 100;
 
 /** Columns whose values are durations in milliseconds. */
-const DURATION_COLUMNS: ReadonlySet<string> = new Set([
+const DURATION_MS_COLUMNS: ReadonlySet<string> = new Set([
   'since',
   'ttl',
   'age',
@@ -64,7 +64,7 @@ export function formatRecord(row: TableRow, cell_max = Number.POSITIVE_INFINITY)
 
 function formatCell(column: string, value: unknown): string {
   if (isEmptyValue(value)) return '-';
-  if (typeof value === 'number' && DURATION_COLUMNS.has(column)) return formatRoundedDuration(value);
+  if (typeof value === 'number' && DURATION_MS_COLUMNS.has(column)) return formatRoundedDuration(value);
   if (typeof value === 'string') return escapeHidden(value);
   if (Array.isArray(value)) return value.map((item) => formatCell(column, item)).join(',');
   return formatValue(value);
@@ -78,5 +78,5 @@ function formatRoundedDuration(ms: number): string {
 }
 
 function isRightAligned(column: string, value: unknown): boolean {
-  return value === null || (typeof value === 'number' && !DURATION_COLUMNS.has(column));
+  return value === null || (typeof value === 'number' && !DURATION_MS_COLUMNS.has(column));
 }

@@ -20,7 +20,7 @@ export function formatTrace({ text, spans }: TraceReport): string[] {
   const width = Math.max(0, ...[...participants].map((participant) => participant.length));
   const rows = [...participants].map((participant) => {
     const ownSpans = spans.filter((span) => participantOf(span) === participant);
-    return `${fitToWidth(participant, width, 'left')} |${drawBar(ownSpans, end_us)}| ${annotate(participant, ownSpans, spans).join(', ')}`.trimEnd();
+    return `${fitToWidth(participant, width, 'left')} |${drawBar(ownSpans, end_us)}| ${annotateTimeline(participant, ownSpans, spans).join(', ')}`.trimEnd();
   });
   return [text, ...rows];
 }
@@ -42,7 +42,11 @@ function drawBar(spans: readonly TraceSpan[], end_us: number): string {
 }
 
 /** Returns the annotations of one row, each with its time in ms since the start of the call. */
-function annotate(participant: string, ownSpans: readonly TraceSpan[], allSpans: readonly TraceSpan[]): string[] {
+function annotateTimeline(
+  participant: string,
+  ownSpans: readonly TraceSpan[],
+  allSpans: readonly TraceSpan[],
+): string[] {
   const notes: [us: number, text: string][] = [];
   const clientHops = ownSpans.filter(({ what, where }) => what === 'way' && where === TRACE_CLIENT);
   const replication = allSpans.find(

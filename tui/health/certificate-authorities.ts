@@ -16,7 +16,7 @@ import { compareNames } from '../syntax/names.js';
 
 const NODE_TIMEOUT_MS = 2000;
 
-export interface NodeCertificate extends NodeAuthorities {
+export interface NodeCertificateStatus extends NodeAuthorities {
   readonly id: string;
   /** Why the node rejects the certificate files on its disk, or null. */
   readonly refusal: string | null;
@@ -24,7 +24,7 @@ export interface NodeCertificate extends NodeAuthorities {
 
 export interface AuthorityStatus extends SecretListing {
   /** The nodes that responded. */
-  readonly nodes: readonly NodeCertificate[];
+  readonly nodes: readonly NodeCertificateStatus[];
   /** The ID of the CA in use. During a rotation, the CA of the nodes that have not switched yet. */
   readonly current: string;
   /** The ID of the CA to which the cluster is rotating, or null. */
@@ -61,10 +61,10 @@ export async function fetchAuthorityStatus(cluster: Cluster, options?: CallOptio
   return { ...listing, nodes, current: first.root, next: null };
 }
 
-async function fetchNodeCertificate(cluster: Cluster, options?: CallOptions): Promise<NodeCertificate> {
+async function fetchNodeCertificate(cluster: Cluster, options?: CallOptions): Promise<NodeCertificateStatus> {
   try {
     const { value, node } = await cluster.admin('certificate', { status: true }, options);
-    return { ...(value as Omit<NodeCertificate, 'id'>), id: node };
+    return { ...(value as Omit<NodeCertificateStatus, 'id'>), id: node };
   } catch (error) {
     // Release 0.2.0 rejects the argument, and can only return its files.
     if (!(error instanceof ConcordError) || error.code !== 'INVALID') throw error;
@@ -86,22 +86,22 @@ export function trustedAuthorities({ nodes }: AuthorityStatus): AuthorityInfo[] 
   ];
 }
 
-const SHORT_ID_LENGTH = 8;
+const SHORT_CA_ID_LENGTH = 8;
 
-export function shortId(id: string): string {
-  return id.slice(0, SHORT_ID_LENGTH);
+export function shortCaId(id: string): string {
+  return id.slice(0, SHORT_CA_ID_LENGTH);
 }
 
 /** Formats a certificate authority, as in `3fa4c1d2 (CN=Example Root)`. */
 export function describeAuthority(status: AuthorityStatus, id: string): string {
   const subject = trustedAuthorities(status).find((authority) => authority.id === id)?.subject;
-  return subject === undefined ? shortId(id) : `${shortId(id)} (${subject})`;
+  return subject === undefined ? shortCaId(id) : `${shortCaId(id)} (${subject})`;
 }
 
 /** Finds a trusted authority by the start of its ID, or by a part of its subject. @throws ConcordError INVALID */
 export function findAuthority(status: AuthorityStatus, query: string): string {
   const all = trustedAuthorities(status);
-  const exact = all.filter(({ id, subject }) => shortId(id) === query || id === query || subject === query);
+  const exact = all.filter(({ id, subject }) => shortCaId(id) === query || id === query || subject === query);
   const matches = exact.length > 0 ? exact : all.filter(({ subject }) => subject.includes(query));
   if (matches[0] !== undefined && matches.length === 1) return matches[0].id;
   const choices = joinNames((matches.length > 0 ? matches : all).map(({ id }) => describeAuthority(status, id)));

@@ -58,9 +58,9 @@ export function computeTolerance(status: ClusterStatus): FailureTolerance {
     up.has(id) && !replicasOf(status, group).some((replica) => replica.id === id && replica.state.repairing);
   // The voters of a group are unknown if none of its replicas responded.
   const known = quorums.filter(({ candidates }) => candidates.length > 0);
-  const placementMargin = worstMargin(known.map((quorum) => marginOf(quorum, quorum.candidates, zoneOf)));
+  const placementMargin = worstMargin(known.map((quorum) => failureMarginOf(quorum, quorum.candidates, zoneOf)));
   const usableIn = ({ candidates, group }: QuorumRule) => candidates.filter((id) => isUsable(id, group));
-  const currentMargin = worstMargin(quorums.map((quorum) => marginOf(quorum, usableIn(quorum), zoneOf)));
+  const currentMargin = worstMargin(quorums.map((quorum) => failureMarginOf(quorum, usableIn(quorum), zoneOf)));
   const hasZones = status.members.some(({ id }) => zoneOf(id) !== '');
   return {
     replicas,
@@ -87,7 +87,7 @@ export function countPlacedShards(status: ClusterStatus, replicas: number): numb
 }
 
 /** Returns how many more node and zone failures a quorum survives; null if the `usable` nodes are not a quorum. */
-function marginOf(
+function failureMarginOf(
   { needed, domains }: QuorumRule,
   usable: readonly string[],
   zoneOf: ZoneLookup,

@@ -13,18 +13,18 @@ export interface HealthProblem {
 
 export type ReportedReplicas = readonly { readonly id: string; readonly state: GroupState }[];
 
-const REPORT_ADVICE = 'report the bug with node.log';
+const BUG_REPORT_ADVICE = 'report the bug with node.log';
 
 export function integrityProblems(group: string, replicas: ReportedReplicas): HealthProblem[] {
-  return [...stopProblems(group, replicas), ...divergenceProblems(group, replicas)];
+  return [...stoppedReplicaProblems(group, replicas), ...divergenceProblems(group, replicas)];
 }
 
 /** True if the group serves nothing, because all its replicas are stopped. */
-export function isGroupStopped(replicas: ReportedReplicas): boolean {
+export function areAllReplicasStopped(replicas: ReportedReplicas): boolean {
   return replicas.length > 0 && replicas.every(({ state }) => state.stopped !== undefined);
 }
 
-function stopProblems(group: string, replicas: ReportedReplicas): HealthProblem[] {
+function stoppedReplicaProblems(group: string, replicas: ReportedReplicas): HealthProblem[] {
   const byReason = new Map<string, { readonly stop: ReplicaStop; readonly nodes: string[] }>();
   for (const { id, state } of replicas) {
     if (state.stopped === undefined) continue;
@@ -37,12 +37,12 @@ function stopProblems(group: string, replicas: ReportedReplicas): HealthProblem[
     if (hasHealthyReplica)
       return {
         description: `${description}; a rebuild is pending`,
-        remedy: `wait for the automatic rebuild, and ${REPORT_ADVICE}`,
+        remedy: `wait for the automatic rebuild, and ${BUG_REPORT_ADVICE}`,
       };
     if (stop.cause !== 'entry')
       return {
         description,
-        remedy: `keep the data directories, ${REPORT_ADVICE}, and run a release that fixes it`,
+        remedy: `keep the data directories, ${BUG_REPORT_ADVICE}, and run a release that fixes it`,
         isOutage: true,
       };
     // A replica that is down may have applied the entry. Then a rebuild loses nothing, but a forced skip would.
@@ -58,7 +58,7 @@ function stopProblems(group: string, replicas: ReportedReplicas): HealthProblem[
     const skip = `\`skip ${group} ${stop.index}\``;
     return {
       description: `${description}; ${skip} resumes it`,
-      remedy: `run ${skip}, and ${REPORT_ADVICE}`,
+      remedy: `run ${skip}, and ${BUG_REPORT_ADVICE}`,
       isOutage: true,
     };
   });
@@ -85,17 +85,18 @@ function divergenceProblems(group: string, replicas: ReportedReplicas): HealthPr
   const [target] = majority;
   if (target === undefined) {
     const description = `the replicas of ${group} on ${formatList(nodes)} differ ${location}, and no majority agrees`;
-    const remedy = `start any replica that is down; if all replicas differ, \`remove\` the nodes whose data is wrong, or restore a backup; ${REPORT_ADVICE}`;
+    const remedy = `start any replica that is down; if all replicas differ, \`remove\` the nodes whose data is wrong, or restore a backup; ${BUG_REPORT_ADVICE}`;
     return [{ description, remedy }];
   }
   const description = `the replica of ${group} on ${formatList(nodes)} differs from ${formatList(majority)} ${location}`;
   const leader = replicas.find(({ id, state }) => state.role === 'leader' && nodes.includes(id));
-  if (leader === undefined) return [{ description, remedy: `wait for the automatic rebuild, and ${REPORT_ADVICE}` }];
+  if (leader === undefined)
+    return [{ description, remedy: `wait for the automatic rebuild, and ${BUG_REPORT_ADVICE}` }];
   const transfer = `\`transfer ${target} --group ${group}\``;
   return [
     {
       description: `${description}; ${leader.id} is the leader, and its replica cannot be rebuilt until you move the leadership with ${transfer}`,
-      remedy: `run ${transfer}, and ${REPORT_ADVICE}`,
+      remedy: `run ${transfer}, and ${BUG_REPORT_ADVICE}`,
     },
   ];
 }

@@ -34,7 +34,7 @@ export function absentMemberProblem(status: ClusterStatus, member: MemberStatus,
   return {
     description: `${id} is ${condition}${mayBePartitioned ? ' or partitioned' : ''}${reason === '' ? '' : `: ${reason}`}${removalNote}`,
     remedy: member.advice ?? absentMemberAdvice(member, first, hasQuorum),
-    ...(first && { cause: describeReports(reports) }),
+    ...(first && { cause: describeLinkFailures(reports) }),
   };
 }
 
@@ -65,7 +65,7 @@ export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus)
       return {
         description: `${id} has no connection to ${other.id}`,
         remedy: linkAdvice(other.id, report),
-        ...(report && { cause: describeReports([report]) }),
+        ...(report && { cause: describeLinkFailures([report]) }),
       };
     });
 }
@@ -109,7 +109,7 @@ function failureReportsFor({ members }: ClusterStatus, id: string): LinkFailureR
     .sort((a, b) => CAUSES_BY_PRIORITY.indexOf(a.cause) - CAUSES_BY_PRIORITY.indexOf(b.cause));
 }
 
-function describeReports(reports: readonly LinkFailureReport[]): string {
+function describeLinkFailures(reports: readonly LinkFailureReport[]): string {
   return reports
     .filter((report, i) => report.cause !== reports[i - 1]?.cause)
     .map(({ cause, address, message }) => {
@@ -126,7 +126,7 @@ export function uncheckedGroups(status: ClusterStatus): string[] {
 }
 
 /** Unchecked Raft groups are a problem only while a member is down. Otherwise they get a note. */
-export function uncheckedProblems(status: ClusterStatus): HealthProblem[] {
+export function uncheckedGroupProblems(status: ClusterStatus): HealthProblem[] {
   const groups = uncheckedGroups(status);
   if (groups.length === 0 || status.members.every(isUp)) return [];
   const unreachable = formatList(status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id));

@@ -10,8 +10,8 @@ import {
   absentMemberProblem,
   linkProblems,
   quorumAdvice,
+  uncheckedGroupProblems,
   uncheckedGroups,
-  uncheckedProblems,
 } from './link-problems.js';
 import { computeQuorumHealth } from './quorum-health.js';
 import { describeRisk, type FragileGroup } from './risk.js';
@@ -27,7 +27,7 @@ export function findProblems(status: ClusterStatus): HealthProblem[] {
   const rows = groupRows(status, status.groups);
   const lostLeader = new Map(status.members.map((member) => [member.id, groupsWithLostLeader(member, rows)]));
   const groupIssues = groupProblems(status, up, lostLeader);
-  const unchecked = uncheckedProblems(status);
+  const unchecked = uncheckedGroupProblems(status);
   const hasQuorum = unchecked.length === 0 && !groupIssues.some(({ isOutage }) => isOutage);
   return [
     ...status.members.flatMap((member) =>
@@ -62,11 +62,11 @@ function certificateProblems({ members }: ClusterStatus): HealthProblem[] {
     const expiresAt = state?.certificate_ends;
     if (typeof expiresAt !== 'number') return [];
     const description = `the certificate of ${id} expires on ${new Date(expiresAt).toISOString().slice(0, 10)}: renew it`;
-    return [{ description, remedy: RENEW_ADVICE }];
+    return [{ description, remedy: CERT_RENEWAL_ADVICE }];
   });
 }
 
-export const RENEW_ADVICE =
+export const CERT_RENEWAL_ADVICE =
   'replace the files in the `cert` and `key` settings with renewed ones: nodes reload them every minute';
 
 /**

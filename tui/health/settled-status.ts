@@ -19,9 +19,9 @@ import {
 import { groupRows } from './status-rows.js';
 
 /** A Raft group can be in transition for this long after one of its replicas changed role. */
-const TRANSITION_MS = 1500;
+const ROLE_CHANGE_GRACE_MS = 1500;
 /** A node can take this long after its start to connect to all members and learn all leaders. */
-const STARTUP_MS = 5000;
+const NODE_CONNECT_GRACE_MS = 5000;
 /** The maximum time to wait for the cluster to settle, however often roles change. */
 const SETTLE_TIMEOUT_MS = 3000;
 const POLL_INTERVAL_MS = 50;
@@ -39,13 +39,13 @@ export async function fetchSettledStatus(call: CommandCall): Promise<ClusterStat
 
 function isInTransition(status: ClusterStatus): boolean {
   const states = status.members.flatMap(({ state }) => state ?? []);
-  const starting = states.filter(({ started_ms }) => started_ms < STARTUP_MS).map(({ node }) => node);
+  const starting = states.filter(({ started_ms }) => started_ms < NODE_CONNECT_GRACE_MS).map(({ node }) => node);
   const isConnecting = (state: NodeState) =>
     disconnectedPeers(state.node, state).some(
       (id) => states.some(({ node }) => node === id) && (starting.includes(id) || starting.includes(state.node)),
     );
   const isChanging = (group: string) =>
-    replicasOf(status, group).some(({ id, state }) => state.since_ms < TRANSITION_MS || starting.includes(id));
+    replicasOf(status, group).some(({ id, state }) => state.since_ms < ROLE_CHANGE_GRACE_MS || starting.includes(id));
   // Waiting cannot help a group whose majority is down.
   const canSettle = (group: string) => !isSettled(status, group) && hasMajorityUp(status, group) && isChanging(group);
   return states.some(isConnecting) || status.groups.some(canSettle);

@@ -79,7 +79,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
       const ownsOutput = 'word' in command && getCommandDefinition(command.word).ownsOutput?.(command) === true;
       // Send all later replies to standard error too, because any text would corrupt the binary stream.
       if (ownsOutput && !options.isTty) replyOutput = options.notes;
-      const [toRun, runContext] = ownsOutput ? withOwnOutput(command, options, context) : [command, context];
+      const [toRun, runContext] = ownsOutput ? withBinaryOutput(command, options, context) : [command, context];
       const reply = 'word' in toRun ? await executeCommand(toRun, runContext, running.signal) : toRun;
       running = null;
       code = Math.max(code, exitCodeOf(reply));
@@ -101,7 +101,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
 }
 
 /** Lets a command write to standard output, even with `--json`, unless that is a terminal or already has text. */
-function withOwnOutput(
+function withBinaryOutput(
   command: ParsedCommand,
   { out, isTty }: LineModeOptions,
   context: CommandContext,

@@ -128,7 +128,7 @@ async function openStream({ file, existing }: LocalDestination, signal: AbortSig
         : createWriteStream(file, { fd, autoClose: false });
     // Poll, because a blocking open would wait for a reader in Node's thread pool and keep the process from exiting.
     for (;;) {
-      const fd = await openFd(file, constants.O_WRONLY | constants.O_NONBLOCK).catch(ignoreNoReader);
+      const fd = await openFd(file, constants.O_WRONLY | constants.O_NONBLOCK).catch(ignoreNoPipeReader);
       if (fd !== undefined) return new Socket({ fd, readable: false, writable: true });
       if (signal?.aborted)
         throw new ConcordError('CANCELLED', `no process is reading from the pipe ${file}`, { definite: true });
@@ -139,7 +139,7 @@ async function openStream({ file, existing }: LocalDestination, signal: AbortSig
   }
 }
 
-function ignoreNoReader(error: NodeJS.ErrnoException): undefined {
+function ignoreNoPipeReader(error: NodeJS.ErrnoException): undefined {
   if (error.code !== 'ENXIO') throw error;
 }
 

@@ -1,10 +1,10 @@
 /** Assembles the TUI from its TTY, store, key handling and view. Has no JSX, so that `NODE_ENV` is set first. */
 import './env.js';
-import { NO_NAMES } from '../commands/parser/complete.js';
+import { NO_COMPLETION_NAMES } from '../commands/parser/complete.js';
 import { createDeferred, withTimeout } from '../platform/control-flow.js';
 import { formatNames } from '../syntax/names.js';
 import { supportsColour, supportsUnicode, systemClock } from '../terminal/environment.js';
-import { FrameWriter } from '../terminal/frame-writer.js';
+import { TtyFrameWriter } from '../terminal/frame-writer.js';
 import { signalExitCode, type TerminationSignal, TtyMode } from '../terminal/tty-mode.js';
 import { CommandRunner, type ScreenStore } from './command-runner.js';
 import { InputHandler } from './input-handler.js';
@@ -43,7 +43,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
   );
   if (isReplay) store.dispatch({ kind: 'stand', at: recording.opensAt ?? recording.endTime });
   const getDisplayed = memoizeDisplayedState(store.get, recording, isReplay);
-  const out = new FrameWriter(process.stdout, systemClock);
+  const out = new TtyFrameWriter(process.stdout, systemClock);
   const exit = createDeferred<number>();
   const onReply = (id: number) => {
     if (textScrollOffset(store.get(), id, theme) === 0) return;
@@ -63,7 +63,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
     scrollRange: (state) => {
       if (!state.help) return scrollRange(getDisplayed(), theme);
       const { columns, rows } = state.size;
-      const commands = context.grammar.complete('', 0, NO_NAMES).candidates;
+      const commands = context.grammar.complete('', 0, NO_COMPLETION_NAMES).candidates;
       return { page: Math.max(1, rows - 3), max: helpScrollMax(commands, columns, rows, theme) };
     },
   });

@@ -23,7 +23,7 @@ export class CommandRunner {
   readonly #onReply: (id: number) => void;
   #queue: QueuedLine[] = [];
   #running: { readonly id: number; readonly controller: AbortController } | null = null;
-  #unconfirmed: QueuedLine | null = null;
+  #unconfirmedLine: QueuedLine | null = null;
 
   /** `onReply` receives the output entry ID of a reply if no further line is queued. */
   constructor(context: ScreenContext, store: ScreenStore, quit: () => void, onReply: (id: number) => void) {
@@ -69,8 +69,8 @@ export class CommandRunner {
 
   /** Closes the confirmation prompt. If it concerned a queued line, runs `line`, or with null drops the queue. */
   resolveConfirmation(line: string | null): void {
-    const unconfirmed = this.#unconfirmed;
-    this.#unconfirmed = null;
+    const unconfirmed = this.#unconfirmedLine;
+    this.#unconfirmedLine = null;
     this.#store.dispatch({ kind: 'question', question: null });
     if (unconfirmed && line === null) {
       this.#clearQueue();
@@ -88,7 +88,7 @@ export class CommandRunner {
       this.#quit();
       return;
     }
-    this.#unconfirmed = line;
+    this.#unconfirmedLine = line;
     const question = { purpose: 'leave', text, line: '', lines: [] } as const;
     this.#store.dispatch({ kind: 'question', question });
   }
@@ -104,7 +104,7 @@ export class CommandRunner {
     }
     const question = queued.confirmed ? null : this.#context.confirmationFor(queued.line);
     if (question) {
-      this.#unconfirmed = queued;
+      this.#unconfirmedLine = queued;
       this.#store.dispatch({ kind: 'output', change: { do: 'asked', id: queued.id } });
       this.#store.dispatch({ kind: 'question', question: { ...question, purpose: 'run', lines: [] } });
       return;

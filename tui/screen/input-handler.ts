@@ -34,7 +34,7 @@ export interface InputDependencies {
 
 export class InputHandler {
   readonly #deps: InputDependencies;
-  #interruptCount = 0;
+  #ctrlCCount = 0;
 
   constructor(deps: InputDependencies) {
     this.#deps = deps;
@@ -45,10 +45,10 @@ export class InputHandler {
   };
 
   #onKey(event: KeyEvent): void {
-    if (!(event.kind === 'key' && event.name === 'ctrl+c')) this.#interruptCount = 0;
+    if (!(event.kind === 'key' && event.name === 'ctrl+c')) this.#ctrlCCount = 0;
     if (event.kind === 'paste') this.#onPaste(event.text, event.isTruncated);
     else if (event.kind === 'text') this.#onText(event.text);
-    else this.#perform(findKeyAction(event.name, activeKeyScopes(this.#state)), event.name);
+    else this.#performKeyAction(findKeyAction(event.name, activeKeyScopes(this.#state)), event.name);
   }
 
   get #state(): ScreenState {
@@ -58,24 +58,24 @@ export class InputHandler {
   #onText(text: string): void {
     const { question, help, editor } = this.#state;
     if (question) {
-      this.#typeAnswer(text);
+      this.#onConfirmationKey(text);
     } else if (help) {
-      this.#perform(findKeyAction(text, ['help']), text);
+      this.#performKeyAction(findKeyAction(text, ['help']), text);
     } else if (text === '?' && editor.line.text === '' && !editor.search) {
       this.#showHelp(true);
     } else if (this.#state.past !== null && editor.line.text === '' && findKeyAction(text, ['past']) !== undefined) {
-      this.#perform(findKeyAction(text, ['past']), text);
+      this.#performKeyAction(findKeyAction(text, ['past']), text);
     } else {
       this.#edit({ do: 'type', text });
       this.#refreshCompletions();
     }
   }
 
-  #perform(action: KeyAction | undefined, name: string): void {
+  #performKeyAction(action: KeyAction | undefined, name: string): void {
     if (action === undefined) return;
     if (action === 'history.back' && this.#unqueueLine()) return;
-    if (isScreenKeyAction(this.#handlers, action)) {
-      this.#handlers[action](name);
+    if (isScreenKeyAction(this.#handlerByAction, action)) {
+      this.#handlerByAction[action](name);
     } else {
       const wasCompleting = this.#state.editor.completion !== null;
       this.#edit({ do: action });
@@ -90,7 +90,7 @@ export class InputHandler {
     return line !== null;
   }
 
-  readonly #handlers: Readonly<Record<ScreenKeyAction, (name: string) => void>> = {
+  readonly #handlerByAction: Readonly<Record<ScreenKeyAction, (name: string) => void>> = {
     run: () => this.#submitLine(),
     complete: () => this.#complete(false),
     'complete.accept': () => this.#acceptCandidate(),
@@ -99,16 +99,16 @@ export class InputHandler {
     'output.up': (name) => this.#scroll(1, name),
     'output.down': (name) => this.#scroll(-1, name),
     stand: () => this.#rewindTo(this.#state.past === null ? this.#state.now : null),
-    'step.tenth': (name) => this.#stepHistory(100, name),
-    'step.seconds': (name) => this.#stepHistory(10_000, name),
-    'step.event': (name) => this.#stepHistory('event', name),
-    'step.news': (name) => this.#stepHistory('news', name),
-    'step.end': (name) => this.#stepHistory('end', name),
+    'step.tenth': (name) => this.#stepRewind(100, name),
+    'step.seconds': (name) => this.#stepRewind(10_000, name),
+    'step.event': (name) => this.#stepRewind('event', name),
+    'step.news': (name) => this.#stepRewind('news', name),
+    'step.end': (name) => this.#stepRewind('end', name),
     open: (name) => this.#togglePanel(name),
-    back: () => this.#goBack(),
+    back: () => this.#onEscape(),
     copy: () => this.#copyLastResult(),
     repaint: () => this.#deps.repaint(),
-    cancel: () => this.#cancel(),
+    cancel: () => this.#onCtrlC(),
     leave: () => this.#quitOrDelete(),
     suspend: () => this.#deps.suspend(),
     'question.cancel': () => this.#resolveConfirmation(false),
@@ -126,15 +126,15 @@ export class InputHandler {
   }
 
   /** Ctrl-C cancels the running command, or else clears the line. A repeat on an empty line shows how to quit. */
-  #cancel(): void {
+  #onCtrlC(): void {
     const { runner } = this.#deps;
     if (runner.isBusy) {
       runner.cancel();
     } else if (this.#state.editor.line.text !== '') {
       this.#edit({ do: 'clear' });
     } else {
-      this.#interruptCount += 1;
-      if (this.#interruptCount >= 2) this.#showNote('To quit, press ^D or type exit.', 'plain');
+      this.#ctrlCCount += 1;
+      if (this.#ctrlCCount >= 2) this.#showNote('To quit, press ^D or type exit.', 'plain');
     }
   }
 
@@ -187,7 +187,7 @@ export class InputHandler {
     this.#showNote(note, copied ? 'plain' : 'warn');
   }
 
-  #goBack(): void {
+  #onEscape(): void {
     const { open, past, scroll } = this.#state;
     if (open !== null) this.#deps.store.dispatch({ kind: 'open', panel: null });
     else if (past !== null && scroll === 0) this.#rewindTo(null);
@@ -203,7 +203,7 @@ export class InputHandler {
   }
 
   /** Steps through the history: Up, Left, Home and `,` go back. Reaching the present resumes the live view. */
-  #stepHistory(step: RewindStep, name: string): void {
+  #stepRewind(step: RewindStep, name: string): void {
     const { past, now } = this.#state;
     if (past === null) return;
     const direction = BACKWARD_KEYS.test(name) ? -1 : 1;
@@ -244,7 +244,7 @@ export class InputHandler {
     this.#deps.store.dispatch({ kind: 'question', question });
   }
 
-  #typeAnswer(text: string): void {
+  #onConfirmationKey(text: string): void {
     if (text.toLowerCase() === 'y') this.#resolveConfirmation(true);
     else if (text.toLowerCase() === 'n') this.#resolveConfirmation(false);
   }

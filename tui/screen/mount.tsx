@@ -1,7 +1,7 @@
 /** Mounts the screen on an output stream. This is the only place that connects Ink to the store. */
 import { render } from 'ink';
 import { useLayoutEffect, useSyncExternalStore } from 'react';
-import { type CompletionCandidate, NO_NAMES } from '../commands/parser/index.js';
+import { type CompletionCandidate, NO_COMPLETION_NAMES } from '../commands/parser/index.js';
 import type { FrameSink } from '../terminal/frame-writer.js';
 import type { PromptGrammar } from './screen-context.js';
 import type { ScreenState } from './state/screen-state.js';
@@ -11,13 +11,13 @@ import { RowPlaceholders } from './view/row-placeholders.js';
 import { Screen } from './view/Screen.js';
 import type { Theme } from './view/theme.js';
 
-export interface StateSource {
+export interface ScreenStateSource {
   get(): ScreenState;
   subscribe(listener: () => void): () => void;
 }
 
 export interface MountOptions {
-  readonly source: StateSource;
+  readonly source: ScreenStateSource;
   readonly out: FrameSink;
   readonly theme: Theme;
   readonly grammar: PromptGrammar;
@@ -25,7 +25,7 @@ export interface MountOptions {
 
 /** Renders the screen now and on every state change. Returns a function that unmounts it. */
 export function mountScreen(options: MountOptions, onError: (error: unknown) => void): () => void {
-  const commands = options.grammar.complete('', 0, NO_NAMES).candidates;
+  const commands = options.grammar.complete('', 0, NO_COMPLETION_NAMES).candidates;
   const placeholders = new RowPlaceholders();
   const screen = (
     <PlaceholdersContext value={placeholders}>

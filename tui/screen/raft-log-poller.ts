@@ -6,7 +6,7 @@ import type { ScreenState } from './state/screen-state.js';
 import { focusedGroup } from './state/selectors.js';
 import type { ScreenClock } from './state/store.js';
 
-const ENTRY_COUNT = 40;
+const POLLED_ENTRY_COUNT = 40;
 const POLL_INTERVAL_MS = 1000;
 
 /** `getDisplayed` returns the displayed state, which can be rewound. Returns a function that stops polling. */
@@ -27,8 +27,8 @@ export function pollRaftLog(
     lastReadTime = rewindTimeOf(store.get());
     const isRewound = lastReadTime !== null;
     const line = isRewound
-      ? `log ${ENTRY_COUNT} --from ${Math.max(1, highestLastIndex(getDisplayed()) - ENTRY_COUNT + 1)}`
-      : `log ${ENTRY_COUNT}`;
+      ? `log ${POLLED_ENTRY_COUNT} --from ${Math.max(1, highestLastIndex(getDisplayed()) - POLLED_ENTRY_COUNT + 1)}`
+      : `log ${POLLED_ENTRY_COUNT}`;
     const { ok, result } = await context.execute(line, controller.signal, () => {});
     isReading = false;
     if (controller.signal.aborted || store.get().open !== 'raft') return clearLog();

@@ -11,7 +11,7 @@ import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { tryOr } from '../platform/control-flow.js';
 import type { SerializedError } from './ipc.js';
 import { deserializeError, readJsonLines } from './ipc.js';
-import { moveData, readConfiguredDirectory, resolveConfigFile, resolveDataDirectory } from './locate.js';
+import { moveClusterData, readConfiguredDirectory, resolveConfigFile, resolveDataDirectory } from './locate.js';
 import { openLog, readLastError } from './log-file.js';
 import { isRunningWithArgs, listOrphans, stopOrphanedNode, stopProcess } from './processes.js';
 import { connectToSupervisor } from './supervisor-client.js';
@@ -51,11 +51,11 @@ type StartupResponse = { readonly ready: true } | { readonly held: true } | { re
 
 /** The nodes may still be starting afterwards. @throws ConcordError BAD_CONFIG, PORT_TAKEN, START_FAILED, VERSION */
 export async function attachOrStartSupervisor(options: AttachOptions): Promise<AttachedSupervisor> {
-  if (options.temp) return attachTemp(options);
+  if (options.temp) return attachTempCluster(options);
   const config = resolveConfigFile(options.config);
   const override = options.data ?? null;
   const directory = await resolveDataDirectory(config, override);
-  if (override === null) await moveData(await readConfiguredDirectory(config), directory);
+  if (override === null) await moveClusterData(await readConfiguredDirectory(config), directory);
   return attachDirectory(ensureDirectory(directory), config, options);
 }
 
@@ -93,7 +93,7 @@ async function findDataDirectory({ config, data }: Pick<AttachOptions, 'config' 
   return tryOr(() => realpathSync(directory), null);
 }
 
-async function attachTemp(options: AttachOptions): Promise<AttachedSupervisor> {
+async function attachTempCluster(options: AttachOptions): Promise<AttachedSupervisor> {
   if (options.stay || (options.data ?? null) !== null) {
     throw new ConcordError(
       'USAGE',

@@ -41,7 +41,7 @@ export class CliConnection {
   #stage: 'new' | 'attached' | 'past' = 'new';
   #pendingRequests = 0;
   /** True if an update of the node states was skipped because of backpressure. */
-  #isStale = false;
+  #hasSkippedUpdate = false;
 
   constructor(socket: Socket, host: SupervisorHost, events: CliConnectionEvents) {
     this.#socket = socket;
@@ -52,7 +52,7 @@ export class CliConnection {
     }, HELLO_TIMEOUT_MS);
     socket.on('error', () => socket.destroy());
     socket.on('drain', () => {
-      if (this.#isStale) this.sendStates();
+      if (this.#hasSkippedUpdate) this.sendNodeStates();
     });
     socket.on('close', () => {
       clearTimeout(helloTimer);
@@ -74,9 +74,9 @@ export class CliConnection {
     return this.#stage === 'new';
   }
 
-  sendStates(): void {
-    this.#isStale = this.#socket.writableLength > UNREAD_BYTES_MAX;
-    if (this.isAttached && !this.#isStale) this.#send({ type: 'nodes', ...this.#getStates() });
+  sendNodeStates(): void {
+    this.#hasSkippedUpdate = this.#socket.writableLength > UNREAD_BYTES_MAX;
+    if (this.isAttached && !this.#hasSkippedUpdate) this.#send({ type: 'nodes', ...this.#getNodeStates() });
   }
 
   rejectAndClose(error: ConcordError): void {
@@ -133,11 +133,11 @@ export class CliConnection {
     }
     this.#stage = 'attached';
     if (stay) this.#host.keepNodesRunning();
-    this.#send({ type: 'welcome', version, cluster: this.#host.cluster, ...this.#getStates() });
+    this.#send({ type: 'welcome', version, cluster: this.#host.cluster, ...this.#getNodeStates() });
     this.#events.onAttach();
   }
 
-  #getStates() {
+  #getNodeStates() {
     return { nodes: this.#host.nodes(), last: this.#events.isLast() };
   }
 
@@ -156,7 +156,7 @@ export class CliConnection {
       response = { type: 'failed', id, error: serializeError(failure) };
     }
     // Send the node states first, so that the CLI never sees outdated states after it has the response.
-    this.sendStates();
+    this.sendNodeStates();
     this.#send(response);
   }
 

@@ -55,9 +55,9 @@ const ADDRESS_RULE = 'expected a loopback address with a port, such as 127.0.0.1
 const name = z.string({ error: NAME_ERROR }).regex(NAME_PATTERN, { error: NAME_ERROR });
 const address = z.string({ error: ADDRESS_RULE }).refine(isLoopback, { error: ADDRESS_RULE });
 
-const orNull = (setting: z.ZodType<number>) => setting.nullable().default(null);
+const nullByDefault = (setting: z.ZodType<number>) => setting.nullable().default(null);
 
-const schema = z.strictObject({
+const configSchema = z.strictObject({
   version: z.literal(CONFIG_FORMAT_VERSION),
   cluster: name,
   data: z.string({ error: 'expected the path of a directory' }).min(1, { error: 'expected the path of a directory' }),
@@ -85,14 +85,14 @@ const schema = z.strictObject({
         owners.set(nodeAddress, id);
       }
     }),
-  stop_grace_ms: quantity('ms', 100, 20_000).default(5000),
-  http_offset: orNull(integer(1, 65_534, 'expected a port offset from 1 to 65534')),
-  memory_budget: orNull(quantity('bytes', 1 << 20, 2 ** 36)),
-  log_budget: orNull(quantity('bytes', 64 << 20, 2 ** 40)),
-  cache_flush_ms: orNull(quantity('ms', 10, 60_000)),
-  cache_lines: orNull(integer(1, 10_000_000, 'expected a number of keys from 1 to 10000000')),
-  cache_bytes: orNull(quantity('bytes', 1 << 20, 2 ** 36)),
-  replicas: integer(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
+  stop_grace_ms: quantitySchema('ms', 100, 20_000).default(5000),
+  http_offset: nullByDefault(integerSchema(1, 65_534, 'expected a port offset from 1 to 65534')),
+  memory_budget: nullByDefault(quantitySchema('bytes', 1 << 20, 2 ** 36)),
+  log_budget: nullByDefault(quantitySchema('bytes', 64 << 20, 2 ** 40)),
+  cache_flush_ms: nullByDefault(quantitySchema('ms', 10, 60_000)),
+  cache_lines: nullByDefault(integerSchema(1, 10_000_000, 'expected a number of keys from 1 to 10000000')),
+  cache_bytes: nullByDefault(quantitySchema('bytes', 1 << 20, 2 ** 36)),
+  replicas: integerSchema(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
   zones: z
     .record(name, z.string({ error: ZONE_ERROR }).regex(ZONE_PATTERN, { error: ZONE_ERROR }), {
       error: 'expected a line "name: zone" for each node that has a zone',
@@ -100,14 +100,14 @@ const schema = z.strictObject({
     .optional(),
 });
 
-function integer(min: number, max: number, error: string) {
+function integerSchema(min: number, max: number, error: string) {
   return z.int({ error }).min(min, { error }).max(max, { error });
 }
 
-function quantity(unit: BaseUnit, min: number, max: number) {
+function quantitySchema(unit: BaseUnit, min: number, max: number) {
   const error = `expected ${unit === 'ms' ? 'milliseconds' : 'bytes'}, ${min} to ${max}, or ${describeUnits(unit, min, max)}`;
   const parse = (value: unknown) => (typeof value === 'string' ? (parseQuantity(value, unit) ?? value) : value);
-  return z.preprocess(parse, integer(min, max, error));
+  return z.preprocess(parse, integerSchema(min, max, error));
 }
 
 /** @throws ConcordError BAD_CONFIG with the file, line, column and field in its details */
@@ -143,8 +143,8 @@ export function parseConfig(text: string, file: string): LocalClusterConfig {
   };
   const errorAtPath = (path: readonly PropertyKey[], message: string) =>
     errorAtOffset(findOffset(document, path), path.join('.'), message);
-  const foreign = findPasteArtifact(text, document);
-  if (foreign !== undefined) throw errorAtOffset(foreign.offset, '', foreign.message);
+  const artifact = findPasteArtifact(text, document);
+  if (artifact !== undefined) throw errorAtOffset(artifact.offset, '', artifact.message);
   const [syntaxError] = findYamlErrors(document);
   if (syntaxError !== undefined)
     throw errorAtOffset(syntaxError.offset, '', syntaxError.message + unquotedAddressHint(text));
@@ -156,7 +156,7 @@ export function parseConfig(text: string, file: string): LocalClusterConfig {
   }
   const mismatch = findVersionMismatch(value, CONFIG_FORMAT_VERSION);
   if (mismatch !== null) throw errorAtPath(['version'], `${mismatch.found} is not supported; ${mismatch.advice}`);
-  const result = schema.safeParse(value);
+  const result = configSchema.safeParse(value);
   if (!result.success) {
     const [issue] = result.error.issues;
     if (issue === undefined) throw new Error('configuration validation failed without reporting a cause');

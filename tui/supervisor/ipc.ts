@@ -62,7 +62,7 @@ const verb: Field<NodeAction> = {
 
 const node = text(LIMITS.id_length_max);
 
-const MESSAGES = {
+const CLI_MESSAGES = {
   hello: { version: u32, stay: flag },
   order: { id: u32, verb, node },
   add: { id: u32, node, address: text(LIMITS.address_length_max) },
@@ -73,9 +73,11 @@ const MESSAGES = {
 /** @throws FieldError if the value is not a valid message from a CLI process */
 export function parseCliMessage(value: unknown): CliMessage {
   const type = value instanceof Object && 'type' in value ? value.type : undefined;
-  const knownType = Object.keys(MESSAGES).find((candidate) => candidate === type) as keyof typeof MESSAGES | undefined;
-  if (knownType === undefined) throw new FieldError(`expected one of ${Object.keys(MESSAGES).join(', ')}`);
-  return { type: knownType, ...checkFields(MESSAGES[knownType], Object(value)) } as CliMessage;
+  const knownType = Object.keys(CLI_MESSAGES).find((candidate) => candidate === type) as
+    | keyof typeof CLI_MESSAGES
+    | undefined;
+  if (knownType === undefined) throw new FieldError(`expected one of ${Object.keys(CLI_MESSAGES).join(', ')}`);
+  return { type: knownType, ...checkFields(CLI_MESSAGES[knownType], Object(value)) } as CliMessage;
 }
 
 function checkFields<F extends Record<string, Field<unknown>>>(fields: F, value: Record<string, unknown>) {

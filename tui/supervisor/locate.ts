@@ -52,7 +52,7 @@ function scanDataDirectory(file: string): string | null {
 }
 
 /** Moves a cluster out of the npm package, because a reinstall would delete it. @throws ConcordError START_FAILED */
-export async function moveData(old: string, directory: string): Promise<void> {
+export async function moveClusterData(old: string, directory: string): Promise<void> {
   if (old === directory || !existsSync(join(old, CLUSTER_FILE))) return;
   const holder = await findLiveLockHolder(old);
   if (holder !== null) throw moveError(old, `is in use: stop process ${holder.pid}, then try again`);

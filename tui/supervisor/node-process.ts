@@ -58,8 +58,8 @@ export class NodeProcess {
   readonly #registry: LocalNodeRegistry;
   readonly #onStatusChange: () => void;
   #state: ProcessState = 'stopped';
-  #reason = '';
-  #run: ProcessRun | null = null;
+  #stateReason = '';
+  #currentRun: ProcessRun | null = null;
   #isRetired = false;
 
   constructor(options: NodeProcessOptions, registry: LocalNodeRegistry, onStatusChange: () => void) {
@@ -70,7 +70,14 @@ export class NodeProcess {
 
   get status(): LocalNode {
     const { id, address, data } = this.#options;
-    return { id, address, data, state: this.#state, pid: this.#run?.child?.pid ?? null, reason: this.#reason };
+    return {
+      id,
+      address,
+      data,
+      state: this.#state,
+      pid: this.#currentRun?.child?.pid ?? null,
+      reason: this.#stateReason,
+    };
   }
 
   /** Resolves when the process has reached the state that the action leads to. @throws ConcordError */
@@ -86,7 +93,7 @@ export class NodeProcess {
         await this.#kill();
         break;
       case 'restart':
-        if (this.#run !== null) await this.#stop();
+        if (this.#currentRun !== null) await this.#stop();
         await this.#start();
         break;
       case 'pause':
@@ -102,7 +109,7 @@ export class NodeProcess {
   /** Stops the node permanently, so that no pending request restarts it. Resolves when the process has exited. */
   async retire(): Promise<void> {
     this.#isRetired = true;
-    if (this.#run !== null) await this.#stop();
+    if (this.#currentRun !== null) await this.#stop();
   }
 
   /** Stops this node's process if a dead supervisor left it running. A paused node cannot notice that death. */
@@ -118,10 +125,10 @@ export class NodeProcess {
   }
 
   async #start(): Promise<void> {
-    if (this.#state === 'stopping') await this.#run?.exited.promise;
+    if (this.#state === 'stopping') await this.#currentRun?.exited.promise;
     if (this.#isRetired) throw this.#createError('STOPPING', 'cannot be started: the local cluster is shutting down');
-    if (this.#run !== null && this.#state === 'starting') return this.#run.ready.promise;
-    if (this.#run !== null) throw this.#createError('ALREADY', `is already ${this.#state}`);
+    if (this.#currentRun !== null && this.#state === 'starting') return this.#currentRun.ready.promise;
+    if (this.#currentRun !== null) throw this.#createError('ALREADY', `is already ${this.#state}`);
     const run: ProcessRun = {
       child: null,
       exitState: null,
@@ -129,7 +136,7 @@ export class NodeProcess {
       ready: createDeferred(),
       exited: createDeferred(),
     };
-    this.#run = run;
+    this.#currentRun = run;
     this.#setState('starting');
     try {
       this.#registry.assertDataExists(this.#options.id, this.#options.data);
@@ -159,7 +166,7 @@ export class NodeProcess {
     this.#setState('stopping');
     const timeout = setTimeout(() => {
       run.exitState = 'killed';
-      this.#reason = `did not stop within ${this.#options.grace_ms} ms and was killed`;
+      this.#stateReason = `did not stop within ${this.#options.grace_ms} ms and was killed`;
       run.child?.kill('SIGKILL');
     }, this.#options.grace_ms);
     await run.exited.promise;
@@ -190,8 +197,8 @@ export class NodeProcess {
   }
 
   #requireRun(): ProcessRun {
-    if (this.#run === null) throw this.#createError('NOT_RUNNING', `is not running: it is ${this.#state}`);
-    return this.#run;
+    if (this.#currentRun === null) throw this.#createError('NOT_RUNNING', `is not running: it is ${this.#state}`);
+    return this.#currentRun;
   }
 
   #spawn(run: ProcessRun): void {
@@ -217,8 +224,8 @@ export class NodeProcess {
       if (child.pid === undefined) this.#finishRun(run, 'failed', `failed to start: ${error.message}`);
     });
     child.on('close', (code, signal) => {
-      if (run.exitState !== null) this.#finishRun(run, run.exitState, this.#reason);
-      else if (run.reportedError?.code === 'REMOVED') this.#onRemoved(run);
+      if (run.exitState !== null) this.#finishRun(run, run.exitState, this.#stateReason);
+      else if (run.reportedError?.code === 'REMOVED') this.#onRemovedFromCluster(run);
       else
         this.#finishRun(
           run,
@@ -276,14 +283,14 @@ export class NodeProcess {
   }
 
   /** Handles the exit of a node that was removed from the cluster, whether through this supervisor or not. */
-  #onRemoved(run: ProcessRun): void {
+  #onRemovedFromCluster(run: ProcessRun): void {
     this.#registry.markRemoved(this.#options.id);
     this.#finishRun(run, 'stopped', 'it was removed from the cluster');
   }
 
   #finishRun(run: ProcessRun, state: 'stopped' | 'killed' | 'failed', reason: string, error?: ConcordError): void {
-    if (this.#run !== run) return;
-    this.#run = null;
+    if (this.#currentRun !== run) return;
+    this.#currentRun = null;
     rmSync(join(this.#options.data, SUPERVISOR_FILES.pid), { force: true });
     this.#setState(state, reason);
     const problem = `failed to start: ${reason === '' ? `it was ${state}` : reason}`;
@@ -293,7 +300,7 @@ export class NodeProcess {
 
   #setState(state: ProcessState, reason = ''): void {
     this.#state = state;
-    this.#reason = reason;
+    this.#stateReason = reason;
     this.#onStatusChange();
   }
 
@@ -318,14 +325,14 @@ function describeExit(code: number | null, signal: NodeJS.Signals | null, detail
  */
 const INITIAL_HEAP_MIB_MAX = 64;
 /** The heap size flags of a node are limited to this share of its memory budget. */
-const HEAP_SHARE = 1 / 4;
+const HEAP_BUDGET_SHARE = 1 / 4;
 
 /** V8's default semi-space size. The young generation takes up to three times this, too much for a small budget. */
 const SEMI_SPACE_MIB_MAX = 16;
 
 /** Node.js flags for a memory budget in bytes (null: the default). They must be set before the process starts. */
 export function heapFlags(memory_budget: number | null): string[] {
-  const mib = Math.floor(((memory_budget ?? Number.POSITIVE_INFINITY) * HEAP_SHARE) / 2 ** 20);
+  const mib = Math.floor(((memory_budget ?? Number.POSITIVE_INFINITY) * HEAP_BUDGET_SHARE) / 2 ** 20);
   const clamp = (limit: number) => Math.min(Math.max(mib, 1), limit);
   const semiSpace = clamp(SEMI_SPACE_MIB_MAX);
   // Omit the flag if it equals the default, because extra flags make V8 reject the node's code cache.

@@ -9,7 +9,7 @@ import { describePortOwner, findPortOwner } from './port-owner.js';
  * briefly down. Even a client of that node could, by connecting to itself.
  */
 const PORT_RANGE = { first: 20_000, count: 12_000 } as const;
-const ATTEMPTS_MAX = 200;
+const PORT_ATTEMPTS_MAX = 200;
 const PORT_MAX = 65_535;
 
 /** @throws ConcordError PORT_TAKEN if `address` (host:port) is in use, naming its owner if that can be found */
@@ -31,7 +31,7 @@ export async function assertPortFree(id: string, address: string): Promise<void>
 /** Returns the first free address above the highest port in `taken`. @throws ConcordError START_FAILED */
 export async function findNextAddress(taken: readonly string[]): Promise<string> {
   const last = taken.map(parseAddress).reduce((highest, other) => (other.port > highest.port ? other : highest));
-  for (let port = last.port + 1; port <= Math.min(last.port + ATTEMPTS_MAX, PORT_MAX); port++) {
+  for (let port = last.port + 1; port <= Math.min(last.port + PORT_ATTEMPTS_MAX, PORT_MAX); port++) {
     const address = formatAddress(last.host, port);
     if ((await tryListen(address)) === null) return address;
   }
@@ -41,7 +41,7 @@ export async function findNextAddress(taken: readonly string[]): Promise<string>
 /** Returns `count` distinct loopback addresses that are currently free. @throws ConcordError START_FAILED */
 export async function findFreeAddresses(count: number): Promise<readonly string[]> {
   const found = new Set<string>();
-  for (let attempts = 0; attempts < ATTEMPTS_MAX && found.size < count; attempts++) {
+  for (let attempts = 0; attempts < PORT_ATTEMPTS_MAX && found.size < count; attempts++) {
     const address = `127.0.0.1:${PORT_RANGE.first + Math.floor(Math.random() * PORT_RANGE.count)}`;
     if (!found.has(address) && (await tryListen(address)) === null) found.add(address);
   }

@@ -20,7 +20,7 @@ export class ReconnectingSupervisor implements Supervisor {
     this.#source = source;
     this.#pollInterval_ms = pollInterval_ms;
     this.#supervisor = first;
-    this.#adopt(first);
+    this.#adoptSupervisor(first);
   }
 
   get cluster(): string {
@@ -38,15 +38,15 @@ export class ReconnectingSupervisor implements Supervisor {
   /** If the supervisor is gone, `start` and `restart` launch a new one, which starts all nodes. */
   async control(action: NodeAction, node: string): Promise<LocalNode> {
     const shouldStart = action === 'start' || action === 'restart';
-    return (await this.#getLive(shouldStart)).control(action, node);
+    return (await this.#getLiveSupervisor(shouldStart)).control(action, node);
   }
 
   async add(node: string, address: string): Promise<LocalNode> {
-    return (await this.#getLive(false)).add(node, address);
+    return (await this.#getLiveSupervisor(false)).add(node, address);
   }
 
   async forget(node: string): Promise<LocalNode> {
-    return (await this.#getLive(false)).forget(node);
+    return (await this.#getLiveSupervisor(false)).forget(node);
   }
 
   watch(listener: (nodes: readonly LocalNode[]) => void): () => void {
@@ -60,7 +60,7 @@ export class ReconnectingSupervisor implements Supervisor {
   }
 
   /** Returns the supervisor or its successor. If there is none, returns the dead one, which rejects all requests. */
-  async #getLive(shouldStart: boolean): Promise<Supervisor> {
+  async #getLiveSupervisor(shouldStart: boolean): Promise<Supervisor> {
     if (this.#supervisor.isDisconnected)
       this.#offerSuccessor(await (shouldStart ? this.#source.findOrStart() : this.#source.findRunning()));
     return this.#supervisor;
@@ -70,10 +70,10 @@ export class ReconnectingSupervisor implements Supervisor {
     if (next === null) return;
     // A concurrent call may already have attached to the successor.
     if (this.#isDetached || !this.#supervisor.isDisconnected) void next.detach();
-    else this.#adopt(next);
+    else this.#adoptSupervisor(next);
   }
 
-  #adopt(supervisor: AttachedSupervisor): void {
+  #adoptSupervisor(supervisor: AttachedSupervisor): void {
     this.#supervisor = supervisor;
     const notify = (nodes: readonly LocalNode[]) => {
       for (const listener of this.#listeners) listener(nodes);

@@ -51,12 +51,12 @@ class SupervisorClient implements AttachedSupervisor {
   readonly cluster: string;
   readonly #socket: Socket;
   readonly #listeners = new Set<(nodes: readonly LocalNode[]) => void>();
-  readonly #pending = new Map<number, Deferred<LocalNode>>();
+  readonly #pendingById = new Map<number, Deferred<LocalNode>>();
   #nodes: readonly LocalNode[];
   #isLast: boolean;
   #lastRequestId = 0;
   #isDetaching = false;
-  #isLost = false;
+  #isSupervisorLost = false;
   readonly #closed: Promise<void>;
 
   constructor(socket: Socket, { cluster, nodes, last = true }: Extract<SupervisorMessage, { type: 'welcome' }>) {
@@ -72,11 +72,11 @@ class SupervisorClient implements AttachedSupervisor {
   }
 
   get isLastAttached(): boolean {
-    return this.#isLast && !this.#isLost;
+    return this.#isLast && !this.#isSupervisorLost;
   }
 
   get isDisconnected(): boolean {
-    return this.#isLost;
+    return this.#isSupervisorLost;
   }
 
   control(verb: NodeAction, node: string): Promise<LocalNode> {
@@ -92,15 +92,15 @@ class SupervisorClient implements AttachedSupervisor {
   }
 
   async #request(description: string, createMessage: (id: number) => CliMessage): Promise<LocalNode> {
-    if (this.#isLost) throw new ConcordError('NO_KEEPER', "The local cluster's supervisor has exited.");
+    if (this.#isSupervisorLost) throw new ConcordError('NO_KEEPER', "The local cluster's supervisor has exited.");
     const id = ++this.#lastRequestId;
     const response = createDeferred<LocalNode>();
-    this.#pending.set(id, response);
+    this.#pendingById.set(id, response);
     send(this.#socket, createMessage(id));
     return withTimeout(response.promise, REQUEST_TIMEOUT_MS, () => {
       const text = `The local cluster's supervisor did not respond to "${description}" within ${REQUEST_TIMEOUT_MS / 1000} s.`;
       throw new ConcordError('TIMEOUT', text);
-    }).finally(() => this.#pending.delete(id));
+    }).finally(() => this.#pendingById.delete(id));
   }
 
   watch(listener: (nodes: readonly LocalNode[]) => void): () => void {
@@ -110,7 +110,7 @@ class SupervisorClient implements AttachedSupervisor {
 
   async detach(): Promise<void> {
     this.#isDetaching = true;
-    if (!this.#isLost) send(this.#socket, { type: 'leave' });
+    if (!this.#isSupervisorLost) send(this.#socket, { type: 'leave' });
     const timeout = setTimeout(() => this.#socket.destroy(), DETACH_TIMEOUT_MS);
     await this.#closed;
     clearTimeout(timeout);
@@ -120,31 +120,31 @@ class SupervisorClient implements AttachedSupervisor {
     switch (message.type) {
       case 'nodes':
         this.#isLast = message.last ?? true;
-        this.#publish(message.nodes);
+        this.#publishNodeStates(message.nodes);
         break;
       case 'done':
-        this.#pending.get(message.id)?.resolve(message.node);
+        this.#pendingById.get(message.id)?.resolve(message.node);
         break;
       case 'failed':
-        this.#pending.get(message.id)?.reject(deserializeError(message.error));
+        this.#pendingById.get(message.id)?.reject(deserializeError(message.error));
         break;
     }
   }
 
   /** Handles the exit of the supervisor, whose nodes then stop automatically. */
   onClose(): void {
-    this.#isLost = true;
+    this.#isSupervisorLost = true;
     const error = new ConcordError('NO_KEEPER', "The local cluster's supervisor exited before it responded.", {
       definite: false,
     });
-    for (const { reject } of this.#pending.values()) reject(error);
+    for (const { reject } of this.#pendingById.values()) reject(error);
     const reason = this.#isDetaching ? '' : 'its supervisor exited';
-    this.#publish(
+    this.#publishNodeStates(
       this.#nodes.map((node) => (node.pid === null ? node : { ...node, state: 'stopped', pid: null, reason })),
     );
   }
 
-  #publish(nodes: readonly LocalNode[]): void {
+  #publishNodeStates(nodes: readonly LocalNode[]): void {
     this.#nodes = nodes;
     for (const listener of this.#listeners) listener(nodes);
   }

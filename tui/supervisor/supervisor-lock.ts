@@ -5,7 +5,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { isDirectoryLocked, lockDirectory } from '../../protocol/platform/directory-lock.js';
 import { isRunningWithArgs } from './processes.js';
 
-const LOCK_NAME = 'cluster';
+const DIRECTORY_LOCK_NAME = 'cluster';
 
 export interface SupervisorRecord {
   readonly pid: number;
@@ -28,7 +28,7 @@ export async function findLiveLockHolder(directory: string): Promise<SupervisorR
   const isAlive =
     holder.place === readNamespaces()
       ? isRunningWithArgs(holder.pid, supervisorArgs(holder.folder))
-      : await isDirectoryLocked(directory, LOCK_NAME);
+      : await isDirectoryLocked(directory, DIRECTORY_LOCK_NAME);
   return isAlive ? holder : null;
 }
 
@@ -48,7 +48,7 @@ export async function hasDeadSupervisor(directory: string): Promise<boolean> {
 
 /** Locks the directory until this process exits. Resolves to false if another supervisor holds the lock. */
 export async function acquireSupervisorLock(folder: string, socket: string): Promise<boolean> {
-  if (!(await lockDirectory(folder, LOCK_NAME)) || (await findLiveLockHolder(folder)) !== null) return false;
+  if (!(await lockDirectory(folder, DIRECTORY_LOCK_NAME)) || (await findLiveLockHolder(folder)) !== null) return false;
   const holder: SupervisorRecord = { pid: process.pid, socket, folder, place: readNamespaces() };
   const newest = newestLockNumber(folder);
   const file = lockFile(folder, newest + 1);

@@ -15,7 +15,7 @@ import { removeAbandonedClusters } from './temp-directories.js';
 import { FAULT_MODES } from './types.js';
 
 /** Settings of a temporary cluster that has no configuration file. They match configs/local.yaml. */
-const TEMP_DEFAULTS = {
+const TEMP_CLUSTER_DEFAULTS = {
   stop_grace_ms: 5000,
   /** No HTTP: the nodes' ports are random, so the ports at an offset from them may be in use. */
   http_offset: null,
@@ -41,7 +41,7 @@ try {
   const directory = values['keeper-of'];
   const socket = chooseSocketPath(directory);
   if (!(await acquireSupervisorLock(directory, socket))) {
-    respond({ held: true });
+    sendStartupResponse({ held: true });
     process.exit(0);
   }
   const supervisor = new NodeSupervisor(await loadOptions(directory, socket), log);
@@ -52,7 +52,7 @@ try {
     await supervisor.stopped;
     throw new ConcordError('STOPPING', "The local cluster's supervisor was stopped during startup.");
   }
-  respond({ ready: true });
+  sendStartupResponse({ ready: true });
   const ended = supervisor.run();
   if (values.temp) await removeAbandonedClusters(directory);
   await ended;
@@ -63,7 +63,7 @@ try {
     error instanceof ConcordError
       ? error
       : new ConcordError('START_FAILED', `The local cluster's supervisor failed to start: ${error}`);
-  respond({ error: serializeError(failure) });
+  sendStartupResponse({ error: serializeError(failure) });
   process.exit(1);
 }
 
@@ -73,14 +73,21 @@ async function loadOptions(directory: string, socketPath: string): Promise<Super
   const common = { directory, socketPath, nodeScript, temp, stay, faults };
   if (config === '') {
     const ids = Array.from({ length: Number(values.nodes) }, (_, i) => `n${i + 1}`);
-    return { ...(await createTempCluster(directory, ids)), ...TEMP_DEFAULTS, ...common };
+    return { ...(await createTempCluster(directory, ids)), ...TEMP_CLUSTER_DEFAULTS, ...common };
   }
   // Imported lazily, because yaml and zod take longer to load than everything else here.
   const { readConfig } = await import('./config.js');
   const { cluster, nodes, stop_grace_ms, http_offset, settings, zones = {} } = readConfig(config);
   if (!temp) return { cluster, nodes, stop_grace_ms, http_offset, settings, zones, ...common };
   const ids = nodes.map(({ id }) => id);
-  return { ...(await createTempCluster(directory, ids)), ...TEMP_DEFAULTS, stop_grace_ms, settings, zones, ...common };
+  return {
+    ...(await createTempCluster(directory, ids)),
+    ...TEMP_CLUSTER_DEFAULTS,
+    stop_grace_ms,
+    settings,
+    zones,
+    ...common,
+  };
 }
 
 /** Names the cluster after its unique directory, so that it is not confused with an earlier one on the same ports. */
@@ -102,7 +109,7 @@ function log(line: string): void {
   }
 }
 
-function respond(message: object): void {
+function sendStartupResponse(message: object): void {
   try {
     writeSync(3, `${JSON.stringify(message)}\n`);
     closeSync(3);

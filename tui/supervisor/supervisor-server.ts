@@ -62,7 +62,7 @@ export class SupervisorServer {
     this.#isBroadcastScheduled = true;
     setImmediate(() => {
       this.#isBroadcastScheduled = false;
-      for (const connection of this.#connections) connection.sendStates();
+      for (const connection of this.#connections) connection.sendNodeStates();
     });
   }
 

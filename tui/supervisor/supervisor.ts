@@ -45,8 +45,8 @@ export class NodeSupervisor {
   readonly #registry: LocalNodeRegistry;
   readonly #nodes = new Map<string, NodeProcess>();
   readonly #server: SupervisorServer;
-  readonly #lastLogLines = new Map<string, string>();
-  #stay: boolean;
+  readonly #lastLogLineByNode = new Map<string, string>();
+  #keepsNodesRunning: boolean;
   #isStopping = false;
   readonly #stopped = createDeferred();
   /** Resolves when the supervisor has shut down and all its nodes have exited. */
@@ -56,7 +56,7 @@ export class NodeSupervisor {
   constructor(options: SupervisorOptions, log: (line: string) => void) {
     this.#options = options;
     this.#log = log;
-    this.#stay = options.stay;
+    this.#keepsNodesRunning = options.stay;
     this.#registry = new LocalNodeRegistry(options.directory, options.cluster, options.nodes);
     for (const node of this.#registry.all) if (!node.removed) this.#createProcess(node);
     this.#server = new SupervisorServer(
@@ -64,12 +64,12 @@ export class NodeSupervisor {
         cluster: options.cluster,
         nodes: () => this.#listNodes(),
         control: async (action, node) => this.#requireNode(node).perform(action),
-        add: (node, address) => this.#add(node, address),
-        forget: (node) => this.#forget(node),
+        add: (node, address) => this.#addNode(node, address),
+        forget: (node) => this.#forgetNode(node),
         keepNodesRunning: () => {
-          this.#stay = true;
+          this.#keepsNodesRunning = true;
         },
-        shouldKeepNodesRunning: () => this.#stay,
+        shouldKeepNodesRunning: () => this.#keepsNodesRunning,
       },
       (remaining) => this.#onDetach(remaining),
     );
@@ -90,7 +90,7 @@ export class NodeSupervisor {
   /** Starts the nodes. Resolves when the supervisor has shut down and all nodes have exited. */
   async run(): Promise<void> {
     const attachTimer = setTimeout(() => {
-      if (!this.#stay && this.#server.attachedCount === 0)
+      if (!this.#keepsNodesRunning && this.#server.attachedCount === 0)
         this.shutDown(`no CLI process attached within ${FIRST_ATTACH_TIMEOUT_MS / 1000} s`);
     }, FIRST_ATTACH_TIMEOUT_MS);
     for (const node of this.#nodes.values()) {
@@ -139,12 +139,12 @@ export class NodeSupervisor {
       grace_ms,
     };
     const zone = ownValue(this.#options.zones ?? {}, id) ?? '';
-    const process = new NodeProcess({ ...nodeOptions, zone }, this.#registry, () => this.#onChange());
+    const process = new NodeProcess({ ...nodeOptions, zone }, this.#registry, () => this.#onNodeChange());
     this.#nodes.set(id, process);
     return process;
   }
 
-  async #add(id: string, requestedAddress: string): Promise<LocalNode> {
+  async #addNode(id: string, requestedAddress: string): Promise<LocalNode> {
     if (this.#isStopping) throw this.#stoppingError();
     if (!NAME_PATTERN.test(id)) throw new ConcordError('INVALID', `a node name must have ${NAME_RULE_TEXT}`);
     const existing = this.#registry.all.find((node) => node.id === id);
@@ -168,23 +168,23 @@ export class NodeSupervisor {
       if (error instanceof ConcordError && JOIN_FAILURE_CODES.has(error.code)) {
         this.#registry.drop(id);
         this.#nodes.delete(id);
-        this.#onChange();
+        this.#onNodeChange();
       }
       throw error;
     }
   }
 
-  async #forget(id: string): Promise<LocalNode> {
+  async #forgetNode(id: string): Promise<LocalNode> {
     const node = this.#requireNode(id);
     this.#registry.markRemoved(id);
     await node.retire();
     this.#nodes.delete(id);
-    this.#onChange();
+    this.#onNodeChange();
     return node.status;
   }
 
   #onDetach(remaining: number): boolean {
-    if (remaining === 0 && !this.#stay) this.shutDown('the last CLI process detached');
+    if (remaining === 0 && !this.#keepsNodesRunning) this.shutDown('the last CLI process detached');
     return this.#isStopping;
   }
 
@@ -206,11 +206,11 @@ export class NodeSupervisor {
     return [...this.#nodes.values()].map((node) => node.status);
   }
 
-  #onChange(): void {
+  #onNodeChange(): void {
     for (const { id, state, pid, reason } of this.#listNodes()) {
       const line = `${id} ${state}${pid === null ? '' : ` (pid ${pid})`}${reason === '' ? '' : `: ${reason}`}`;
-      if (this.#lastLogLines.get(id) !== line) this.#log(line);
-      this.#lastLogLines.set(id, line);
+      if (this.#lastLogLineByNode.get(id) !== line) this.#log(line);
+      this.#lastLogLineByNode.set(id, line);
     }
     this.#server.broadcastStates();
   }

@@ -7,13 +7,13 @@ import { listOrphans, stopOrphanedNode } from './processes.js';
 import { hasDeadSupervisor } from './supervisor-lock.js';
 import { currentUid } from './user-directory.js';
 
-const PREFIX = 'concord-temp-';
+const TEMP_DIRECTORY_PREFIX = 'concord-temp-';
 const STOP_GRACE_MS = 2000;
 
 /** @throws ConcordError START_FAILED */
 export function createTempDirectory(): string {
   try {
-    return realpathSync(mkdtempSync(join(tmpdir(), PREFIX)));
+    return realpathSync(mkdtempSync(join(tmpdir(), TEMP_DIRECTORY_PREFIX)));
   } catch (error) {
     const reason = error instanceof Error ? error.message : error;
     throw new ConcordError(
@@ -28,7 +28,7 @@ export async function removeAbandonedClusters(ownDirectory: string): Promise<voi
   const root = tmpdir();
   for (const name of existsSync(root) ? readdirSync(root) : []) {
     const path = join(realpathSync(root), name);
-    if (!name.startsWith(PREFIX) || path === ownDirectory) continue;
+    if (!name.startsWith(TEMP_DIRECTORY_PREFIX) || path === ownDirectory) continue;
     try {
       const stats = lstatSync(path);
       if (!stats.isDirectory() || stats.uid !== currentUid() || !(await hasDeadSupervisor(path))) continue;

@@ -120,7 +120,7 @@ export interface FlagSpec {
 /** The area that a command acts on. Help output groups commands by `HELP_TOPICS` instead. */
 export const COMMAND_SECTIONS = ['queue', 'locks', 'cache', 'files', 'cluster', 'nodes', 'terminal'] as const;
 
-export interface CommandSpec {
+export interface CliCommandSpec {
   readonly section: (typeof COMMAND_SECTIONS)[number];
   readonly aliases?: readonly string[];
   /** Names of this command in other tools. Typing one does not run the command, but suggests it. */

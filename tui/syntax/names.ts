@@ -6,7 +6,7 @@ export const NAME_RULE_TEXT = '1 to 32 letters, digits, - or _, starting with a 
 
 /** A list of more names than this is abbreviated to the first few and a count. */
 const FULL_LIST_MAX = 4;
-const ABBREVIATED_LENGTH = 2;
+const ABBREVIATED_LIST_LENGTH = 2;
 
 const collator = new Intl.Collator('en', { numeric: true });
 
@@ -17,7 +17,7 @@ export function formatList(names: readonly string[]): string {
   const items =
     names.length <= FULL_LIST_MAX
       ? names
-      : [...names.slice(0, ABBREVIATED_LENGTH), `${names.length - ABBREVIATED_LENGTH} more`];
+      : [...names.slice(0, ABBREVIATED_LIST_LENGTH), `${names.length - ABBREVIATED_LIST_LENGTH} more`];
   const last = items.at(-1) ?? '';
   return items.length < 2 ? last : `${items.slice(0, -1).join(', ')} and ${last}`;
 }
@@ -25,5 +25,5 @@ export function formatList(names: readonly string[]): string {
 /** Joins names with spaces, and abbreviates a long list: `s0 s3 and 9 more`. */
 export function formatNames(names: readonly string[]): string {
   if (names.length <= FULL_LIST_MAX) return names.join(' ');
-  return `${names.slice(0, ABBREVIATED_LENGTH).join(' ')} and ${names.length - ABBREVIATED_LENGTH} more`;
+  return `${names.slice(0, ABBREVIATED_LIST_LENGTH).join(' ')} and ${names.length - ABBREVIATED_LIST_LENGTH} more`;
 }

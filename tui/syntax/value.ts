@@ -44,9 +44,9 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
     case 'locks':
       return readLockNames([token]);
     case 'receipt':
-      return readDelivery(token);
+      return readReceipt(token);
     case 'receipts':
-      return [readDelivery(token)];
+      return [readReceipt(token)];
     case 'texts':
       return [token.text];
     case 'message':
@@ -93,9 +93,9 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
   }
 }
 
-function readDelivery(token: Token): DeliveryReceipt {
-  const delivery = parseReceipt(token.form === 'brackets' ? '' : token.text);
-  if (delivery !== undefined) return delivery;
+function readReceipt(token: Token): DeliveryReceipt {
+  const receipt = parseReceipt(token.form === 'brackets' ? '' : token.text);
+  if (receipt !== undefined) return receipt;
   throw usageError(
     `expected a receipt from \`consume\`, such as s7.jobs.1042.1, got ${quoteTruncated(token.text)}`,
     token.start,

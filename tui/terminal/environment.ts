@@ -1,20 +1,20 @@
 /** The environment of the screen and the dashboard: terminal capabilities, the clock and job control. */
 
-type EnvVariables = Readonly<Record<string, string | undefined>>;
+type TerminalVariables = Readonly<Record<string, string | undefined>>;
 
 /** False if the terminal cannot move its cursor, or if Ink's screen reader setting is on. */
-export function supportsFullScreen(env: EnvVariables): boolean {
+export function supportsFullScreen(env: TerminalVariables): boolean {
   return env['TERM'] !== 'dumb' && env['INK_SCREEN_READER'] !== 'true';
 }
 
 /** True if the locale is UTF-8 and the terminal is neither the Linux console nor dumb. */
-export function supportsUnicode(env: EnvVariables): boolean {
+export function supportsUnicode(env: TerminalVariables): boolean {
   if (env['TERM'] === 'linux' || env['TERM'] === 'dumb') return false;
   const locale = env['LC_ALL'] || env['LC_CTYPE'] || env['LANG'] || '';
   return /utf-?8/i.test(locale);
 }
 
-export function supportsColour(env: EnvVariables): boolean {
+export function supportsColour(env: TerminalVariables): boolean {
   return !env['NO_COLOR'] && env['TERM'] !== 'dumb';
 }
 

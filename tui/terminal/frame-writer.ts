@@ -49,7 +49,7 @@ const SHOW_CURSOR = `${CSI}?25h`;
 const CLEAR = `${CSI}0m${CSI}2J`;
 
 /** Paints only the differences between frames. Emits `resize` as Ink expects. */
-export class FrameWriter extends EventEmitter implements FrameSink {
+export class TtyFrameWriter extends EventEmitter implements FrameSink {
   readonly #terminal: TerminalOutput;
   readonly #clock: FrameClock;
   #frame = '';
@@ -59,7 +59,7 @@ export class FrameWriter extends EventEmitter implements FrameSink {
   #needsClear = true;
   #timer: Timer | null = null;
   #paintedAt = Number.NEGATIVE_INFINITY;
-  #isBlocked = false;
+  #isAwaitingDrain = false;
   #isOpen = true;
 
   constructor(terminal: TerminalOutput, clock: FrameClock) {
@@ -110,12 +110,12 @@ export class FrameWriter extends EventEmitter implements FrameSink {
   };
 
   readonly #onDrain = (): void => {
-    this.#isBlocked = false;
+    this.#isAwaitingDrain = false;
     this.#schedulePaint();
   };
 
   #schedulePaint(): void {
-    if (!this.#isOpen || this.#timer !== null || this.#isBlocked) return;
+    if (!this.#isOpen || this.#timer !== null || this.#isAwaitingDrain) return;
     const delay = Math.max(0, this.#paintedAt + PAINT_INTERVAL_MS_MIN - this.#clock.now());
     this.#timer = this.#clock.after(delay, () => this.#paint());
   }
@@ -132,7 +132,7 @@ export class FrameWriter extends EventEmitter implements FrameSink {
     this.#paintedAt = this.#clock.now();
     const text = SYNC_BEGIN + HIDE_CURSOR + changes + showCursorAt(this.#cursor) + SYNC_END;
     if (!this.#terminal.write(text)) {
-      this.#isBlocked = true;
+      this.#isAwaitingDrain = true;
       this.#terminal.once('drain', this.#onDrain);
     }
   }

@@ -55,7 +55,7 @@ const KEYS_BY_CODE_POINT: Readonly<Record<number, string>> = {
   127: 'backspace',
 };
 
-const PASTE_BEGIN = 200;
+const PASTE_BEGIN_CODE = 200;
 
 /**
  * Decodes a control sequence without its ESC: `[1;5C` is `ctrl+right`. Returns null for mouse reports, focus reports
@@ -72,7 +72,7 @@ export function decodeSequence(sequence: string): KeyEvent | null {
   if (final === 'Z') return keyEvent('tab', SHIFT);
   if (final === 'u') return decodeCsiU(first, modifiers);
   if (final !== '~') return final === 'R' && body !== '' ? null : keyEvent(KEYS_BY_LETTER[final], modifiers);
-  if (first === PASTE_BEGIN) return { kind: 'paste', text: '', isTruncated: false };
+  if (first === PASTE_BEGIN_CODE) return { kind: 'paste', text: '', isTruncated: false };
   return keyEvent(KEYS_BY_NUMBER[first], modifiers);
 }
 

@@ -17,7 +17,7 @@ interface DecodeStep {
 
 const INCOMPLETE = 'wait';
 
-export class KeyReader {
+export class TtyKeyReader {
   #buffered: Buffer = Buffer.alloc(0);
   #paste: { chunks: Buffer[]; bytes: number; isTruncated: boolean } | null = null;
   /** True if the last byte was a CR, so that an LF directly after it is skipped. */
@@ -31,17 +31,17 @@ export class KeyReader {
 
   push(chunk: Uint8Array): KeyEvent[] {
     this.#buffered = this.#buffered.length === 0 ? Buffer.from(chunk) : Buffer.concat([this.#buffered, chunk]);
-    return this.#read(false);
+    return this.#decodeBuffered(false);
   }
 
   /** Completes pending input after a timeout: a lone ESC is the Escape key, and an unterminated paste ends. */
   flush(): KeyEvent[] {
-    if (this.#paste === null) return this.#buffered.length > 0 ? this.#read(true) : [];
+    if (this.#paste === null) return this.#buffered.length > 0 ? this.#decodeBuffered(true) : [];
     this.#buffered = Buffer.concat([this.#buffered, PASTE_END]);
-    return this.#read(true);
+    return this.#decodeBuffered(true);
   }
 
-  #read(isFinal: boolean): KeyEvent[] {
+  #decodeBuffered(isFinal: boolean): KeyEvent[] {
     const events: KeyEvent[] = [];
     let at = 0;
     while (at < this.#buffered.length) {
@@ -58,7 +58,7 @@ export class KeyReader {
         if (this.#paste) break;
         continue;
       }
-      const step = readStep(this.#buffered, at, isFinal);
+      const step = readNextEvent(this.#buffered, at, isFinal);
       if (step === INCOMPLETE) break;
       at += step.consumed;
       if (step.event === null) continue;
@@ -106,7 +106,7 @@ function appendEvent(events: KeyEvent[], event: KeyEvent): void {
   }
 }
 
-function readStep(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE {
+function readNextEvent(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE {
   const byte = buffer[at] ?? 0;
   if (byte === ESC) return readEscape(buffer, at, isFinal);
   if (byte < 0x20 || byte === 0x7f) return readControl(buffer, at);
@@ -176,7 +176,7 @@ function readEscape(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | 
 
 /** ESC followed by another key means Alt plus that key. */
 function readAlt(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE {
-  const step = readStep(buffer, at + 1, isFinal);
+  const step = readNextEvent(buffer, at + 1, isFinal);
   if (step === INCOMPLETE) return INCOMPLETE;
   const { event } = step;
   if (event === null || event.kind === 'paste') return { consumed: 1, event: { kind: 'key', name: 'escape' } };

@@ -8,7 +8,7 @@ import { debounceSignal } from '../../protocol/platform/signal-debounce.js';
 import { stopForeground } from './environment.js';
 import type { FrameClock } from './frame-writer.js';
 import type { KeyEvent } from './key-event.js';
-import { KeyReader } from './key-reader.js';
+import { TtyKeyReader } from './key-reader.js';
 
 const CSI = '\u001b[';
 /** Switches to the alternate screen, disables line wrapping and enables bracketed paste. */
@@ -20,7 +20,7 @@ const ESCAPE_TIMEOUT_MS = 50;
 const PASTE_TIMEOUT_MS = 2000;
 /** Terminals drop sequences of more than 100,000 bytes. This much text fits into one as base64. */
 const COPY_BYTES_MAX = 74_994;
-const STDERR_WRITES_MAX = 200;
+const BUFFERED_STDERR_WRITES_MAX = 200;
 
 /** Signals that terminate a process but can be handled first. */
 const TERMINATION_SIGNALS = ['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM', 'SIGUSR2', 'SIGALRM', 'SIGXCPU'] as const;
@@ -42,10 +42,10 @@ export interface TtyHandlers {
 }
 
 export class TtyMode {
-  readonly #reader = new KeyReader();
+  readonly #reader = new TtyKeyReader();
   readonly #handlers: TtyHandlers;
   readonly #clock: FrameClock;
-  #timer: { cancel(): void } | null = null;
+  #inputFlushTimer: { cancel(): void } | null = null;
   #state: 'new' | 'open' | 'stopped' | 'closed' = 'new';
   #bufferedStderr: string[] = [];
   readonly #originalStderrWrite = process.stderr.write;
@@ -73,9 +73,9 @@ export class TtyMode {
   /** Restores the terminal and prints the exit lines. Idempotent. */
   close(): void {
     if (this.#state === 'new' || this.#state === 'closed') return;
-    if (this.#state === 'open') this.#restore();
+    if (this.#state === 'open') this.#restoreTerminal();
     this.#state = 'closed';
-    this.#timer?.cancel();
+    this.#inputFlushTimer?.cancel();
     process.stdin.off('data', this.#onData);
     process.stdin.off('end', this.#onHangup);
     process.off('exit', this.#onExit);
@@ -98,7 +98,7 @@ export class TtyMode {
   /** Suspends the process as ^Z normally does, and restores the terminal until `fg`. */
   readonly suspend = (): void => {
     if (this.#state !== 'open') return;
-    this.#restore();
+    this.#restoreTerminal();
     process.off('SIGTSTP', this.#onStop);
     stopForeground();
     process.on('SIGTSTP', this.#onStop);
@@ -108,7 +108,7 @@ export class TtyMode {
   /** Handles a SIGTSTP from another process. */
   readonly #onStop = (): void => {
     if (this.#state !== 'open') return;
-    this.#restore();
+    this.#restoreTerminal();
     this.#state = 'stopped';
     process.kill(process.pid, 'SIGSTOP');
   };
@@ -149,12 +149,12 @@ export class TtyMode {
   };
 
   readonly #onData = (chunk: Buffer): void => {
-    this.#timer?.cancel();
-    this.#timer = null;
+    this.#inputFlushTimer?.cancel();
+    this.#inputFlushTimer = null;
     this.#emitKeys(this.#reader.push(chunk));
     const { pending } = this.#reader;
     if (pending === null || this.#state === 'closed') return;
-    this.#timer = this.#clock.after(pending === 'paste' ? PASTE_TIMEOUT_MS : ESCAPE_TIMEOUT_MS, () =>
+    this.#inputFlushTimer = this.#clock.after(pending === 'paste' ? PASTE_TIMEOUT_MS : ESCAPE_TIMEOUT_MS, () =>
       this.#emitKeys(this.#reader.flush()),
     );
   };
@@ -170,12 +170,12 @@ export class TtyMode {
     // Buffer stderr until exit, because a warning would garble the screen.
     process.stderr.write = (text: string | Uint8Array): boolean => {
       this.#bufferedStderr.push(text.toString());
-      if (this.#bufferedStderr.length > STDERR_WRITES_MAX) this.#bufferedStderr.shift();
+      if (this.#bufferedStderr.length > BUFFERED_STDERR_WRITES_MAX) this.#bufferedStderr.shift();
       return true;
     };
   }
 
-  #restore(): void {
+  #restoreTerminal(): void {
     process.stderr.write = this.#originalStderrWrite;
     process.stdout.write(LEAVE_FULL_SCREEN);
     setRawMode(false);

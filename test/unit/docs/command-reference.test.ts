@@ -17,7 +17,7 @@ import {
   type ShellOnlyName,
   type SubcommandName,
 } from '../../../tui/commands/parser/topics.js';
-import type { CommandSpec } from '../../../tui/syntax/command-spec.js';
+import type { CliCommandSpec } from '../../../tui/syntax/command-spec.js';
 import { projectRoot } from '../../mutations/project-files.js';
 
 const PAGE_PATH = 'tui/docs/commands.md';
@@ -207,12 +207,12 @@ function describeOutput(name: CommandName): string {
   return `${OUTPUT_DESCRIPTIONS[format]}. On a terminal, long values are truncated${name === 'consume' ? ', except with `--auto-ack`' : ''}`;
 }
 
-function effectsOf({ effect, arguments: parameters }: CommandSpec): (string | undefined)[] {
+function effectsOf({ effect, arguments: parameters }: CliCommandSpec): (string | undefined)[] {
   const choices = parameters.flatMap((item) => Object.values(item.choices ?? {}));
   return [effect, ...[...parameters, ...choices].map((item) => item.effect)];
 }
 
-function describeExitCodes(name: CommandName, definition: CommandSpec): string {
+function describeExitCodes(name: CommandName, definition: CliCommandSpec): string {
   if (name === 'trace') return 'those of the traced command';
   if (name === 'save') return '0, 1, 2';
   const effects = effectsOf(definition);

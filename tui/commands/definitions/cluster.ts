@@ -256,7 +256,7 @@ export const CLUSTER_COMMANDS = {
       'The target node must be up and caught up. With --all, the result is an array.\n`from`, `to`: the previous and the new leader.',
     examples: ['transfer n2', 'transfer n1 --group c', 'transfer n3 --all'],
     format: 'record',
-    run: ({ arguments: { node }, flags }, call) => transfer(node, flags, call),
+    run: ({ arguments: { node }, flags }, call) => transferLeadership(node, flags, call),
     successText: (result, { arguments: { node } }) =>
       Array.isArray(result)
         ? `transferred the leadership of ${pluralize(result.length, 'group')} to ${node}`
@@ -365,7 +365,7 @@ interface TransferResult {
 }
 
 /** Makes node `to` the leader of one Raft group or, with `all`, of every group in which it is a voter. */
-async function transfer(
+async function transferLeadership(
   to: string,
   { group: groupName, all }: { readonly group?: string; readonly all?: true },
   call: CommandCall,

@@ -1,7 +1,13 @@
 /** The definition of a CLI command: its syntax, its implementation and the display of its result. */
 import type { DeliveryReceipt } from '../../../protocol/schema/receipt.js';
 import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
-import type { ArgumentSpec, CommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../../syntax/command-spec.js';
+import type {
+  ArgumentSpec,
+  CliCommandSpec,
+  FlagSpec,
+  ParsedArguments,
+  ParsedFlags,
+} from '../../syntax/command-spec.js';
 
 /**
  * How a result is rendered as text: `value` unchanged; `record` as one line of fields, or a table for an array; `rows`
@@ -21,7 +27,7 @@ interface CommandInput<A extends readonly ArgumentSpec[], F extends readonly Fla
 
 /** `R` is the result type of `run`. For type inference, list the callbacks that take a result after `run`. */
 export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends readonly FlagSpec[], R = unknown>
-  extends CommandSpec {
+  extends CliCommandSpec {
   readonly arguments: A;
   readonly flags: F;
   readonly format: ResultFormat<NoInfer<R>>;

@@ -156,7 +156,7 @@ export const FAULT_COMMANDS = {
     details: 'The result lists the faults that are still active.',
     examples: ['heal', 'heal n2'],
     format: FAULTS_FORMAT,
-    run: ({ arguments: { node } }, call) => heal(node, call),
+    run: ({ arguments: { node } }, call) => healFaults(node, call),
     successText: summarizeFaults,
   }),
   faults: defineCommand({
@@ -208,7 +208,7 @@ function summarizeFaults({ faults }: ActiveFaults): string {
 }
 
 /** Returns the remaining faults. A node that is down has none, but an unresponsive node keeps its faults. */
-async function heal(node: string | undefined, call: CommandCall): Promise<CommandOutcome<ActiveFaults>> {
+async function healFaults(node: string | undefined, call: CommandCall): Promise<CommandOutcome<ActiveFaults>> {
   const status = await fetchClusterStatus(call);
   if (node !== undefined) requireNode(node, status.members);
   const members = getFaultableMembers(status, node);

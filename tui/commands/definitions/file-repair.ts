@@ -8,7 +8,7 @@ import { defineCommand } from './define-command.js';
 
 const path = { name: 'path', kind: 'file', help: 'check only this file (default: all files)', optional: true } as const;
 
-const FIELDS_HELP =
+const RESULT_FIELDS_HELP =
   '\n`checked`: the number of file chunks checked.\n`bad`: the number of missing or corrupt chunks.\n`repaired`: the number of chunks restored from another node.\n`bytes`: the number of bytes checked.';
 const FAILURE_CONDITION = 'a chunk is still missing or corrupt, or a node could not be reached';
 const RESULT_SHAPE = '[{node, checked, bad, repaired, bytes}]';
@@ -30,7 +30,7 @@ export const FILE_REPAIR_COMMANDS = {
     returns: RESULT_SHAPE,
     failsIf: FAILURE_CONDITION,
     help: 'check the stored files on every node for corruption',
-    details: `Reports problems without repairing them.${FIELDS_HELP}`,
+    details: `Reports problems without repairing them.${RESULT_FIELDS_HELP}`,
     examples: ['verify', 'verify docs/notes.txt @n2'],
     format: 'rows',
     run: ({ arguments: { path } }, call) => runFileCheck('verify', { path: path ?? '' }, call),
@@ -43,7 +43,7 @@ export const FILE_REPAIR_COMMANDS = {
     returns: RESULT_SHAPE,
     failsIf: FAILURE_CONDITION,
     help: 'check files and restore corrupt chunks from other nodes',
-    details: `Nodes also repair automatically: immediately when they read a corrupt chunk, and gradually for all other chunks.${FIELDS_HELP}`,
+    details: `Nodes also repair automatically: immediately when they read a corrupt chunk, and gradually for all other chunks.${RESULT_FIELDS_HELP}`,
     examples: ['repair', 'repair docs/notes.txt'],
     format: 'rows',
     run: ({ arguments: { path } }, call) => runFileCheck('repair', { path: path ?? '' }, call),
@@ -67,7 +67,7 @@ export const FILE_REPAIR_COMMANDS = {
     returns: RESULT_SHAPE,
     failsIf: FAILURE_CONDITION,
     help: 'scan all files on every node and repair them',
-    details: FIELDS_HELP.trimStart(),
+    details: RESULT_FIELDS_HELP.trimStart(),
     examples: ['scrub', 'scrub light @n2'],
     format: 'rows',
     run: ({ arguments: { how } }, call) => runFileCheck('scrub', { deep: how !== 'light' }, call),
@@ -86,7 +86,7 @@ export const FILE_REPAIR_COMMANDS = {
       "Reads from that node still return the correct bytes, and the node repairs its copy. Requires nodes started with --faults.\n`offset`: the position of the changed byte in the node's storage file.\n`before`, `after`: the value of that byte before and after the bit was flipped.",
     examples: ['rot n2 docs/notes.txt'],
     format: 'record',
-    run: ({ arguments: { node, path } }, call) => rot(node, path, call),
+    run: ({ arguments: { node, path } }, call) => injectBitRot(node, path, call),
     successText: ({ path, node }) => `flipped a bit of ${path} on the disk of ${node}`,
   }),
 } as const;
@@ -146,7 +146,7 @@ function isNodeUnreachable(error: unknown): boolean {
   return error instanceof ConcordError && ['UNREACHABLE', 'STOPPING', 'TIMEOUT', 'DEADLINE'].includes(error.code);
 }
 
-async function rot(node: string, path: string, call: CommandCall) {
+async function injectBitRot(node: string, path: string, call: CommandCall) {
   const cluster = await call.cluster();
   requireNode(node, cluster.members);
   const { value } = await cluster.admin('locate', { path }, call.callOptions(node));

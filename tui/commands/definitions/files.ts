@@ -94,13 +94,13 @@ export const FILE_COMMANDS = {
         // The client library validates the metadata.
         ...(flags.metadata === undefined ? {} : { metadata: flags.metadata as Record<string, string> }),
       };
-      const answer = await upload(local, call, async (source, transferOptions) =>
+      const outcome = await upload(local, call, async (source, transferOptions) =>
         (await call.cluster()).files.put(path, source, { ...options, ...transferOptions }),
       ).catch((error: unknown) => {
         throw withWriteAdvice(error, local);
       });
-      const warning = await warnIfEmptied(answer.result, call);
-      return warning === null ? answer : { ...answer, notes: [warning] };
+      const warning = await warnIfEmptied(outcome.result, call);
+      return warning === null ? outcome : { ...outcome, notes: [warning] };
     },
     successText: describeStoredFile,
   }),

@@ -47,11 +47,11 @@ export const INTEGRITY_COMMANDS = {
           result.push({ group: item, result: 'unknown', index: 0, compared: [], absent: [], differ: [], tables: [] });
         }
       }
-      const answer: CommandOutcome<GroupComparison[]> = {
+      const outcome: CommandOutcome<GroupComparison[]> = {
         result,
         ...(result.some((item) => item.result === 'differs') && { unwell: true }),
       };
-      return markPartial(answer, { groups: unavailable, nodes: [] });
+      return markPartial(outcome, { groups: unavailable, nodes: [] });
     },
     successText: (result) => (result.every(isEqualAndComplete) ? formatComparison(result) : ''),
     screenResult: (result) => (result.every(isEqualAndComplete) ? result : { text: formatComparison(result) }),

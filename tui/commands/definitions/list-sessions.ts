@@ -18,10 +18,10 @@ export async function fetchClientNames(call: CommandCall): Promise<ReadonlyMap<n
   }
 }
 
-const COLUMNS = ['id', 'client', 'user', 'address', 'node', 'ttl', 'age', 'locks', 'inflight'] as const;
+const SESSION_COLUMNS = ['id', 'client', 'user', 'address', 'node', 'ttl', 'age', 'locks', 'inflight'] as const;
 
 /** One session, by column. A column is null if the cluster does not report it. */
-export type SessionRow = Readonly<Record<(typeof COLUMNS)[number], unknown>>;
+export type SessionTableRow = Readonly<Record<(typeof SESSION_COLUMNS)[number], unknown>>;
 
 type RawSessionRow = Readonly<Record<string, unknown>>;
 
@@ -30,7 +30,10 @@ function idOf(row: RawSessionRow | undefined): number {
 }
 
 /** Only the leader of `c` knows the sessions. If `node` is given, the response must come from that node. */
-export async function listSessions(call: CommandCall, node: string | undefined): Promise<CommandOutcome<SessionRow[]>> {
+export async function listSessions(
+  call: CommandCall,
+  node: string | undefined,
+): Promise<CommandOutcome<SessionTableRow[]>> {
   const cluster = await call.cluster();
   // The client library finds the leader, regardless of the node selected by `use`.
   const fetchPage = (after: number) => cluster.admin('sessions', { after }, call.callOptions(node));
@@ -44,6 +47,8 @@ export async function listSessions(call: CommandCall, node: string | undefined):
     page = (receipt.value as RawSessionRow[]).filter((row) => idOf(row) > lastId);
     rawRows.push(...page);
   }
-  const rows = rawRows.map((row) => Object.fromEntries(COLUMNS.map((name) => [name, row[name] ?? null])) as SessionRow);
+  const rows = rawRows.map(
+    (row) => Object.fromEntries(SESSION_COLUMNS.map((name) => [name, row[name] ?? null])) as SessionTableRow,
+  );
   return { ...outcomeOf(receipt, rows), group: COORDINATION_GROUP };
 }

@@ -13,7 +13,7 @@ import { defineCommand } from './define-command.js';
 import { fetchClientNames } from './list-sessions.js';
 import { decodeLockMode, findLock, type LockListRow, listLocks, listWaits, withModeNames } from './lock-pages.js';
 import { withWaitPosition } from './lock-wait-progress.js';
-import { drawWaitGraph, type WaitEdge, type WaitParty } from './wait-graph.js';
+import { drawWaitGraph, type WaitGraphEdge, type WaitGraphOwner } from './wait-graph.js';
 
 const lock = { name: 'lock', kind: 'lock', help: 'the lock name' } as const;
 const locks = {
@@ -247,11 +247,11 @@ export const LOCK_COMMANDS = {
       const cluster = await call.cluster();
       const { receipt, value: waitRows } = await listWaits(cluster, call.callOptions(call.node));
       const clients = waitRows.length === 0 ? new Map<number, string>() : await fetchClientNames(call);
-      const toParty = (session: number, owner: number, mode: number): WaitParty => {
+      const toParty = (session: number, owner: number, mode: number): WaitGraphOwner => {
         return { session, client: clients.get(session) ?? null, owner, mode: decodeLockMode(mode) };
       };
       const edges = waitRows.map(
-        ([waiterSession, waiter, waiterMode, holderSession, holder, lock, holderMode]): WaitEdge => {
+        ([waiterSession, waiter, waiterMode, holderSession, holder, lock, holderMode]): WaitGraphEdge => {
           return {
             waiter: toParty(waiterSession, waiter, waiterMode),
             holder: toParty(holderSession, holder, holderMode),
@@ -312,8 +312,8 @@ export const LOCK_COMMANDS = {
       const cluster = await call.cluster();
       const receipt = await cluster.read('lock.fence', [lock, token], call.callOptions(call.node));
       const [valid, current] = receipt.value as ResultOf<'lock.fence'>;
-      const answer = outcomeOf(receipt, { lock, token, valid, current: current || null });
-      return valid ? answer : { ...answer, unwell: true };
+      const outcome = outcomeOf(receipt, { lock, token, valid, current: current || null });
+      return valid ? outcome : { ...outcome, unwell: true };
     },
     successText: ({ lock, token, valid }) =>
       valid
@@ -391,6 +391,6 @@ function formatLock({ holders, queue, ...rest }: { readonly holders: TableRow[];
   return [formatRecord(rest), ...titledTable('holders', holders), ...titledTable('queue', queue)].join('\n');
 }
 
-function formatWaits({ edges }: { readonly edges: readonly WaitEdge[] }): string {
+function formatWaits({ edges }: { readonly edges: readonly WaitGraphEdge[] }): string {
   return drawWaitGraph(edges).join('\n');
 }

@@ -57,18 +57,18 @@ export async function acknowledge(
   const cluster = await call.cluster();
   const queues = new Map<string, DeliveryReceipt[]>();
   for (const delivery of receipts) {
-    requireOwnReceipt(delivery, cluster);
+    requireSameCluster(delivery, cluster);
     queues.set(delivery.queue, [...(queues.get(delivery.queue) ?? []), delivery]);
   }
   if (produce !== undefined && queues.size > 1)
     throw new ConcordError('USAGE', 'with --produce, all receipts must belong to the same queue');
-  const effects = produce === undefined ? [] : [toFollowUpMessage(produce)];
+  const followUps = produce === undefined ? [] : [toFollowUpMessage(produce)];
   const rows: { receipt: string; late: boolean }[] = [];
   const errors: ConcordError[] = [];
   let lastReceipt: Receipt | undefined;
   for (const [queue, deliveries] of queues) {
     const keys = deliveries.map(({ id, delivery }) => [id, delivery] as const);
-    lastReceipt = await cluster.command('queue.ack', [keys, effects], { ...call.callOptions(call.node), queue });
+    lastReceipt = await cluster.command('queue.ack', [keys, followUps], { ...call.callOptions(call.node), queue });
     for (const [i, key] of keys.entries()) {
       const response = (lastReceipt.value as AckResults)[i];
       const rejection = toAckError(queue, key, response);
@@ -100,12 +100,12 @@ export async function changeMessage<N extends 'queue.nack' | 'queue.extend' | 'q
   toFields: (value: ResultOf<N>) => S,
 ): Promise<CommandOutcome<{ readonly id: number } & S>> {
   const cluster = await call.cluster();
-  requireOwnReceipt(delivery, cluster);
+  requireSameCluster(delivery, cluster);
   const receipt = await cluster.command(operation, argument, { ...call.callOptions(call.node), queue: delivery.queue });
   return outcomeOf(receipt, { id: delivery.id, ...toFields(receipt.value as ResultOf<N>) });
 }
 
-function requireOwnReceipt(delivery: DeliveryReceipt, cluster: Cluster): void {
+function requireSameCluster(delivery: DeliveryReceipt, cluster: Cluster): void {
   const group = cluster.groupOf(delivery.queue);
   if (group === delivery.group) return;
   const text = formatReceipt(delivery);

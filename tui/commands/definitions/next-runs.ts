@@ -5,7 +5,7 @@ import { TimeZone } from '../../../protocol/cron/time-zone.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 
-const PREVIEWED_RUNS = 3;
+const PREVIEW_RUN_COUNT = 3;
 const PAGE_SIZE = 1000;
 /** The end of the year 9999, in ms since the Unix epoch. */
 const TIMESTAMP_MAX = 253_402_300_799_000;
@@ -14,10 +14,10 @@ const TIMESTAMP_MAX = 253_402_300_799_000;
 export function previewCronRuns(cron: string, timezone: string, now = Date.now()): string[] {
   const runs: string[] = [];
   try {
-    for (let after: number | null = now; runs.length < PREVIEWED_RUNS; ) {
+    for (let after: number | null = now; runs.length < PREVIEW_RUN_COUNT; ) {
       after = nextCronTime(cron, timezone, after);
       if (after === null) break;
-      runs.push(formatTime(after, TimeZone.fromName(timezone).offsetAt(after)));
+      runs.push(formatIsoTime(after, TimeZone.fromName(timezone).offsetAt(after)));
     }
     return runs;
   } catch {
@@ -41,8 +41,8 @@ export async function previewIntervalRuns(
         const [, , , , , every_ms, , next_ms] = row;
         if (next_ms === null) return [];
         const first = Date.now() + next_ms;
-        const runs = Array.from({ length: PREVIEWED_RUNS }, (_, i) => first + i * every_ms);
-        return runs.filter((run) => run <= TIMESTAMP_MAX).map((run) => formatTime(run, 0));
+        const runs = Array.from({ length: PREVIEW_RUN_COUNT }, (_, i) => first + i * every_ms);
+        return runs.filter((run) => run <= TIMESTAMP_MAX).map((run) => formatIsoTime(run, 0));
       }
       const [last] = rows.at(-1) ?? [];
       if (last === undefined || last === after) return [];
@@ -55,7 +55,7 @@ export async function previewIntervalRuns(
 }
 
 /** Formats as ISO 8601 without fractional seconds, such as 2027-01-05T03:00:00+01:00. */
-function formatTime(instant: number, offset_ms: number): string {
+function formatIsoTime(instant: number, offset_ms: number): string {
   const local = new Date(instant + offset_ms).toISOString().slice(0, -'.000Z'.length);
   if (offset_ms === 0) return `${local}Z`;
   return `${local}${offset_ms < 0 ? '-' : '+'}${new Date(Math.abs(offset_ms)).toISOString().slice(11, 16)}`;

@@ -3,7 +3,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import { type CommandCall, requireNode } from '../../connection/command-call.js';
 import { withTimeout } from '../../platform/control-flow.js';
 import type { NodeAction } from '../../supervisor/types.js';
-import type { CommandSpec } from '../../syntax/command-spec.js';
+import type { CliCommandSpec } from '../../syntax/command-spec.js';
 import { defineCommand } from './define-command.js';
 
 export const NODE_COMMANDS = {
@@ -44,7 +44,7 @@ export const NODE_COMMANDS = {
 
 function defineNodeCommand(
   verb: NodeAction,
-  texts: Pick<CommandSpec, 'synonyms' | 'help' | 'details'> & {
+  texts: Pick<CliCommandSpec, 'synonyms' | 'help' | 'details'> & {
     successText(result: { readonly node: string }): string;
   },
 ) {

@@ -15,7 +15,7 @@ export class ShardListing {
   readonly options: CallOptions;
   readonly #cluster: Cluster;
   readonly #shardCount: number;
-  readonly #errors = new Map<string, ConcordError>();
+  readonly #errorByShard = new Map<string, ConcordError>();
 
   constructor(cluster: Cluster, call: CommandCall) {
     const shards = cluster.groups.slice(1);
@@ -27,20 +27,20 @@ export class ShardListing {
   }
 
   readonly onUnavailable = (shard: string, error: ConcordError): void => {
-    this.#errors.set(shard, error);
+    this.#errorByShard.set(shard, error);
   };
 
   /** Marks the result as partial if a shard was unavailable. @throws ConcordError if every shard failed */
-  finish<R>(answer: CommandOutcome<R[]>): CommandOutcome<R[]> {
-    const [error] = this.#errors.values();
-    if (error !== undefined && this.#errors.size === this.#shardCount && answer.result.length === 0)
+  finish<R>(outcome: CommandOutcome<R[]>): CommandOutcome<R[]> {
+    const [error] = this.#errorByShard.values();
+    if (error !== undefined && this.#errorByShard.size === this.#shardCount && outcome.result.length === 0)
       throw this.#refineError(error);
-    return markPartial(answer, { groups: [...this.#errors.keys()].sort(compareNames), nodes: [] });
+    return markPartial(outcome, { groups: [...this.#errorByShard.keys()].sort(compareNames), nodes: [] });
   }
 
   /** Turns DEADLINE into NO_LEADER if a shard has no leader, because a longer timeout would not help. */
   #refineError(error: ConcordError): ConcordError {
-    const leaderless = [...this.#errors.keys()]
+    const leaderless = [...this.#errorByShard.keys()]
       .filter((shard) => this.#cluster.leaderOf(shard) === '')
       .sort(compareNames);
     if (error.code !== 'DEADLINE' || leaderless.length === 0) return error;
@@ -48,14 +48,17 @@ export class ShardListing {
   }
 }
 
-export function markFailedNodes<R>(answer: CommandOutcome<R>, responses: readonly MemberResponse[]): CommandOutcome<R> {
+export function markFailedNodes<R>(
+  outcome: CommandOutcome<R>,
+  responses: readonly MemberResponse[],
+): CommandOutcome<R> {
   const nodes = responses.filter((response) => response.response instanceof ConcordError).map(({ id }) => id);
-  return markPartial(answer, { groups: [], nodes });
+  return markPartial(outcome, { groups: [], nodes });
 }
 
-export function markPartial<R>(answer: CommandOutcome<R>, unavailable: UnavailableParts): CommandOutcome<R> {
+export function markPartial<R>(outcome: CommandOutcome<R>, unavailable: UnavailableParts): CommandOutcome<R> {
   const names = [...unavailable.groups, ...unavailable.nodes];
-  if (names.length === 0) return answer;
+  if (names.length === 0) return outcome;
   const note = `partial result: ${names.join(', ')} ${names.length === 1 ? 'is' : 'are'} unavailable; see \`health\``;
-  return { ...answer, unwell: true, unavailable, notes: [note, ...(answer.notes ?? [])] };
+  return { ...outcome, unwell: true, unavailable, notes: [note, ...(outcome.notes ?? [])] };
 }

@@ -25,7 +25,7 @@ type ListedQueue = ResultOf<'queue.list'>[number];
 
 const PAGE_SIZE = 1000;
 
-export async function listQueues(glob: string, call: CommandCall): Promise<CommandOutcome<QueueRow[]>> {
+export async function listQueues(glob: string, call: CommandCall): Promise<CommandOutcome<QueueListingRow[]>> {
   const cluster = await call.cluster();
   const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
   const listing = new ShardListing(cluster, call);
@@ -42,7 +42,7 @@ export async function listQueues(glob: string, call: CommandCall): Promise<Comma
 }
 
 async function listShardQueues(group: string, glob: string, cluster: Cluster, options: CallOptions) {
-  const rows: QueueRow[] = [];
+  const rows: QueueListingRow[] = [];
   for (let after = ''; ; ) {
     const { value } = await cluster.read('queue.list', [glob, after, PAGE_SIZE], { ...options, group });
     const page = value as ListedQueue[];
@@ -52,7 +52,7 @@ async function listShardQueues(group: string, glob: string, cluster: Cluster, op
   }
 }
 
-type QueueRow = ReturnType<typeof toQueueRow>;
+type QueueListingRow = ReturnType<typeof toQueueRow>;
 
 function toQueueRow(
   [queue, ready, delayed, taken, dead, oldest, workers, settings, blocked = 0]: ListedQueue,
@@ -85,7 +85,7 @@ export async function changeQueue(
   action: string | undefined,
   args: readonly string[],
   call: CommandCall,
-): Promise<CommandOutcome<QueueRow & { readonly deletedSchedules?: number }>> {
+): Promise<CommandOutcome<QueueListingRow & { readonly deletedSchedules?: number }>> {
   const cluster = await call.cluster();
   const options = call.callOptions(call.node);
   const handle = cluster.queue(queue);
@@ -114,8 +114,8 @@ export async function changeQueue(
       // Reset only changed settings: older nodes reject an unknown setting, even with its default value.
       const custom = SETTING_ENTRIES.filter(([name]) => current[name] !== QUEUE_DEFAULTS[name]);
       await handle.settings(Object.fromEntries(custom.map(([name]) => [name, QUEUE_DEFAULTS[name]])), options);
-      const answer = await readQueueRow(queue, cluster, call.callOptions(call.node));
-      return { ...answer, result: { ...answer.result, deletedSchedules } };
+      const outcome = await readQueueRow(queue, cluster, call.callOptions(call.node));
+      return { ...outcome, result: { ...outcome.result, deletedSchedules } };
     }
     default:
   }
@@ -123,12 +123,16 @@ export async function changeQueue(
 }
 
 /** Reads the current state of one queue, including the details that the queue listing omits. */
-async function readQueueRow(queue: string, cluster: Cluster, options: CallOptions): Promise<CommandOutcome<QueueRow>> {
-  const handle = cluster.queue(queue);
+async function readQueueRow(
+  queue: string,
+  cluster: Cluster,
+  options: CallOptions,
+): Promise<CommandOutcome<QueueListingRow>> {
+  const queueHandle = cluster.queue(queue);
   const group = cluster.groupOf(queue);
   return await runForOutcome(group, options, async (callOptions) => {
-    const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await handle.counts(callOptions);
-    const values = await handle.settings(undefined, callOptions);
+    const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await queueHandle.counts(callOptions);
+    const values = await queueHandle.settings(undefined, callOptions);
     const settings = settingsToJson(values, ({ off }, value) => off !== undefined && value === 0);
     return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings };
   });

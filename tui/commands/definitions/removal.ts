@@ -137,14 +137,14 @@ async function pollUntilRemoved(
     if (obstacle !== null && idle_ms > timing.blocked_ms)
       throw stillLeavingError(node, obstacle.reason, obstacle.nextStep);
     if (idle_ms > timing.stalled_ms)
-      throw stillLeavingError(node, `no progress for ${timing.stalled_ms / 1000} s (${progress})`, INSPECT_ADVICE);
+      throw stillLeavingError(node, `no progress for ${timing.stalled_ms / 1000} s (${progress})`, STALLED_ADVICE);
     if (performance.now() - startedAt > (call.explicit_timeout_ms ?? Number.POSITIVE_INFINITY))
       throw stillLeavingError(node, progress, 'To wait longer, run the command again');
     await call.abortable(sleep(timing.mapPoll_ms), false);
   }
 }
 
-const INSPECT_ADVICE =
+const STALLED_ADVICE =
   'Run `concord doctor`; `groups` shows the shards that are moving, and `verify` finds corrupt files';
 
 function stillLeavingError(node: string, reason: string, nextStep: string, code: ErrorCode = 'TIMEOUT'): ConcordError {

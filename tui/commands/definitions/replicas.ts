@@ -56,7 +56,7 @@ export const REPLICAS_COMMANDS = {
       const status = await fetchClusterStatus(call);
       const map = clusterMapOf(status);
       const replicas = n ?? map.replicas;
-      if (replicas === null) throw unsupportedError('no node reports the replication factor');
+      if (replicas === null) throw upgradeNeededError('no node reports the replication factor');
       const up = status.members.filter(isUp).map(({ id }) => id);
       const nodes = stayingMembers(status).map((id) => ({ id, zone: map.zoneOf(id) || null, up: up.includes(id) }));
       const result: ReplicasResult = {
@@ -79,11 +79,11 @@ async function setReplicas(replicas: number, call: CommandCall): Promise<number>
   try {
     return Number((await cluster.command('shard.replicas', [replicas], call.callOptions(undefined))).value);
   } catch (error) {
-    throw isUnknownCommand(error) ? unsupportedError('cannot change the replication factor') : error;
+    throw isUnknownCommand(error) ? upgradeNeededError('cannot change the replication factor') : error;
   }
 }
 
-function unsupportedError(problem: string): ConcordError {
+function upgradeNeededError(problem: string): ConcordError {
   return new ConcordError('UNKNOWN_COMMAND', `${problem}: all nodes must be running release 0.3.0 or later`);
 }
 

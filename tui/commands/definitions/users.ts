@@ -18,7 +18,7 @@ import {
   describeAuthority,
   fetchAuthorityStatus,
   findAuthority,
-  shortId,
+  shortCaId,
 } from '../../health/certificate-authorities.js';
 import { defineCommand } from './define-command.js';
 
@@ -44,10 +44,10 @@ export const USER_COMMANDS = {
         response,
         rows.map(([user, may, secrets, left]) => ({
           user,
-          may: mayText(unpackPermissions(may)),
+          may: describePermissions(unpackPermissions(may)),
           secrets,
           left: left || null,
-          authorities: (authorities.get(user) ?? []).map((id) => (id === null ? '?' : shortId(id))).join(' '),
+          authorities: (authorities.get(user) ?? []).map((id) => (id === null ? '?' : shortCaId(id))).join(' '),
         })),
       );
     },
@@ -160,7 +160,7 @@ async function changeUser(
   const cluster = await call.cluster();
   const toUserResult = (receipt: Receipt): UserResult => {
     const [may, secrets] = receipt.value as ResultOf<'user.set'>;
-    return { user: name, may: mayText(unpackPermissions(may)), secrets, secret: null, authority: null };
+    return { user: name, may: describePermissions(unpackPermissions(may)), secrets, secret: null, authority: null };
   };
   const issueSecret = async (isNewUser: boolean) => {
     const caStatus = await fetchAuthorityStatus(cluster, options);
@@ -182,7 +182,7 @@ async function changeUser(
   if (action === 'remove') {
     const receipt = await cluster.command('user.remove', [name], options);
     if (receipt.value === null) throw new ConcordError('NO_SUCH_USER', `user ${name} does not exist`);
-    return outcomeOf(receipt, { user: name, may: mayText([]), secrets: 0, secret: null, authority: null });
+    return outcomeOf(receipt, { user: name, may: describePermissions([]), secrets: 0, secret: null, authority: null });
   }
   if (action === 'secret') return issueSecret(false);
   if (action === 'forget') preventLockout(name, await fetchAuthorityStatus(cluster, options));
@@ -213,11 +213,11 @@ function preventLockout(name: string, { users, nodes }: AuthorityStatus): void {
   if (node === undefined) return;
   throw new ConcordError(
     'INVALID',
-    `${name} still needs the older secret, because the newer secret is for a CA that did not sign the certificate of ${node.id}: finish replacing the CA first, or replace the older secret with \`user ${name} secret --authority ${shortId(node.root)}\``,
+    `${name} still needs the older secret, because the newer secret is for a CA that did not sign the certificate of ${node.id}: finish replacing the CA first, or replace the older secret with \`user ${name} secret --authority ${shortCaId(node.root)}\``,
   );
 }
 
-function mayText(permissions: readonly Permission[]): string {
+function describePermissions(permissions: readonly Permission[]): string {
   return formatPermissions(permissions) || 'nothing';
 }
 

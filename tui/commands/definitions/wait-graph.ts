@@ -2,7 +2,7 @@
 import { escapeHidden } from '../../syntax/format-value.js';
 
 /** A lock owner with the mode that it holds or requests. A null `mode` means it is only earlier in the queue. */
-export interface WaitParty {
+export interface WaitGraphOwner {
   readonly session: number;
   /** The client's name, or null if its session has already ended. */
   readonly client: string | null;
@@ -10,17 +10,17 @@ export interface WaitParty {
   readonly mode: string | null;
 }
 
-export interface WaitEdge {
-  readonly waiter: WaitParty;
-  readonly holder: WaitParty;
+export interface WaitGraphEdge {
+  readonly waiter: WaitGraphOwner;
+  readonly holder: WaitGraphOwner;
   readonly lock: string;
 }
 
 /** Each owner that is not waiting is a root, with one line per waiter below it. A subtree is drawn only once. */
-export function drawWaitGraph(edges: readonly WaitEdge[]): string[] {
+export function drawWaitGraph(edges: readonly WaitGraphEdge[]): string[] {
   if (edges.length === 0) return ['no lock has waiters'];
   const nameOf = createOwnerNamer(edges);
-  const edgesByHolder = new Map<string, WaitEdge[]>();
+  const edgesByHolder = new Map<string, WaitGraphEdge[]>();
   for (const edge of edges)
     edgesByHolder.set(nameOf(edge.holder), [...(edgesByHolder.get(nameOf(edge.holder)) ?? []), edge]);
   const waiters = new Set(edges.map(({ waiter }) => nameOf(waiter)));
@@ -33,15 +33,15 @@ export function drawWaitGraph(edges: readonly WaitEdge[]): string[] {
   return drawing.lines;
 }
 
-function describeHeldLocks(edges: readonly WaitEdge[]): string {
+function describeHeldLocks(edges: readonly WaitGraphEdge[]): string {
   const held = edges.filter(({ holder }) => holder.mode !== null);
   const locks = new Set(held.map(({ holder, lock }) => `${escapeHidden(lock)}${modeSuffix(holder.mode)}`));
   return locks.size === 0 ? '' : ` holds ${[...locks].join(', ')}`;
 }
 
 interface GraphDrawing {
-  readonly edgesByHolder: ReadonlyMap<string, readonly WaitEdge[]>;
-  readonly nameOf: (party: WaitParty) => string;
+  readonly edgesByHolder: ReadonlyMap<string, readonly WaitGraphEdge[]>;
+  readonly nameOf: (party: WaitGraphOwner) => string;
   readonly drawn: Set<string>;
   readonly lines: string[];
 }
@@ -66,7 +66,7 @@ function drawSubtree(owner: string, text: string, depth: number, drawing: GraphD
 }
 
 /** Names each owner after its client, adding `session/owner` if the client has several owners in the graph. */
-function createOwnerNamer(edges: readonly WaitEdge[]): (party: WaitParty) => string {
+function createOwnerNamer(edges: readonly WaitGraphEdge[]): (party: WaitGraphOwner) => string {
   const owners = new Map<string | null, Set<string>>();
   for (const { client, session, owner } of edges.flatMap(({ waiter, holder }) => [waiter, holder]))
     owners.set(client, (owners.get(client) ?? new Set()).add(`${session}/${owner}`));

@@ -1,6 +1,6 @@
 /** Looks up commands in the command table, and defines the global flags and the type of a parsed command. */
 
-import type { CommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../../syntax/command-spec.js';
+import type { CliCommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../../syntax/command-spec.js';
 import { type AnyCommandDefinition, CLI_COMMANDS } from '../definitions/all-commands.js';
 
 /**
@@ -30,28 +30,28 @@ export interface ParsedCommandOf<Name extends CommandName> {
   readonly node: string | null;
   /** Warnings about values that may be unintended, such as `3.10`, which is stored as the number 3.1. */
   readonly notes: readonly string[];
-  readonly effect: CommandSpec['effect'];
+  readonly effect: CliCommandSpec['effect'];
   /** The prefix command, such as `trace`, that wraps this command. */
   readonly ahead?: { readonly word: CommandName; readonly flags: Readonly<Record<string, unknown>> };
 }
 
 export type ParsedCommand = { [Name in CommandName]: ParsedCommandOf<Name> }[CommandName];
 
-const CANONICAL_NAMES = new Map<string, CommandName>();
+const COMMAND_BY_NAME_OR_ALIAS = new Map<string, CommandName>();
 for (const [name, spec] of listCommands()) {
-  CANONICAL_NAMES.set(name, name);
-  for (const alias of spec.aliases ?? []) CANONICAL_NAMES.set(alias, name);
+  COMMAND_BY_NAME_OR_ALIAS.set(name, name);
+  for (const alias of spec.aliases ?? []) COMMAND_BY_NAME_OR_ALIAS.set(alias, name);
 }
 
-export function listCommands(): [CommandName, CommandSpec][] {
-  return Object.entries(CLI_COMMANDS) as [CommandName, CommandSpec][];
+export function listCommands(): [CommandName, CliCommandSpec][] {
+  return Object.entries(CLI_COMMANDS) as [CommandName, CliCommandSpec][];
 }
 
 export function getCommandDefinition(name: CommandName): AnyCommandDefinition {
   return CLI_COMMANDS[name];
 }
 
-export function getSupportedFlags(spec: CommandSpec): readonly FlagSpec[] {
+export function getSupportedFlags(spec: CliCommandSpec): readonly FlagSpec[] {
   const unsupported = { fence: spec.supportsFence !== true, raw: spec.rawValues === undefined };
   return [
     ...spec.flags,
@@ -60,9 +60,9 @@ export function getSupportedFlags(spec: CommandSpec): readonly FlagSpec[] {
 }
 
 export function resolveCommandName(text: string): CommandName | undefined {
-  return CANONICAL_NAMES.get(text);
+  return COMMAND_BY_NAME_OR_ALIAS.get(text);
 }
 
 export function listNamesAndAliases(): string[] {
-  return [...CANONICAL_NAMES.keys()];
+  return [...COMMAND_BY_NAME_OR_ALIAS.keys()];
 }

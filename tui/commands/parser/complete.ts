@@ -2,7 +2,7 @@
 import { METRICS } from '../../../protocol/schema/metrics.js';
 import {
   type ArgumentSpec,
-  type CommandSpec,
+  type CliCommandSpec,
   countValueTokens,
   type FlagSpec,
   isVariadic,
@@ -23,7 +23,7 @@ export interface CompletionNames {
   readonly pendingReceipts?: readonly string[];
 }
 
-export const NO_NAMES: CompletionNames = { nodes: [], groups: [], heldLocks: [] };
+export const NO_COMPLETION_NAMES: CompletionNames = { nodes: [], groups: [], heldLocks: [] };
 
 export interface CompletionCandidate {
   /** Replaces the line from `Completion.from` to the cursor. */
@@ -69,7 +69,7 @@ function isInsideLiteral(lexed: LexedLine, typed: string): boolean {
 
 function findCandidates(
   lexed: LexedLine,
-  spec: CommandSpec,
+  spec: CliCommandSpec,
   preceding: readonly Token[],
   prefix: string,
   names: CompletionNames,
@@ -77,7 +77,7 @@ function findCandidates(
   const inCall = lexed.isCall && lexed.state !== 'closed';
   if (inCall) {
     const expectsArgument = lexed.state === 'item' || prefix !== '';
-    return expectsArgument ? completePosition(spec, preceding.length, preceding, names) : [];
+    return expectsArgument ? completePositional(spec, preceding.length, preceding, names) : [];
   }
   if (preceding.some((token) => token.form === 'bare' && token.text === '--')) return [];
   const usedFlags = preceding
@@ -93,7 +93,7 @@ function findCandidates(
   if (prefix.startsWith('-')) return unusedFlags;
   const position = countPositionals(preceding, flags);
   const argument = lexed.isCall ? undefined : spec.arguments[position];
-  const argumentCandidates = lexed.isCall ? [] : completePosition(spec, position, preceding, names);
+  const argumentCandidates = lexed.isCall ? [] : completePositional(spec, position, preceding, names);
   const canEnd =
     prefix === '' && argumentCandidates.length === 0 && (argument === undefined || argument.optional === true);
   return canEnd
@@ -101,7 +101,7 @@ function findCandidates(
     : argumentCandidates;
 }
 
-function isDestructive(spec: CommandSpec, preceding: readonly Token[]): boolean {
+function isDestructive(spec: CliCommandSpec, preceding: readonly Token[]): boolean {
   const chosenEffects = spec.arguments.flatMap(({ choices }) => preceding.map(({ text }) => choices?.[text]?.effect));
   return [spec.effect, ...chosenEffects].includes('destroys');
 }
@@ -118,8 +118,8 @@ function countPositionals(preceding: readonly Token[], flags: readonly FlagSpec[
 }
 
 /** Returns candidates for the argument at `position`. A variadic argument repeats, without duplicate values. */
-function completePosition(
-  spec: CommandSpec,
+function completePositional(
+  spec: CliCommandSpec,
   position: number,
   preceding: readonly Token[],
   names: CompletionNames,
@@ -137,10 +137,10 @@ function completeArgument(
   if (argument === undefined) return [];
   const choices = Object.entries(argument.choices ?? {}).map(([text, choice]) => ({ text, help: choice.help }));
   const keywords = ('keywords' in argument ? (argument.keywords ?? []) : []).map((text) => ({ text, help: '' }));
-  return [...choices, ...completeKind(argument.kind, names), ...keywords];
+  return [...choices, ...completeByKind(argument.kind, names), ...keywords];
 }
 
-function completeKind(kind: ArgumentSpec['kind'], names: CompletionNames): readonly CompletionCandidate[] {
+function completeByKind(kind: ArgumentSpec['kind'], names: CompletionNames): readonly CompletionCandidate[] {
   switch (kind) {
     case 'word':
       return completeCommandName(false);

@@ -1,6 +1,6 @@
 /** Formats usage lines and help text for CLI commands. */
 
-import type { ArgumentKind, ArgumentSpec, CommandSpec, FlagSpec } from '../../syntax/command-spec.js';
+import type { ArgumentKind, ArgumentSpec, CliCommandSpec, FlagSpec } from '../../syntax/command-spec.js';
 import { lex } from '../../syntax/lexer.js';
 import {
   type CommandName,
@@ -10,7 +10,7 @@ import {
   resolveCommandName,
 } from './command-lookup.js';
 import { blankPrefixCommand } from './prefix-commands.js';
-import { formatTerms, wrapParagraph } from './text-layout.js';
+import { formatDefinitionList, wrapParagraph } from './text-layout.js';
 import { HELP_TOPICS, isShellOnly, SHELL_ONLY_COMMANDS } from './topics.js';
 import { explainUnknownCommand } from './unknown-command.js';
 
@@ -49,7 +49,7 @@ function formatCommandList(): string {
   return [
     ...topics,
     wrapText(`Available only in a shell (see \`concord --help\`): ${SHELL_ONLY_COMMANDS.join(', ')}.`),
-    `Common flags:\n${formatTerms(flags, PROSE_WIDTH)}`,
+    `Common flags:\n${formatDefinitionList(flags, HELP_WIDTH)}`,
     wrapText(SYNTAX_HELP),
   ].join('\n\n');
 }
@@ -65,7 +65,7 @@ const FLAG_PLACEHOLDERS: { readonly [K in ArgumentKind]?: string } = {
 };
 
 /** The width of an 80-column screen, minus its frame and the indentation of a reply. */
-const PROSE_WIDTH = 72;
+const HELP_WIDTH = 72;
 
 const SYNTAX_HELP = [
   '`command a b --flag v` and `command(a, b) --flag v` are equivalent. Add @n2 to send a command to node n2.',
@@ -73,11 +73,11 @@ const SYNTAX_HELP = [
   'Type `help <command>` for its arguments, flags and examples.',
 ].join('\n');
 
-function formatCommandHelp(name: CommandName, spec: CommandSpec): string {
+function formatCommandHelp(name: CommandName, spec: CliCommandSpec): string {
   const parts = [
     `${formatUsage(name)}\n${spec.help}${spec.aliases === undefined ? '' : ` (also: ${spec.aliases.join(', ')})`}`,
     wrapText(spec.details),
-    formatTerms(describeParameters(spec), PROSE_WIDTH),
+    formatDefinitionList(describeParameters(spec), HELP_WIDTH),
     `returns ${spec.returns}`,
     spec.failsIf === undefined ? '' : wrapText(`In a shell, the exit code is also 1 if ${spec.failsIf}.`),
     ['Examples:', ...spec.examples.map((example) => `  ${example}`)].join('\n'),
@@ -85,7 +85,7 @@ function formatCommandHelp(name: CommandName, spec: CommandSpec): string {
   return parts.filter((part) => part !== '').join('\n\n');
 }
 
-export function describeParameters(spec: CommandSpec): (readonly [string, string])[] {
+export function describeParameters(spec: CliCommandSpec): (readonly [string, string])[] {
   return [
     ...spec.arguments.flatMap(({ name, placeholder = name, help, choices = {}, default: defaultValue }) => [
       [placeholder, defaultValue === undefined ? help : `${help} (default: ${defaultValue})`] as const,
@@ -98,7 +98,7 @@ export function describeParameters(spec: CommandSpec): (readonly [string, string
 function wrapText(text: string): string {
   return text
     .split('\n')
-    .flatMap((paragraph) => wrapParagraph(paragraph, PROSE_WIDTH))
+    .flatMap((paragraph) => wrapParagraph(paragraph, HELP_WIDTH))
     .join('\n');
 }
 

@@ -5,6 +5,12 @@ export { formatValue, toJson } from '../../syntax/format-value.js';
 export { isBlankLine } from '../../syntax/lexer.js';
 export { LINE_BYTES_MAX } from '../../syntax/limits.js';
 export type { CommandName, ParsedCommand, ParsedCommandOf } from './command-lookup.js';
-export { type Completion, type CompletionCandidate, type CompletionNames, complete, NO_NAMES } from './complete.js';
+export {
+  type Completion,
+  type CompletionCandidate,
+  type CompletionNames,
+  complete,
+  NO_COMPLETION_NAMES,
+} from './complete.js';
 export { formatUsage, help, usageForLine } from './help.js';
 export { joinShellArguments, parseCommand, tryParseCommand } from './parse.js';

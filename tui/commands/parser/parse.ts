@@ -4,8 +4,8 @@ import { findClosestName } from '../../syntax/closest-name.js';
 import {
   type ArgumentKind,
   type ArgumentSpec,
+  type CliCommandSpec,
   type CommandEffect,
-  type CommandSpec,
   countValueTokens,
   isVariadic,
 } from '../../syntax/command-spec.js';
@@ -53,7 +53,7 @@ export function parseCommand(line: string): ParsedCommand {
 }
 
 /** Parses the command that follows the prefix command `name`. The prefix command's flags can appear anywhere. */
-function parsePrefixed(name: CommandName, spec: CommandSpec, lexed: LexedLine, line: string): ParsedCommand {
+function parsePrefixed(name: CommandName, spec: CliCommandSpec, lexed: LexedLine, line: string): ParsedCommand {
   const usageLine = formatUsage(name);
   const flags: Record<string, unknown> = {};
   let rest = blankPrefixCommand(line, lexed);
@@ -94,7 +94,7 @@ interface ClassifiedTokens {
   readonly dataTokens: Token[];
 }
 
-function classifyTokens(lexed: LexedLine, spec: CommandSpec, usageLine: string): ClassifiedTokens {
+function classifyTokens(lexed: LexedLine, spec: CliCommandSpec, usageLine: string): ClassifiedTokens {
   const misplaced = lexed.isCall ? lexed.argumentTokens.find(isFlag) : undefined;
   if (misplaced !== undefined)
     throw usageError('flags must come after the closing parenthesis', misplaced.start, { usage: usageLine });
@@ -131,7 +131,7 @@ function classifyTokens(lexed: LexedLine, spec: CommandSpec, usageLine: string):
 
 const NODE_TOKEN = /^@[A-Za-z0-9][A-Za-z0-9._-]{0,31}$/;
 
-function countRequiredArguments(spec: CommandSpec, flags: Readonly<Record<string, unknown>>): number {
+function countRequiredArguments(spec: CliCommandSpec, flags: Readonly<Record<string, unknown>>): number {
   return spec.arguments.filter((item) => !canOmit(item, flags)).length;
 }
 
@@ -140,8 +140,8 @@ function canOmit(argument: ArgumentSpec, flags: Readonly<Record<string, unknown>
   return optional === true || argument.default !== undefined || isReplacedByFlag(replacedByFlag, flags);
 }
 
-function isReplacedByFlag(insteadFlag: string | undefined, flags: Readonly<Record<string, unknown>>): boolean {
-  return insteadFlag !== undefined && Object.hasOwn(flags, insteadFlag);
+function isReplacedByFlag(flagName: string | undefined, flags: Readonly<Record<string, unknown>>): boolean {
+  return flagName !== undefined && Object.hasOwn(flags, flagName);
 }
 
 function isFlag(token: Token): boolean {
@@ -152,7 +152,7 @@ function isFlag(token: Token): boolean {
 function readFlag(
   token: Token,
   following: readonly Token[],
-  spec: CommandSpec,
+  spec: CliCommandSpec,
   flags: Record<string, unknown>,
   dataTokens: Token[],
 ): number {
@@ -201,7 +201,7 @@ function sliceToken(token: Token, from: number): Token {
 
 function readArguments(
   parts: ClassifiedTokens,
-  spec: CommandSpec,
+  spec: CliCommandSpec,
   usageLine: string,
   end: number,
 ): Record<string, unknown> {
@@ -242,7 +242,7 @@ function readArguments(
   throw usageError(spec.tooManyMessage ?? `too many arguments; usage: ${usageLine}`, extra.start, { usage: usageLine });
 }
 
-function readArgument(token: Token, argument: ArgumentSpec, { badPathAdvice }: CommandSpec): unknown {
+function readArgument(token: Token, argument: ArgumentSpec, { badPathAdvice }: CliCommandSpec): unknown {
   try {
     return readValue(token, argument);
   } catch (error) {
@@ -263,7 +263,7 @@ const RECEIPT_ARGUMENT = { name: 'receipt', help: '' };
 
 const EFFECTS_BY_SEVERITY: readonly CommandEffect[] = ['none', 'reads', 'changes', 'destroys'];
 
-function getWorstEffect(spec: CommandSpec, args: Readonly<Record<string, unknown>>): CommandEffect {
+function getWorstEffect(spec: CliCommandSpec, args: Readonly<Record<string, unknown>>): CommandEffect {
   const effects = spec.arguments.map(({ name, choices, effect = 'none' }) =>
     args[name] === undefined ? 'none' : (choices?.[String(args[name])]?.effect ?? effect),
   );

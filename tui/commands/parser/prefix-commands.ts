@@ -1,10 +1,10 @@
 /** Supports prefix commands such as `trace`, which are followed by another command that is parsed separately. */
 
-import type { CommandSpec } from '../../syntax/command-spec.js';
+import type { CliCommandSpec } from '../../syntax/command-spec.js';
 import { type LexedLine, lex, type Token } from '../../syntax/lexer.js';
 import { getCommandDefinition, resolveCommandName } from './command-lookup.js';
 
-export function isPrefixCommand(spec: CommandSpec): boolean {
+export function isPrefixCommand(spec: CliCommandSpec): boolean {
   return spec.arguments[0]?.kind === 'command';
 }
 

@@ -11,7 +11,7 @@ export function wrapParagraph(text: string, width: number): string[] {
   return lines;
 }
 
-export function formatTerms(
+export function formatDefinitionList(
   rows: readonly (readonly [term: string, description: string])[],
   width: number,
   termWidth = Math.max(0, ...rows.map(([term]) => term.length)),

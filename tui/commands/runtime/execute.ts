@@ -2,7 +2,7 @@
 import { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../../../protocol/errors.js';
 import { redactSecrets, redactSecretsDeep } from '../../../protocol/secrets/secret-text.js';
 import { CommandCall, type CommandContext, type CommandOutcome } from '../../connection/command-call.js';
-import type { CommandSpec } from '../../syntax/command-spec.js';
+import type { CliCommandSpec } from '../../syntax/command-spec.js';
 import { lex } from '../../syntax/lexer.js';
 import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '../parser/command-lookup.js';
 import { needsConfirmation } from '../parser/confirm.js';
@@ -34,7 +34,7 @@ export async function executeCommand(
   const call = new CommandCall(command, context, signal, helpResult);
   const traceField = () => (call.traceReport === undefined ? {} : { trace: call.traceReport });
   try {
-    const rejection = checkAllowed(command, context);
+    const rejection = findRejection(command, context);
     if (rejection !== null) throw rejection;
     const definition = getCommandDefinition(command.word);
     if (!SECTIONS_WITHOUT_DATA.has(definition.section)) await call.awaitBootstrap();
@@ -84,14 +84,14 @@ function usageHint(line: string): string {
 const READONLY_HINT = 'To make changes, run concord without --readonly.';
 
 /** Commands in these help sections use no stored data, so they need not wait for a new cluster to bootstrap. */
-const SECTIONS_WITHOUT_DATA: ReadonlySet<string> = new Set<CommandSpec['section']>(['nodes', 'cluster', 'terminal']);
+const SECTIONS_WITHOUT_DATA: ReadonlySet<string> = new Set<CliCommandSpec['section']>(['nodes', 'cluster', 'terminal']);
 
 function helpResult(word: string | undefined): object {
   const name = word === undefined ? undefined : resolveCommandName(word);
   return { word: name ?? null, usage: formatUsage(name ?? 'help'), text: help(word) };
 }
 
-function checkAllowed(command: ParsedCommand, context: CommandContext): ConcordError | null {
+function findRejection(command: ParsedCommand, context: CommandContext): ConcordError | null {
   const { effect, word } = command;
   if (context.options.readonly && (effect === 'changes' || effect === 'destroys'))
     return new ConcordError('NOT_ALLOWED', `${word} is not allowed in read-only mode`);

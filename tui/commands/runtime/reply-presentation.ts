@@ -20,7 +20,7 @@ export function displayedResult(reply: Reply): unknown {
 }
 
 /** True if the rows of the result are displayed below its summary sentence. */
-export function hasRows(reply: Reply): boolean {
+export function showsResultRows(reply: Reply): boolean {
   return definitionOf(reply)?.showsRows === true;
 }
 

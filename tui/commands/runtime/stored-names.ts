@@ -16,7 +16,7 @@ type ExistenceCheck = (name: string, cluster: Cluster, options: CallOptions) => 
 const EXISTENCE_CHECKS = {
   async queue(name, cluster, options) {
     const readOptions = { ...options, group: cluster.groupOf(name) };
-    const { value } = await cluster.read('queue.list', [name, '', QUEUES_MAX], readOptions);
+    const { value } = await cluster.read('queue.list', [name, '', MATCHING_QUEUES_MAX], readOptions);
     return (value as ResultOf<'queue.list'>).some(([queue]) => queue === name);
   },
   key: async (name, cluster, options) =>
@@ -27,7 +27,7 @@ const EXISTENCE_CHECKS = {
 } satisfies Record<string, ExistenceCheck>;
 
 /** `queue.list` treats the name as a pattern, which other queues can match too. */
-const QUEUES_MAX = 1000;
+const MATCHING_QUEUES_MAX = 1000;
 
 /** Returns the Unicode normalization of `name` that exists, or else the composed one. @throws ConcordError */
 export async function findStoredName(

@@ -6,8 +6,8 @@ import {
   cleanHistory,
   type HistoryPosition,
   searchBack,
-  stepBack,
-  stepForward,
+  stepHistoryBack,
+  stepHistoryForward,
 } from './history.js';
 import {
   EMPTY_LINE,
@@ -31,7 +31,7 @@ export interface HistorySearch {
   readonly draft: string;
 }
 
-export interface OpenCompletion extends Completion {
+export interface CompletionList extends Completion {
   /** The index of the candidate that the input line shows; -1 if none is selected. */
   readonly selected: number;
   /** The input line up to the cursor, as it was before a candidate was selected. */
@@ -43,7 +43,7 @@ export interface EditorState {
   readonly history: CommandHistory;
   readonly walk: HistoryPosition | null;
   readonly search: HistorySearch | null;
-  readonly completion: OpenCompletion | null;
+  readonly completion: CompletionList | null;
 }
 
 export function emptyEditor(history: readonly string[] = []): EditorState {
@@ -86,7 +86,7 @@ export function reduceEditor(state: EditorState, command: EditorCommand): Editor
     case 'load':
       return { ...state, history: cleanHistory([...command.history, ...state.history]) };
     case 'history.back':
-      return showHistoryLine(state, stepBack(state.history, state.walk, state.line.text));
+      return showHistoryLine(state, stepHistoryBack(state.history, state.walk, state.line.text));
     case 'history.forward':
       return historyForward(state);
     case 'search.start':
@@ -122,7 +122,7 @@ function showHistoryLine(state: EditorState, browse: HistoryPosition | null): Ed
 
 function historyForward(state: EditorState): EditorState {
   if (state.walk === null) return state;
-  const browse = stepForward(state.history, state.walk);
+  const browse = stepHistoryForward(state.history, state.walk);
   const text = browse ? (state.history[browse.at] ?? '') : state.walk.draft;
   return { ...state, walk: browse, completion: null, line: setText(state.line, text) };
 }

@@ -23,7 +23,7 @@ export interface HistoryPosition {
 }
 
 /** Moves to the next older line that starts with the draft. Returns null if there is none. */
-export function stepBack(
+export function stepHistoryBack(
   history: CommandHistory,
   position: HistoryPosition | null,
   draft: string,
@@ -36,7 +36,7 @@ export function stepBack(
 }
 
 /** Moves to the next newer line that starts with the draft. null means a return to the draft. */
-export function stepForward(history: CommandHistory, position: HistoryPosition): HistoryPosition | null {
+export function stepHistoryForward(history: CommandHistory, position: HistoryPosition): HistoryPosition | null {
   for (let at = position.at + 1; at < history.length; at++) {
     if (differsFromDisplayed(history, at, position) && history[at]?.startsWith(position.draft))
       return { at, draft: position.draft };

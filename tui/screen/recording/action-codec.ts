@@ -15,24 +15,28 @@ export function encodeAction(action: RecordedAction, { at, wall }: ActionTime): 
   return JSON.stringify([
     at,
     wall,
-    isReply(action) ? { ...action, change: mapReply(action.change, encodeReply) } : action,
+    isReplyAction(action) ? { ...action, change: mapReply(action.change, encodeReply) } : action,
   ]);
 }
 
 /** @throws SyntaxError */
 export function decodeAction(line: string): TimedAction {
   const [at, wall, action] = JSON.parse(line) as [number, number, RecordedAction];
-  return { at, wall, action: isReply(action) ? { ...action, change: mapReply(action.change, decodeReply) } : action };
+  return {
+    at,
+    wall,
+    action: isReplyAction(action) ? { ...action, change: mapReply(action.change, decodeReply) } : action,
+  };
 }
 
-export const encodeEntry = (entry: OutputEntry): OutputEntry =>
+export const encodeOutputEntry = (entry: OutputEntry): OutputEntry =>
   entry.form === 'done' ? mapReply(entry, encodeReply) : entry;
-export const decodeEntry = (entry: OutputEntry): OutputEntry =>
+export const decodeOutputEntry = (entry: OutputEntry): OutputEntry =>
   entry.form === 'done' ? mapReply(entry, decodeReply) : entry;
 
 type ReplyAction = RecordedAction & { readonly kind: 'output'; readonly change: { readonly do: 'replied' } };
 
-function isReply(action: RecordedAction): action is ReplyAction {
+function isReplyAction(action: RecordedAction): action is ReplyAction {
   return action.kind === 'output' && action.change.do === 'replied';
 }
 

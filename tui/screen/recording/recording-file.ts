@@ -3,13 +3,13 @@ import { gunzipSync, gzipSync } from 'node:zlib';
 import { ConcordError } from '../../../protocol/errors.js';
 import { tryOr } from '../../platform/control-flow.js';
 import type { OutputEntry } from '../state/screen-state.js';
-import { decodeEntry, encodeEntry } from './action-codec.js';
+import { decodeOutputEntry, encodeOutputEntry } from './action-codec.js';
 import { GZIP_LEVEL, Recording, type RecordingChapter, toRedactedText } from './recording.js';
 
 /** A change that only adds fields keeps the format version. */
 const FORMAT_VERSION = 1;
 /** Limits the decompressed size of a recording. Ten busy minutes of 64 nodes take less. */
-const TEXT_BYTES_MAX = 500 << 20;
+const DECOMPRESSED_BYTES_MAX = 500 << 20;
 const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
 const END_LINE = '{"end":true}';
 
@@ -33,7 +33,7 @@ export function encodeRecording({ opensAt, focus, chapters, wrappedSecrets }: Re
       parts.push(
         gzipSync(
           toRedactedText(
-            newEntries.map((entry) => wrappedSecrets.redact(JSON.stringify({ entry: encodeEntry(entry) }))),
+            newEntries.map((entry) => wrappedSecrets.redact(JSON.stringify({ entry: encodeOutputEntry(entry) }))),
           ),
         ),
       );
@@ -76,7 +76,7 @@ function* parseChapters(lines: readonly string[]): Generator<RecordingChapter, v
       readonly known: { readonly output: readonly number[] };
     };
     if (entry !== undefined) {
-      entries.set(entry.id, decodeEntry(entry));
+      entries.set(entry.id, decodeOutputEntry(entry));
       continue;
     }
     if (chapter !== null) yield chapter;
@@ -89,14 +89,14 @@ function* parseChapters(lines: readonly string[]): Generator<RecordingChapter, v
 function decompress(bytes: Buffer, name: string): string {
   if (!bytes.subarray(0, GZIP_MAGIC.length).equals(GZIP_MAGIC)) throw fileError(name, 'is not a Concord recording');
   try {
-    return gunzipSync(bytes, { maxOutputLength: TEXT_BYTES_MAX }).toString();
+    return gunzipSync(bytes, { maxOutputLength: DECOMPRESSED_BYTES_MAX }).toString();
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === 'Z_BUF_ERROR') throw truncatedError(name);
     throw fileError(
       name,
       code === 'ERR_BUFFER_TOO_LARGE'
-        ? `is too large for a recording: it unpacks to more than ${TEXT_BYTES_MAX >> 20} MiB`
+        ? `is too large for a recording: it unpacks to more than ${DECOMPRESSED_BYTES_MAX >> 20} MiB`
         : 'is corrupt',
     );
   }

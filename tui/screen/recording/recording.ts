@@ -49,7 +49,7 @@ export class Recording {
   #chapters: RecordingChapter[] = [];
   #endTime = 0;
   /** Caches the frames of the last chapter that was replayed. */
-  #replayed: {
+  #lastReplayCache: {
     readonly chapter: RecordingChapter;
     readonly to: number;
     readonly frames: readonly ReplayFrame[];
@@ -101,7 +101,7 @@ export class Recording {
     if (this.#cachedState?.now === at) return this.#cachedState;
     const chapter = this.#chapters.findLast((item) => item.at <= at) ?? this.#chapters[0];
     if (chapter === undefined) return initialScreenState('', false, at);
-    const frames = this.#replay(chapter);
+    const frames = this.#replayChapter(chapter);
     const last = frames.findLast((item) => item.at <= at) ?? (frames[0] as ReplayFrame);
     const state = { ...last.state, now: at, wall: last.wall + at - last.at };
     this.#cachedState = state;
@@ -114,7 +114,7 @@ export class Recording {
     const chapters =
       direction === 1 ? this.#chapters.slice(Math.max(0, index)) : this.#chapters.slice(0, index + 1).reverse();
     for (const chapter of chapters) {
-      const updates = this.#replay(chapter).filter(({ isUpdate }) => isUpdate);
+      const updates = this.#replayChapter(chapter).filter(({ isUpdate }) => isUpdate);
       const found = direction === 1 ? updates.find((item) => item.at > at) : updates.findLast((item) => item.at < at);
       if (found !== undefined) return found.at;
     }
@@ -126,9 +126,10 @@ export class Recording {
   }
 
   /** Replays a chapter, and returns its initial state and the state after each action. */
-  #replay(chapter: RecordingChapter): readonly ReplayFrame[] {
+  #replayChapter(chapter: RecordingChapter): readonly ReplayFrame[] {
     const to = chapter === this.#chapters.at(-1) ? this.#endTime : chapter.at;
-    if (this.#replayed?.chapter === chapter && this.#replayed.to === to) return this.#replayed.frames;
+    if (this.#lastReplayCache?.chapter === chapter && this.#lastReplayCache.to === to)
+      return this.#lastReplayCache.frames;
     const [first = '', ...actionLines] = readLines(chapter);
     let frame: ReplayFrame = decodeSnapshot(first, chapter.output);
     const frames = [frame];
@@ -137,7 +138,7 @@ export class Recording {
       frame = { at, wall, state: reduceScreen(frame.state, action, { at, wall }), isUpdate: action.kind !== 'tick' };
       frames.push(frame);
     }
-    this.#replayed = { chapter, to, frames };
+    this.#lastReplayCache = { chapter, to, frames };
     return frames;
   }
 

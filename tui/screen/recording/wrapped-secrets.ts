@@ -10,7 +10,7 @@ const PREFIX_LENGTH = 10;
 
 export class WrappedSecretDetector {
   #previousLine = '';
-  readonly #prefixes = new Set<string>();
+  readonly #continuationPrefixes = new Set<string>();
 
   /** Takes each typed line in order. Returns true if the line continues a secret that the previous line began. */
   add(line: string): boolean {
@@ -21,7 +21,7 @@ export class WrappedSecretDetector {
     )) {
       const offset = Math.max(0, previous.length - (index + match.length - key.length));
       if (index > previous.length || offset >= CONFIDENTIAL_LENGTH) continue;
-      this.#prefixes.add(key.slice(offset, offset + PREFIX_LENGTH));
+      this.#continuationPrefixes.add(key.slice(offset, offset + PREFIX_LENGTH));
       return true;
     }
     return false;
@@ -29,7 +29,7 @@ export class WrappedSecretDetector {
 
   /** Redacts the continuation lines that `add` has found. `redactSecrets` already recognises the first lines. */
   redact(text: string): string {
-    if (this.#prefixes.size === 0) return text;
-    return text.replace(new RegExp(`(?:${[...this.#prefixes].join('|')})[\\w-]*`, 'gi'), 'REDACTED');
+    if (this.#continuationPrefixes.size === 0) return text;
+    return text.replace(new RegExp(`(?:${[...this.#continuationPrefixes].join('|')})[\\w-]*`, 'gi'), 'REDACTED');
   }
 }

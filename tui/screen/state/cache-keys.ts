@@ -30,19 +30,19 @@ export function selectCacheKeys(state: ScreenState): CacheKeyView[] {
 }
 
 function toKeyView(key: string, changes: readonly CacheLineChange[]): CacheKeyView {
-  const copies = new Map(changes.filter(isCopy).map(({ node, state, at }) => [node, { state, at }]));
+  const copies = new Map(changes.filter(isShownAsCopy).map(({ node, state, at }) => [node, { state, at }]));
   return { key, copies, at: Math.max(...changes.map(({ at }) => at)), last: describeLastAccess(changes) };
 }
 
 /** State I counts as a copy only if another node invalidated it, not if the node relinquished the key itself. */
-function isCopy({ state, cause }: CacheLineChange): boolean {
+function isShownAsCopy({ state, cause }: CacheLineChange): boolean {
   return state !== 'I' || cause === 'invalidate';
 }
 
 /** Describes which node last read or wrote the key, and which copies that invalidated. */
 function describeLastAccess(changes: readonly CacheLineChange[]): string {
   const newest = changes.toSorted((a, b) => b.version - a.version || b.at - a.at);
-  const invalidated = changes.filter((change) => change.state === 'I' && isCopy(change)).map(({ node }) => node);
+  const invalidated = changes.filter((change) => change.state === 'I' && isShownAsCopy(change)).map(({ node }) => node);
   const writer = newest.find(({ state }) => state === 'M' || state === 'E');
   if (writer !== undefined) {
     // A written key is in state M, and in E only after a flush. Otherwise E means a read or a rejected write.

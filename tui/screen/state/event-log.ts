@@ -67,7 +67,7 @@ function leaderEvents(before: ScreenState, after: ScreenState): NewEvent[] {
     return hasAllLeaders(after.leaders) ? [createEvent('up', `all ${groups.length} groups have a leader`)] : [];
   }
   // Ignore the rebalancing of leaders just after startup.
-  if (after.now - after.began < REBALANCE_MS) return [];
+  if (after.now - after.began < STARTUP_REBALANCE_MS) return [];
   // Leader changes to or from a node with an outage are reported in that outage's event.
   const hasOutage = (id: string) =>
     ownValue(before.outages, id) !== undefined || ownValue(after.outages, id) !== undefined;
@@ -80,7 +80,7 @@ function leaderEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   return [{ ...createEvent('leader', describeLeaderChanges(leads)), cause: 'leaders', leads }];
 }
 
-const REBALANCE_MS = 10_000;
+const STARTUP_REBALANCE_MS = 10_000;
 
 function lockWaiterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.nodes === after.nodes || !selectLocks(after).some(({ waiting }) => waiting > 0)) return [];
@@ -172,7 +172,7 @@ function snapshotEvents(old: NodeView | undefined, { id, groups }: NodeView): Ne
   return [{ ...createEvent('process', text), cause }];
 }
 
-const MERGE_WINDOW_MS = 3000;
+const EVENT_MERGE_WINDOW_MS = 3000;
 
 /** Appends `event` to the event log with the number `id`, or updates a recent event that has the same cause. */
 export function appendEvent(
@@ -185,7 +185,9 @@ export function appendEvent(
   const existing =
     cause === ''
       ? undefined
-      : events.findLast((other) => other.cause === cause && (lasting || stamp.wall - other.wall < MERGE_WINDOW_MS));
+      : events.findLast(
+          (other) => other.cause === cause && (lasting || stamp.wall - other.wall < EVENT_MERGE_WINDOW_MS),
+        );
   if (existing === undefined)
     return [...events, { ...event, id, at: stamp.at, wall: stamp.wall }].slice(-SCREEN_LIMITS.feed_events_max);
   const mergedLeads = leads && { ...existing.leads, ...leads };

@@ -5,7 +5,7 @@ import { findReportingLeader } from './lock-rows.js';
 import type { ScreenState } from './screen-state.js';
 import { isLive } from './selectors.js';
 
-export interface FileRow {
+export interface FilePanelRow {
   readonly path: string;
   readonly size: number;
   readonly on: readonly string[];
@@ -15,7 +15,7 @@ export interface FileRow {
 }
 
 /** Returns the files with missing copies first, then the newest. */
-export function selectFiles(state: ScreenState): FileRow[] {
+export function selectFiles(state: ScreenState): FilePanelRow[] {
   const isOnline = (id: string) => {
     const node = ownValue(state.nodes, id);
     return node !== undefined && isLive(state, node);

@@ -63,7 +63,7 @@ function summarizeGroup(liveness: NodeLiveness, id: string): GroupSummary {
   for (const { id: node, groups } of liveness.nodes)
     if (groups[id] !== undefined) reported.push({ node, replica: groups[id] });
   const live = reported.filter(({ node }) => liveness.live.has(node));
-  const newest = findNewest(live) ?? findNewest(reported);
+  const newest = findNewestReplica(live) ?? findNewestReplica(reported);
   const voters = newest?.replica.voters ?? [];
   const leader = findLeader(liveness, live);
   const replicaByNode = new Map(live.map(({ node, replica }) => [node, replica]));
@@ -86,14 +86,14 @@ function summarizeGroup(liveness: NodeLiveness, id: string): GroupSummary {
 }
 
 /** Returns the most up-to-date replica: in the highest term, the leader or else the highest commit index. */
-function findNewest(replicas: readonly NodeReplica[]): NodeReplica | undefined {
+function findNewestReplica(replicas: readonly NodeReplica[]): NodeReplica | undefined {
   let best: NodeReplica | undefined;
   for (const candidate of replicas)
-    if (best === undefined || isNewer(candidate.replica, best.replica)) best = candidate;
+    if (best === undefined || isReplicaNewer(candidate.replica, best.replica)) best = candidate;
   return best;
 }
 
-function isNewer(replica: ReplicaView, other: ReplicaView): boolean {
+function isReplicaNewer(replica: ReplicaView, other: ReplicaView): boolean {
   if (replica.term !== other.term) return replica.term > other.term;
   return other.role !== 'leader' && (replica.role === 'leader' || replica.commit > other.commit);
 }
@@ -106,7 +106,7 @@ interface GroupLeader {
 
 /** Finds the leader of the highest term, from its own report or else from a follower's. */
 function findLeader({ reachable }: NodeLiveness, live: readonly NodeReplica[]): GroupLeader | undefined {
-  const term = findNewest(live)?.replica.term ?? 0;
+  const term = findNewestReplica(live)?.replica.term ?? 0;
   const current = live.filter(({ replica }) => replica.term === term);
   const selfReported = current.find(({ node, replica }) => replica.role === 'leader' && reachable.has(node));
   if (selfReported) return { id: selfReported.node, since: selfReported.replica.since };

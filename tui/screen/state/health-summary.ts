@@ -2,7 +2,7 @@
 
 import type { GroupState } from '../../../protocol/schema/node-state.js';
 import { ownValue } from '../../../protocol/util/records.js';
-import { isGroupStopped } from '../../health/integrity-problems.js';
+import { areAllReplicasStopped } from '../../health/integrity-problems.js';
 import { confirmsPeerUp } from '../../health/quorum-health.js';
 import { formatList, formatNames } from '../../syntax/names.js';
 import {
@@ -29,7 +29,7 @@ export interface HealthSummary {
 export function summarizeHealth(state: ScreenState): HealthSummary {
   const nodes = sortedNodes(state);
   const safety = selectSafety(state);
-  const missing = nodes.filter((node) => !isPresent(state, node));
+  const missing = nodes.filter((node) => !isNodePresent(state, node));
   if (nodes.length > 0 && nodes.every(({ link }) => link === 'down')) return noResponseSummary(state, nodes);
   if (safety.level === 'unknown') return { ...CONNECTING, label: nodes.some(isStarting) ? 'STARTING' : 'CONNECTING' };
   if (safety.level === 'lost') return noQuorumSummary(state, safety, missing);
@@ -47,7 +47,7 @@ const CONNECTING = { level: 'unknown', texts: [''], command: '' } as const;
 const isStarting = ({ process }: NodeView) => process?.state === 'starting';
 
 /** True if the node is working in the cluster, or is connecting for the first time. */
-function isPresent(state: ScreenState, node: NodeView): boolean {
+function isNodePresent(state: ScreenState, node: NodeView): boolean {
   const absence = absenceOf(state, node);
   // A failure of this client's own connection does not affect the cluster's health.
   if ((absence === 'down' || absence === 'connecting') && isUpViaPeers(state, node.id)) return true;
@@ -85,7 +85,7 @@ function integritySummary(state: ScreenState): HealthSummary | undefined {
   if (faulty.size === 0) return undefined;
   const replicasOf = (group: string) =>
     live.flatMap(({ id, groups }) => (groups[group] === undefined ? [] : [{ id, state: groups[group] }]));
-  const stoppedGroups = [...faulty].filter((group) => isGroupStopped(replicasOf(group)));
+  const stoppedGroups = [...faulty].filter((group) => areAllReplicasStopped(replicasOf(group)));
   if (stoppedGroups.length > 0) {
     const texts = [`: a bug has stopped ${formatNames(stoppedGroups)}`, ' due to a bug', ''] as const;
     return { level: 'bad', label: 'PARTLY UNAVAILABLE', texts, command: 'health' };
@@ -100,7 +100,7 @@ const LEADER_TRANSFER_MS = 1000;
 /** True if a group has only just lost its leader and that node is still up, as in a leadership transfer. */
 function isTransferringLeader(state: ScreenState, group: string): boolean {
   const last = ownValue(state.nodes, state.leaders[group] ?? '');
-  if (last === undefined || !isPresent(state, last)) return false;
+  if (last === undefined || !isNodePresent(state, last)) return false;
   return Object.values(state.nodes).every(
     ({ groups }) => state.now - (groups[group]?.alone ?? state.now) < LEADER_TRANSFER_MS,
   );
@@ -122,7 +122,9 @@ function availableSummary(state: ScreenState, safety: ClusterSafety, missing: re
   const full = nodes.filter((node) => isLive(state, node) && (node.told.space ?? 'ok') !== 'ok');
   const warnings = [
     ...(missing.length > 0 ? [`${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
-    ...(full.length > 0 ? [`the disk of ${formatNodeIds(full)} is ${isFull(full) ? 'full' : 'nearly full'}`] : []),
+    ...(full.length > 0
+      ? [`the disk of ${formatNodeIds(full)} is ${isAnyDiskFull(full) ? 'full' : 'nearly full'}`]
+      : []),
     ...(faulty.length > 0 ? [`faults are injected on ${formatNodeIds(faulty)}`] : []),
     ...describeCertificateExpiry(nodes.filter((node) => isLive(state, node))),
   ].join(', ');
@@ -158,7 +160,7 @@ function atRiskTexts(
   return [`, but ${risk}${missingText}${resyncText}`, `, but ${risk}`, isAll ? ', at risk' : ', partly at risk', ''];
 }
 
-const isFull = (nodes: readonly NodeView[]) => nodes.some(({ told }) => told.space === 'full');
+const isAnyDiskFull = (nodes: readonly NodeView[]) => nodes.some(({ told }) => told.space === 'full');
 const formatNodeIds = (nodes: readonly NodeView[]) => formatList(nodes.map(({ id }) => id));
 
 /** True if the failure of any node would stop all Raft groups, so the summary need not name nodes. */

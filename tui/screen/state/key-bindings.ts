@@ -143,7 +143,8 @@ export function findKeyAction(name: string, scopes: readonly KeyScope[]): KeyAct
 export function formatKey(name: string): string {
   const parts = name.split('+');
   const last = parts.at(-1) ?? '';
-  const label = KEY_LABELS[last] ?? (last.length === 1 ? last.toUpperCase() : last[0]?.toUpperCase() + last.slice(1));
+  const label =
+    LABEL_BY_KEY_NAME[last] ?? (last.length === 1 ? last.toUpperCase() : last[0]?.toUpperCase() + last.slice(1));
   const isCaret = parts[0] === 'ctrl' && parts.length === 2 && last.length === 1;
   if (isCaret) return `^${label}`;
   return [...parts.slice(0, -1).map((part) => part[0]?.toUpperCase() + part.slice(1)), label].join('-');
@@ -153,7 +154,7 @@ export function formatKeys({ keys }: KeyBinding): string {
   return keys.slice(0, 2).map(formatKey).join(' ');
 }
 
-const KEY_LABELS: Readonly<Record<string, string>> = {
+const LABEL_BY_KEY_NAME: Readonly<Record<string, string>> = {
   pageup: 'PgUp',
   pagedown: 'PgDn',
   escape: 'Esc',

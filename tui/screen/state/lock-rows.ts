@@ -7,7 +7,7 @@ import { selectGroup } from './group-summaries.js';
 import type { NodeView, ScreenState } from './screen-state.js';
 import { isLive } from './selectors.js';
 
-const FIRST_REPORT_MS = 2000;
+const NEW_LEADER_REPORT_WAIT_MS = 2000;
 
 export interface LockRow {
   readonly name: string;
@@ -56,7 +56,7 @@ export function findReportingLeader(state: ScreenState, topic: 'locks' | 'files'
     return (
       isDownLeader &&
       told[topic]?.length &&
-      (leader === undefined ? hasLiveNode : state.now - outage.at < FIRST_REPORT_MS)
+      (leader === undefined ? hasLiveNode : state.now - outage.at < NEW_LEADER_REPORT_WAIT_MS)
     );
   });
   return formerLeader ?? leader;

@@ -19,7 +19,7 @@ export function applyObservation(nodes: NodeViews, observation: Observation, at:
   const changesMembers =
     observation.kind === 'gone' || (observation.kind === 'status' && observation.state.members !== undefined);
   const synced = changesMembers ? syncMembers(next, at) : next;
-  return observation.kind === 'status' ? markOvertaken(synced, observation.node, at) : synced;
+  return observation.kind === 'status' ? markLaggingNodes(synced, observation.node, at) : synced;
 }
 
 /** Applies the supervisor's process list. Local nodes first appear here, before they are reachable. */
@@ -120,7 +120,7 @@ function syncMembers(nodes: NodeViews, at: number): NodeViews {
 }
 
 /** Marks the nodes that are behind `reporter`. The reporter's own mark is reset, because its state is fresh. */
-function markOvertaken(nodes: NodeViews, reporter: string, at: number): NodeViews {
+function markLaggingNodes(nodes: NodeViews, reporter: string, at: number): NodeViews {
   const reporterView = ownValue(nodes, reporter);
   if (reporterView === undefined) return nodes;
   const next: Record<string, NodeView> = { ...nodes };

@@ -7,7 +7,7 @@ import type { NodeView, Outage, OutageCause, Outages, ScreenState } from './scre
 import { absenceOf } from './selectors.js';
 
 /** An outage is kept for this long after the node has caught up, while leaders are rebalanced. */
-const REBALANCE_MS = 10_000;
+const OUTAGE_RETENTION_MS = 10_000;
 
 export function updateOutages(before: ScreenState, after: ScreenState): Outages {
   const next: Record<string, Outage> = {};
@@ -36,19 +36,19 @@ function startOutage(state: ScreenState, { groups }: NodeView): Outage {
 }
 
 /** Process states that the supervisor reports. They override any other cause of an outage. */
-const PROCESS_CAUSES: ReadonlySet<OutageCause> = new Set<OutageCause>(['killed', 'stopped', 'failed', 'paused']);
+const PROCESS_OUTAGE_CAUSES: ReadonlySet<OutageCause> = new Set<OutageCause>(['killed', 'stopped', 'failed', 'paused']);
 
 function advanceOutage(state: ScreenState, node: NodeView, outage: Outage): Outage | undefined {
   const cause = outageCauseOf(state, node);
   const taken = outage.taken ?? findFailover(state, node.id, outage);
   if (cause !== null) {
-    const why = outage.why === 'connecting' || PROCESS_CAUSES.has(cause) ? cause : outage.why;
+    const why = outage.why === 'connecting' || PROCESS_OUTAGE_CAUSES.has(cause) ? cause : outage.why;
     const others = Object.values(state.nodes).filter(({ id }) => id !== node.id);
     const alone = outage.alone && others.every((other) => outageCauseOf(state, other) === null);
     return withChanges(outage, { why, taken, alone, back: null, whole: null });
   }
   const { why, whole, back, alone } = outage;
-  if (whole !== null) return state.now - whole < REBALANCE_MS ? outage : undefined;
+  if (whole !== null) return state.now - whole < OUTAGE_RETENTION_MS ? outage : undefined;
   const isCaughtUp = back !== null && countMissingEntries(state, node) === 0;
   return withChanges(outage, { why, taken, alone, back: back ?? state.now, whole: isCaughtUp ? state.now : null });
 }

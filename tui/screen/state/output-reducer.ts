@@ -45,10 +45,10 @@ export function reduceOutput(state: ScreenState, change: OutputAction, at: numbe
 }
 
 /** Further dropped lines are summarized in one note, so that the last reply stays visible. */
-const DROPPED_LISTED_MAX = 3;
+const DROPPED_LINES_SHOWN_MAX = 3;
 
 function dropLines(state: ScreenState, ids: readonly number[]): ScreenState {
-  const shown = ids.length > DROPPED_LISTED_MAX + 1 ? ids.slice(0, DROPPED_LISTED_MAX) : ids;
+  const shown = ids.length > DROPPED_LINES_SHOWN_MAX + 1 ? ids.slice(0, DROPPED_LINES_SHOWN_MAX) : ids;
   const [first, ...others] = ids.slice(shown.length);
   const hidden = new Set(others);
   const output = state.output
@@ -100,7 +100,7 @@ function updateEntry(state: ScreenState, id: number, change: (entry: OutputEntry
 }
 
 /** The estimated size of a number, a boolean or the header of a larger value. */
-const ITEM_BYTES = 16;
+const BYTES_PER_ITEM = 16;
 
 /** Estimates the bytes of an acyclic value: 2 per character, 1 per binary byte and 16 per item. */
 export function estimateBytes(value: unknown): number {
@@ -108,7 +108,7 @@ export function estimateBytes(value: unknown): number {
   const stack: unknown[] = [value];
   while (stack.length > 0) {
     const next = stack.pop();
-    bytes += ITEM_BYTES;
+    bytes += BYTES_PER_ITEM;
     if (typeof next === 'string') bytes += 2 * next.length;
     else if (next instanceof Uint8Array) bytes += next.length;
     else if (typeof next === 'object' && next !== null) for (const child of Object.values(next)) stack.push(child);

@@ -11,14 +11,14 @@ import { isLive, shardCount, sortedNodes } from './selectors.js';
 /** A queue that no node reports keeps its sample for this long, because its shard may soon have a new leader. */
 const SAMPLE_RETENTION_MS = 10_000;
 
-export interface QueueRow extends QueueState {
+export interface QueuePanelRow extends QueueState {
   /** Incoming messages per second. */
   readonly in: number;
   readonly out: number;
 }
 
 /** Returns the busiest queues first, then the fullest. */
-export function selectQueues(state: ScreenState): QueueRow[] {
+export function selectQueues(state: ScreenState): QueuePanelRow[] {
   return reportedQueues(state)
     .map((queue) => {
       const { in: inRate = 0, out = 0 } = ownValue(state.queues, queue.name) ?? {};

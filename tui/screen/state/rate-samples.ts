@@ -5,7 +5,7 @@ import { isLive, sortedNodes } from './selectors.js';
 
 export const SAMPLE_INTERVAL_MS = 900;
 /** The number of one-second samples that are kept. */
-const RATES_MAX = 30;
+const RATE_SAMPLES_MAX = 30;
 
 /** Samples the request rates of all nodes together, at most once per second. */
 export function sampleRequestRates(state: ScreenState, at: number): Readonly<Record<string, RequestRateSample>> {
@@ -18,12 +18,12 @@ export function sampleRequestRates(state: ScreenState, at: number): Readonly<Rec
       // A counter that has decreased belongs to a restarted process.
       const delta = served === null || before?.served == null ? 0 : Math.max(0, served - before.served);
       const rate = before === undefined ? 0 : (1000 * delta) / (at - before.at);
-      return [node.id, { at, served, rates: [...(before?.rates ?? []), rate].slice(-RATES_MAX) }];
+      return [node.id, { at, served, rates: [...(before?.rates ?? []), rate].slice(-RATE_SAMPLES_MAX) }];
     }),
   );
 }
 
-export function totalRates(state: ScreenState): number[] {
+export function totalRequestRates(state: ScreenState): number[] {
   const series = Object.values(state.work).map(({ rates }) => rates);
   const length = Math.max(0, ...series.map((rates) => rates.length));
   return Array.from({ length }, (_, index) => series.reduce((sum, rates) => sum + (rates.at(index - length) ?? 0), 0));

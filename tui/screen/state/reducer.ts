@@ -78,7 +78,7 @@ export function reduceScreen(state: ScreenState, action: ScreenAction, stamp: Ac
   if (!isRecordedAction(action)) return applyAction(state, action, stamp);
   const applied = { ...applyAction(state, action, stamp), now: stamp.at, wall: stamp.wall };
   if (applied.nodes === state.nodes && action.kind !== 'tick') return applied;
-  if (action.kind === 'observation' && isRoutine(state, action.news)) return applied;
+  if (action.kind === 'observation' && isRoutineUpdate(state, action.news)) return applied;
   const next = { ...applied, outages: updateOutages(state, applied), leaders: updateLeaders(applied) };
   const events = deriveEvents(state, next);
   if (events.length === 0) return next;
@@ -87,7 +87,7 @@ export function reduceScreen(state: ScreenState, action: ScreenAction, stamp: Ac
 }
 
 /** Fields of a node's status that change constantly and produce no events. */
-const ROUTINE_FIELDS: ReadonlySet<string> = new Set([
+const ROUTINE_STATUS_FIELDS: ReadonlySet<string> = new Set([
   'groups',
   'served',
   'slowest',
@@ -98,7 +98,7 @@ const ROUTINE_FIELDS: ReadonlySet<string> = new Set([
   'sessions',
   'files',
 ]);
-const ROLE_FIELDS = [
+const REPLICA_EVENT_FIELDS = [
   'role',
   'term',
   'leader',
@@ -111,14 +111,16 @@ const ROLE_FIELDS = [
 ] as const;
 
 /** True for a status update that cannot produce an event, such as new commit indexes or queue counts. */
-function isRoutine({ nodes, outages }: ScreenState, observation: Observation): boolean {
+function isRoutineUpdate({ nodes, outages }: ScreenState, observation: Observation): boolean {
   const node = ownValue(nodes, observation.node);
   if (observation.kind !== 'status' || observation.whole || node?.link !== 'up' || Object.keys(outages).length > 0)
     return false;
-  if (!Object.keys(observation.state).every((key) => ROUTINE_FIELDS.has(key))) return false;
+  if (!Object.keys(observation.state).every((key) => ROUTINE_STATUS_FIELDS.has(key))) return false;
   return Object.entries(observation.state.groups ?? {}).every(([id, group]) => {
     const old = node.groups[id];
-    return group !== null && old !== undefined && ROLE_FIELDS.every((key) => isDeepEqual(group[key], old[key]));
+    return (
+      group !== null && old !== undefined && REPLICA_EVENT_FIELDS.every((key) => isDeepEqual(group[key], old[key]))
+    );
   });
 }
 

@@ -2,7 +2,7 @@
 
 import { formatRate, formatTimeWithMs, pluralize } from '../../format/format.js';
 import { type HealthSummary, summarizeHealth } from '../state/health-summary.js';
-import { totalRates } from '../state/rate-samples.js';
+import { totalRequestRates } from '../state/rate-samples.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { activeFaults, clusterTitle, isLive, sortedNodes } from '../state/selectors.js';
 import { Lines } from './Lines.js';
@@ -21,7 +21,7 @@ const LEVEL_STYLES = {
   bad: { tone: 'bad', glyph: 'down' },
 } as const satisfies Record<HealthSummary['level'], { tone: Tone; glyph: 'waiting' | 'ok' | 'flag' | 'down' }>;
 
-const GAP = 3;
+const SEGMENT_GAP_WIDTH = 3;
 
 function headerRow(state: ScreenState, width: number, theme: Theme): ScreenRow {
   const health = summarizeHealth(state);
@@ -42,10 +42,12 @@ function headerRow(state: ScreenState, width: number, theme: Theme): ScreenRow {
   if (liveState !== undefined) {
     // While the display is rewound, the live health must stay visible.
     const liveHealth = liveHealthRow(liveState, theme);
-    return justify(joinSegments(segments, width - rowWidth(liveHealth) - GAP, '   '), liveHealth, width);
+    return justify(joinSegments(segments, width - rowWidth(liveHealth) - SEGMENT_GAP_WIDTH, '   '), liveHealth, width);
   }
   const left = joinSegments(segments, width, '   ');
-  const right = loadVariants(state, theme).find((variant) => rowWidth(left) + rowWidth(variant) + GAP <= width) ?? [];
+  const right =
+    loadTextVariants(state, theme).find((variant) => rowWidth(left) + rowWidth(variant) + SEGMENT_GAP_WIDTH <= width) ??
+    [];
   return justify(left, right, width);
 }
 
@@ -90,8 +92,8 @@ function faultSegments(state: ScreenState, { texts: [text] }: HealthSummary): Ro
 
 const SPARKLINE_WIDTH = 12;
 
-function loadVariants(state: ScreenState, theme: Theme): ScreenRow[] {
-  const rates = totalRates(state);
+function loadTextVariants(state: ScreenState, theme: Theme): ScreenRow[] {
+  const rates = totalRequestRates(state);
   const clients = Math.max(
     0,
     ...sortedNodes(state).map((node) => (isLive(state, node) ? (node.told.clients ?? 0) : 0)),

@@ -8,7 +8,7 @@ import { dim, fitRow, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
 
 const TWO_COLUMN_WIDTH_MIN = 90;
-const GAP = 4;
+const COLUMN_GAP = 4;
 
 interface HelpProps {
   readonly commands: readonly CompletionCandidate[];
@@ -53,12 +53,12 @@ function helpRows(commands: readonly CompletionCandidate[], columns: number, the
   );
   const width = columns - BOX_MARGIN;
   if (width < TWO_COLUMN_WIDTH_MIN) return [...keys, [], ...commandRows];
-  const half = Math.floor((width - GAP) / 2);
+  const half = Math.floor((width - COLUMN_GAP) / 2);
   return Array.from(
     { length: Math.max(keys.length, commandRows.length) },
     (_, index): ScreenRow => [
       ...fitRow(keys[index] ?? [], half, theme),
-      { text: ' '.repeat(GAP) },
+      { text: ' '.repeat(COLUMN_GAP) },
       ...(commandRows[index] ?? []),
     ],
   );

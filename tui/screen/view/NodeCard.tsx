@@ -19,9 +19,9 @@ export function NodeCard({
   theme: Theme;
 }) {
   const innerWidth = width - BOX_MARGIN;
-  const detailRows = node.isStale ? absentRows(node, innerWidth) : liveRows(node, peakRate, innerWidth, theme);
+  const detailRows = node.isStale ? absentNodeRows(node, innerWidth) : liveNodeRows(node, peakRate, innerWidth, theme);
   const isUnknown = node.term === null && node.condition !== 'no-replica';
-  const rows = isUnknown ? [[dim(node.description)], [], []] : [indexRow(node, innerWidth), ...detailRows];
+  const rows = isUnknown ? [[dim(node.description)], [], []] : [termAndCommitRow(node, innerWidth), ...detailRows];
   const framed = drawBox(rows, width, theme, {
     title: [
       span(node.id, { bold: true }),
@@ -43,7 +43,7 @@ function shortenAddress(address: string): string {
   return address.startsWith('127.0.0.1:') ? address.slice('127.0.0.1'.length) : address;
 }
 
-function indexRow(node: NodeDisplay, width: number): ScreenRow {
+function termAndCommitRow(node: NodeDisplay, width: number): ScreenRow {
   const indexes: ScreenRow = [
     dim('term '),
     span(formatCountOrDash(node.term)),
@@ -51,16 +51,16 @@ function indexRow(node: NodeDisplay, width: number): ScreenRow {
     span(formatCountOrDash(node.commit)),
   ];
   if (node.isStale) return justify(fadeRow(indexes), [dim('last known')], width);
-  return justify(indexes, [syncSpan(node)], width);
+  return justify(indexes, [syncStatusSpan(node)], width);
 }
 
-function syncSpan({ missingEntries }: NodeDisplay) {
+function syncStatusSpan({ missingEntries }: NodeDisplay) {
   return missingEntries === 0 ? dim('in sync') : span(`${formatCount(missingEntries)} behind`, { tone: 'warn' });
 }
 
 const SPARKLINE_WIDTH = 16;
 
-function liveRows(node: NodeDisplay, peakRate: number, width: number, theme: Theme): ScreenRow[] {
+function liveNodeRows(node: NodeDisplay, peakRate: number, width: number, theme: Theme): ScreenRow[] {
   const { cache, warning, rates } = node;
   const graph = sparkline(rates, Math.min(SPARKLINE_WIDTH, Math.max(0, width - 16)), peakRate, theme);
   const loadRow = justify([dim('load  '), span(graph)], [span(formatRate(rates.at(-1) ?? 0)), dim('/s')], width);
@@ -71,7 +71,7 @@ function liveRows(node: NodeDisplay, peakRate: number, width: number, theme: The
   ];
 }
 
-function absentRows(node: NodeDisplay, width: number): ScreenRow[] {
+function absentNodeRows(node: NodeDisplay, width: number): ScreenRow[] {
   const { description, failoverTexts, remedy } = node;
   const failoverRow: ScreenRow = [
     dim(failoverTexts.find((text) => text.length <= width) ?? failoverTexts.at(-1) ?? description),

@@ -18,11 +18,11 @@ export function NodeTable(props: { nodes: readonly NodeDisplay[]; hidden: number
 const ID_WIDTH_MAX = 12;
 const LABEL_WIDTH_MAX = 20;
 /** From this width, labels are spelled out (`term`, `commit`) rather than abbreviated. */
-const WIDE_WIDTH_MIN = 76;
+const FULL_LABELS_WIDTH_MIN = 76;
 
 function nodeRow(node: NodeDisplay, idWidth: number, labelWidth: number, width: number, theme: Theme): ScreenRow {
   const { id, glyph, label, since, tone, isStale, term, commit, missingEntries, rates, cache, warning } = node;
-  const isWide = width >= WIDE_WIDTH_MIN;
+  const isWide = width >= FULL_LABELS_WIDTH_MIN;
   const state = fitToWidth(`${label}${since === '' ? '' : ` ${since}`}`, labelWidth);
   const prefix: ScreenRow = [
     span(` ${fitToWidth(span(id).text, idWidth)}`, { bold: true }),

@@ -8,7 +8,7 @@ import { fittedColumn, listPanel, type PanelColumn } from './live-panel.js';
 import { dim, type ScreenRow, span, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
 
-const HIGHLIGHT_MS = 1500;
+const CHANGE_HIGHLIGHT_MS = 1500;
 
 export const CACHE_PANEL: LivePanel = {
   name: 'cache',
@@ -21,7 +21,7 @@ function cacheColumns(width: number, _: unknown, state: ScreenState, theme: Them
   const copyColumn = ({ id }: NodeView): PanelColumn<CacheKeyView> => ({
     header: id,
     width: id.length,
-    cell: (view) => copySpan(view, id, state.now, theme),
+    cell: (view) => lineStateSpan(view, id, state.now, theme),
   });
   return [
     fittedColumn('KEY', width < 50 ? 12 : 32, ({ key }) => span(key)),
@@ -32,15 +32,15 @@ function cacheColumns(width: number, _: unknown, state: ScreenState, theme: Them
 
 function summaryRow({ key, copies }: CacheKeyView, { now }: ScreenState): ScreenRow {
   const copySpans = [...copies].map(([id, { state, at }]) =>
-    span(` ${id}:${state}`, { ...styleOf(state), inverse: now - at < HIGHLIGHT_MS }),
+    span(` ${id}:${state}`, { ...styleOf(state), inverse: now - at < CHANGE_HIGHLIGHT_MS }),
   );
   return [span(` ${key}`, { bold: true }), ...copySpans, span(' ')];
 }
 
-function copySpan(view: CacheKeyView, node: string, now: number, theme: Theme): TextSpan {
+function lineStateSpan(view: CacheKeyView, node: string, now: number, theme: Theme): TextSpan {
   const copy = view.copies.get(node);
   if (copy === undefined) return dim(theme.glyphs.dot);
-  return span(copy.state, { ...styleOf(copy.state), inverse: now - copy.at < HIGHLIGHT_MS });
+  return span(copy.state, { ...styleOf(copy.state), inverse: now - copy.at < CHANGE_HIGHLIGHT_MS });
 }
 
 function styleOf(state: CacheLine['state']): { bold?: boolean; dim?: boolean } {

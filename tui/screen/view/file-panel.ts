@@ -2,7 +2,7 @@
 
 import { formatSize } from '../../format/format.js';
 import { formatList } from '../../syntax/names.js';
-import { type FileRow, selectFiles } from '../state/file-rows.js';
+import { type FilePanelRow, selectFiles } from '../state/file-rows.js';
 import type { LivePanel } from './live-panel.js';
 import { fittedColumn, listPanel } from './live-panel.js';
 import { dim, type ScreenRow, span } from './row.js';
@@ -26,7 +26,7 @@ export const FILE_PANEL: LivePanel = {
   ),
 };
 
-function missingCopiesRow({ offline, pending }: FileRow): ScreenRow {
+function missingCopiesRow({ offline, pending }: FilePanelRow): ScreenRow {
   if (offline.length > 0)
     return [span(`   ${formatList(offline)} ${offline.length === 1 ? 'is' : 'are'} offline`, { tone: 'warn' })];
   return pending.length > 0 ? [dim(`   copying to ${formatList(pending)}`)] : [];

@@ -39,9 +39,9 @@ export interface ScreenLayout {
   readonly outputWidth: number;
 }
 
-const CARDS_SIZE = { columns: 110, rows: 34 };
-const LINES_SIZE = { columns: 60, rows: 16 };
-const BARE_SIZE = { columns: 40, rows: 8 };
+const CARDS_MODE_SIZE_MIN = { columns: 110, rows: 34 };
+const LINES_MODE_SIZE_MIN = { columns: 60, rows: 16 };
+const BARE_MODE_SIZE_MIN = { columns: 40, rows: 8 };
 
 const CARD_WIDTH_MIN = 36;
 const CARD_ROWS = 5;
@@ -59,9 +59,9 @@ export function computeLayout(state: ScreenState): ScreenLayout {
   const { columns, rows } = state.size;
   const count = sortedNodes(state).length;
   const fits = (minimum: { columns: number; rows: number }) => columns >= minimum.columns && rows >= minimum.rows;
-  if (!fits(BARE_SIZE)) return { ...bareLayout(columns, rows), mode: 'tiny' };
-  if (!fits(LINES_SIZE)) return bareLayout(columns, rows);
-  const asCards = fits(CARDS_SIZE) && count > 0 && count <= Math.floor(columns / CARD_WIDTH_MIN);
+  if (!fits(BARE_MODE_SIZE_MIN)) return { ...bareLayout(columns, rows), mode: 'tiny' };
+  if (!fits(LINES_MODE_SIZE_MIN)) return bareLayout(columns, rows);
+  const asCards = fits(CARDS_MODE_SIZE_MIN) && count > 0 && count <= Math.floor(columns / CARD_WIDTH_MIN);
   const mode = asCards ? 'cards' : 'lines';
   const nodeCount = asCards ? count : Math.min(count, Math.max(1, Math.floor(rows / 4)));
   const nodeRows = asCards ? CARD_ROWS : nodeCount + (nodeCount < count ? 1 : 0);

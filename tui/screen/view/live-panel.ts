@@ -37,8 +37,8 @@ export interface PanelColumn<T> {
   cell(row: T): TextSpan | ScreenRow;
 }
 
-const GAP = 2;
-const FITTED_WIDTH_MIN = 4;
+const COLUMN_GAP = 2;
+const COLUMN_WIDTH_MIN = 4;
 
 function renderColumns<T>(rows: readonly T[], allColumns: readonly PanelColumn<T>[], width: number): ScreenRow[] {
   const columns = allColumns.filter(({ panelWidthMin = 0 }) => width >= panelWidthMin);
@@ -52,7 +52,7 @@ function padCell<T>({ align }: PanelColumn<T>, width: number, cell: TextSpan | S
   if (!('text' in cell)) return cell;
   const text = width === 0 ? cell.text : truncateEnd(cell.text, width);
   const blank = { text: ' '.repeat(Math.max(0, width - displayWidth(text))) };
-  const gap = { text: ' '.repeat(GAP) };
+  const gap = { text: ' '.repeat(COLUMN_GAP) };
   return align === 'right' ? [blank, { ...cell, text }, gap] : [{ ...cell, text }, blank, gap];
 }
 
@@ -62,7 +62,7 @@ export function fittedColumn<T>(header: string, widthMax: number, cell: (row: T)
     header,
     cell,
     width: (rows) =>
-      Math.min(widthMax, Math.max(FITTED_WIDTH_MIN, header.length, ...rows.map((row) => displayWidth(cell(row).text)))),
+      Math.min(widthMax, Math.max(COLUMN_WIDTH_MIN, header.length, ...rows.map((row) => displayWidth(cell(row).text)))),
   };
 }
 

@@ -4,13 +4,13 @@ import type { LivePanel } from './live-panel.js';
 import { dim, type ScreenRow, span, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
 
-const TRACK_WIDTH = 9;
+const ARROW_WIDTH = 9;
 
 export const MESSAGE_PANEL: LivePanel = {
   name: 'messages',
   count: ({ messages }) => messages.length,
   renderTable: (state, { offset, rows }, theme) => [
-    [dim(`FROM ${' '.repeat(TRACK_WIDTH - 1)}TO  MESSAGE`)],
+    [dim(`FROM ${' '.repeat(ARROW_WIDTH - 1)}TO  MESSAGE`)],
     ...state.messages.slice(offset, offset + rows - 1).map((message) => messageRow(state, message, theme)),
   ],
   renderSummary: (state, theme) =>
@@ -23,24 +23,24 @@ function messageRow({ now }: ScreenState, message: PeerMessageView, theme: Theme
   const tone = due === null ? 'bad' : isInFlight ? 'command' : 'plain';
   return [
     span(`${from} `),
-    ...trackSpans(message, now, theme),
+    ...arrowSpans(message, now, theme),
     span(` ${to}  `),
     span(text, { tone, dim: !isInFlight }),
   ];
 }
 
-function trackSpans({ sent, due }: PeerMessageView, now: number, { glyphs }: Theme): TextSpan[] {
+function arrowSpans({ sent, due }: PeerMessageView, now: number, { glyphs }: Theme): TextSpan[] {
   if (due === null)
     return [
-      dim(glyphs.bar.repeat(TRACK_WIDTH >> 1)),
+      dim(glyphs.bar.repeat(ARROW_WIDTH >> 1)),
       span(glyphs.down, { tone: 'bad' }),
-      dim(' '.repeat(TRACK_WIDTH >> 1)),
+      dim(' '.repeat(ARROW_WIDTH >> 1)),
     ];
-  if (due <= now) return [dim(glyphs.bar.repeat(TRACK_WIDTH - 1) + glyphs.pick)];
-  const travelled = Math.min(TRACK_WIDTH - 1, Math.floor((TRACK_WIDTH * (now - sent)) / Math.max(0.001, due - sent)));
+  if (due <= now) return [dim(glyphs.bar.repeat(ARROW_WIDTH - 1) + glyphs.pick)];
+  const travelled = Math.min(ARROW_WIDTH - 1, Math.floor((ARROW_WIDTH * (now - sent)) / Math.max(0.001, due - sent)));
   return [
     dim(glyphs.bar.repeat(travelled)),
     span(glyphs.follower, { tone: 'command', bold: true }),
-    dim(glyphs.barRest.repeat(TRACK_WIDTH - 1 - travelled)),
+    dim(glyphs.barRest.repeat(ARROW_WIDTH - 1 - travelled)),
   ];
 }

@@ -3,10 +3,10 @@
 import type { Reply } from '../../commands/runtime/reply.js';
 import {
   displayedResult,
-  hasRows,
   isCleanlyCancelled,
   isOnlyCopy,
   isStoredValue,
+  showsResultRows,
   summarizeReply,
 } from '../../commands/runtime/reply-presentation.js';
 import { formatDuration, formatLatency, formatSize } from '../../format/format.js';
@@ -23,12 +23,12 @@ import { isPlainObject, recordRow, valueRow, wholeValueRow } from './value-row.j
 const TEXT_ROWS_MAX = 12;
 const INDENT = 2;
 /** Further queued lines are summarized, so that the running command stays visible. */
-const QUEUED_LISTED_MAX = 3;
+const QUEUED_LINES_SHOWN_MAX = 3;
 
 /** Renders all entries, oldest first, within `width` cells. Running commands show their time up to `now`. */
 export function outputRows(entries: readonly OutputEntry[], width: number, theme: Theme, now: number): ScreenRow[] {
   const queued = entries.filter((entry) => entry.form === 'queued');
-  const shown = queued.length > QUEUED_LISTED_MAX + 1 ? QUEUED_LISTED_MAX : queued.length;
+  const shown = queued.length > QUEUED_LINES_SHOWN_MAX + 1 ? QUEUED_LINES_SHOWN_MAX : queued.length;
   let seen = 0;
   return entries.flatMap((entry) => {
     if (entry.form !== 'queued') return entryRows(entry, width, theme, now);
@@ -125,17 +125,17 @@ function successRows(original: Reply, width: number, theme: Theme): ScreenRow[] 
     : span(`  ${theme.glyphs.ok} `, { tone: 'good', bold: true });
   const isLong = isStoredValue(reply) && isLongValue(reply.result, width);
   const sentence = isStoredValue(reply) && reply.found !== false ? '' : summarizeReply(original);
-  const isComplete = isStoredValue(reply) || (sentence !== '' && !hasRows(original));
+  const isComplete = isStoredValue(reply) || (sentence !== '' && !showsResultRows(original));
   const renderDetails = reply.parsed !== undefined && isOnlyCopy(reply.parsed) ? dequeuedRows : detailRows;
   const details = (isLong ? longValueRows : isComplete ? () => [] : renderDetails)(
     reply.result,
     width - INDENT * 2,
     theme,
   );
-  const origin: ScreenRow = [dim(formatOrigin(reply))];
+  const origin: ScreenRow = [dim(formatNodeAndLatency(reply))];
   const summary = sentence === '' ? headlineRow(reply) : sentenceRow(sentence);
   const first: ScreenRow = [mark, ...(isLong ? [span(formatValueSize(reply.result))] : summary)];
-  const top = withOrigin(first, origin, width, theme);
+  const top = withNodeAndLatency(first, origin, width, theme);
   return [...top, ...details.map(indentRow)];
 }
 
@@ -218,11 +218,11 @@ function plainRows(line: string, width: number): ScreenRow[] {
 }
 
 /** Formats the responding node and the latency: `n1 2.1ms`. */
-function formatOrigin(reply: Reply): string {
+function formatNodeAndLatency(reply: Reply): string {
   return [reply.node, reply.ms === null ? null : formatLatency(reply.ms)].filter((part) => part !== null).join(' ');
 }
 
-function withOrigin(row: ScreenRow, origin: ScreenRow, width: number, theme: Theme): ScreenRow[] {
+function withNodeAndLatency(row: ScreenRow, origin: ScreenRow, width: number, theme: Theme): ScreenRow[] {
   if (rowWidth(origin) === 0) return wrapRow(row, width, theme);
   if (rowWidth(row) + 3 + rowWidth(origin) <= width) return [justify(row, origin, width)];
   const rows = wrapRow(row, width, theme);
@@ -251,7 +251,8 @@ function wrapRow(row: ScreenRow, width: number, theme: Theme): ScreenRow[] {
 function errorRows(reply: Reply, width: number, theme: Theme): ScreenRow[] {
   const { error } = reply;
   if (!error) return [[span(`  ${theme.glyphs.fail} `, { tone: 'bad', bold: true }), span('no response')]];
-  if (isCleanlyCancelled(reply)) return withOrigin([dim('    cancelled')], [dim(formatOrigin(reply))], width, theme);
+  if (isCleanlyCancelled(reply))
+    return withNodeAndLatency([dim('    cancelled')], [dim(formatNodeAndLatency(reply))], width, theme);
   const tone: Tone = error.definite ? 'bad' : 'warn';
   const mark = error.definite ? theme.glyphs.fail : theme.glyphs.unsure;
   const head: ScreenRow = [
@@ -262,7 +263,7 @@ function errorRows(reply: Reply, width: number, theme: Theme): ScreenRow[] {
   ];
   const hint = error.hint === '' ? [] : wrapText(span(error.hint).text, width - INDENT * 2, TEXT_ROWS_MAX);
   return [
-    ...withOrigin(head, [dim(formatOrigin(reply))], width, theme),
+    ...withNodeAndLatency(head, [dim(formatNodeAndLatency(reply))], width, theme),
     ...hint.map((line): ScreenRow => [dim(`    ${line}`)]),
   ];
 }
@@ -283,11 +284,11 @@ function noResponseNote({ id, line }: Extract<OutputEntry, { form: 'running' }>)
   return { form: 'note', id, text: `${line}: no response before exit`, tone: 'warn' };
 }
 
-const SHORT_ROWS_MAX = 10;
+const SHORT_VALUE_ROWS_MAX = 10;
 
 function isLongValue(value: unknown, width: number): boolean {
   const row = wholeValueRow(value);
-  return row === null || rowWidth(row) > width * SHORT_ROWS_MAX;
+  return row === null || rowWidth(row) > width * SHORT_VALUE_ROWS_MAX;
 }
 
 function formatValueSize(value: unknown): string {

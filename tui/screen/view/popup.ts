@@ -1,7 +1,7 @@
 /** Renders the popups above the prompt: the completion list and confirmation prompts. */
 
 import { displayWidth, fitToWidth, wrapText } from '../../terminal/cells.js';
-import type { OpenCompletion } from '../editor/editor.js';
+import type { CompletionList } from '../editor/editor.js';
 import type { PendingConfirmation } from '../state/screen-state.js';
 import { dim, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
@@ -9,7 +9,7 @@ import type { Theme } from './theme.js';
 const COMPLETION_ROWS_MAX = 8;
 const NAME_WIDTH_MAX = 32;
 
-export function completionRows(completion: OpenCompletion, rows: number, theme: Theme): ScreenRow[] {
+export function completionRows(completion: CompletionList, rows: number, theme: Theme): ScreenRow[] {
   const { candidates, selected } = completion;
   const height = Math.max(1, Math.min(COMPLETION_ROWS_MAX, rows));
   const first = Math.max(0, Math.min(selected - Math.floor(height / 2), candidates.length - height));

@@ -1,7 +1,7 @@
 /** The queues panel: the busiest queues, with their message counts, rates and workers. */
 
-import { formatCompact, formatRate } from '../../format/format.js';
-import { type QueueRow, selectQueues } from '../state/queue-rows.js';
+import { formatCompactCount, formatRate } from '../../format/format.js';
+import { type QueuePanelRow, selectQueues } from '../state/queue-rows.js';
 import type { LivePanel } from './live-panel.js';
 import { fittedColumn, listPanel, type PanelColumn } from './live-panel.js';
 import { dim, span, type TextSpan } from './row.js';
@@ -11,42 +11,42 @@ export const QUEUE_PANEL: LivePanel = {
   example: 'enqueue 5',
   ...listPanel(selectQueues, queueColumns, (queue) => [
     span(` ${queue.name}`, { bold: true }),
-    span(` ${formatCompact(queue.ready)} ready`),
-    ...(delayedCount(queue) > 0 ? [span(` ${formatCompact(delayedCount(queue))} delayed`)] : []),
-    ...(blockedCount(queue) > 0 ? [span(` ${formatCompact(blockedCount(queue))} blocked`)] : []),
-    ...(queue.taken > 0 ? [span(` ${formatCompact(queue.taken)} taken`)] : []),
-    ...(queue.dead > 0 ? [span(` ${formatCompact(queue.dead)} dead`, { tone: 'warn', bold: true })] : []),
+    span(` ${formatCompactCount(queue.ready)} ready`),
+    ...(delayedCount(queue) > 0 ? [span(` ${formatCompactCount(delayedCount(queue))} delayed`)] : []),
+    ...(blockedCount(queue) > 0 ? [span(` ${formatCompactCount(blockedCount(queue))} blocked`)] : []),
+    ...(queue.taken > 0 ? [span(` ${formatCompactCount(queue.taken)} taken`)] : []),
+    ...(queue.dead > 0 ? [span(` ${formatCompactCount(queue.dead)} dead`, { tone: 'warn', bold: true })] : []),
     dim(` ${formatRate(queue.out)}/s `),
   ]),
 };
 
 /** In a narrower panel, BLOCKED replaces DELAYED, because DEAD would otherwise be truncated. */
-const BOTH_WAITING_WIDTH_MIN = 48;
+const BOTH_COLUMNS_WIDTH_MIN = 48;
 
 const WAITING_COLUMNS = [
   ['DELAYED', delayedCount],
   ['BLOCKED', blockedCount],
 ] as const;
 
-function queueColumns(width: number, visible: readonly QueueRow[]): PanelColumn<QueueRow>[] {
+function queueColumns(width: number, visible: readonly QueuePanelRow[]): PanelColumn<QueuePanelRow>[] {
   // DELAYED and BLOCKED appear only while non-zero, because they displace the rate and worker columns.
   const waiting = WAITING_COLUMNS.filter(([, count]) => visible.some((queue) => count(queue) > 0));
-  if (waiting.length > 1 && width < BOTH_WAITING_WIDTH_MIN) waiting.shift();
+  if (waiting.length > 1 && width < BOTH_COLUMNS_WIDTH_MIN) waiting.shift();
   const extraWidth = waiting.reduce((sum, [head]) => sum + head.length + 2, 0);
   const numberColumn = (
     header: string,
     columnWidth: number,
-    text: (queue: QueueRow) => string,
+    text: (queue: QueuePanelRow) => string,
     panelWidthMin = 0,
-  ): PanelColumn<QueueRow> => ({
+  ): PanelColumn<QueuePanelRow> => ({
     ...{ header, width: columnWidth, align: 'right', panelWidthMin },
     cell: (queue) => numberSpan(text(queue)),
   });
   return [
     fittedColumn('QUEUE', width - extraWidth < 50 ? 10 : 24, (queue) => span(queue.name)),
-    numberColumn('READY', 5, ({ ready }) => formatCompact(ready)),
-    ...waiting.map(([head, count]) => numberColumn(head, head.length, (queue) => formatCompact(count(queue)))),
-    numberColumn('TAKEN', 5, ({ taken }) => formatCompact(taken)),
+    numberColumn('READY', 5, ({ ready }) => formatCompactCount(ready)),
+    ...waiting.map(([head, count]) => numberColumn(head, head.length, (queue) => formatCompactCount(count(queue)))),
+    numberColumn('TAKEN', 5, ({ taken }) => formatCompactCount(taken)),
     { header: 'DEAD', width: 4, align: 'right', cell: deadLetterSpan },
     numberColumn('IN/S', 5, (queue) => formatRate(queue.in), 46 + extraWidth),
     numberColumn('OUT/S', 5, ({ out }) => formatRate(out), extraWidth === 0 ? 0 : 38 + extraWidth),
@@ -55,11 +55,11 @@ function queueColumns(width: number, visible: readonly QueueRow[]): PanelColumn<
 }
 
 /** Nodes include blocked messages in `delayed`, for compatibility with the TUI of release 0.2.0. */
-function delayedCount(queue: QueueRow): number {
+function delayedCount(queue: QueuePanelRow): number {
   return queue.delayed - blockedCount(queue);
 }
 
-function blockedCount({ blocked = 0 }: QueueRow): number {
+function blockedCount({ blocked = 0 }: QueuePanelRow): number {
   return blocked;
 }
 
@@ -68,11 +68,11 @@ function numberSpan(text: string): TextSpan {
 }
 
 /** Highlights dead letters, because they need an operator's attention. */
-function deadLetterSpan({ dead }: QueueRow): TextSpan {
-  return dead === 0 ? dim('0') : span(`${formatCompact(dead)}!`, { tone: 'warn', bold: true });
+function deadLetterSpan({ dead }: QueuePanelRow): TextSpan {
+  return dead === 0 ? dim('0') : span(`${formatCompactCount(dead)}!`, { tone: 'warn', bold: true });
 }
 
-function describeWorkers({ workers, clients, progress = [] }: QueueRow): string {
+function describeWorkers({ workers, clients, progress = [] }: QueuePanelRow): string {
   const unlisted = workers - clients.length;
   const percentages = progress.map((percent) => `${Math.round(percent)}%`);
   return workers === 0 ? '-' : [...percentages, ...clients, ...(unlisted > 0 ? [`+${unlisted}`] : [])].join(' ');

@@ -24,7 +24,7 @@ const formatLedGroups = ({ ledCount, replicaCount }: NodeDisplay) =>
   ledCount === null ? '-' : `${ledCount} of ${replicaCount}`;
 const formatLogSize = ({ log_bytes }: NodeDisplay) => (log_bytes === null ? '-' : formatSize(log_bytes));
 
-const FIELDS = [
+const NODE_FIELDS = [
   defineField('role', 'the leader orders entries; followers replicate them', formatRole),
   defineField('term', 'election number; a higher term supersedes a lower one', replicaValue('term')),
   defineField('commit', 'last entry known to be on disk on a majority', replicaValue('commit')),
@@ -44,11 +44,11 @@ const VALUE_WIDTH = 13;
 export const RAFT_PANEL: LivePanel = {
   name: 'raft',
   title: 'Raft',
-  count: ({ log }) => FIELDS.length + HEADER_ROWS + log.length,
+  count: ({ log }) => NODE_FIELDS.length + HEADER_ROWS + log.length,
   renderTable(state, { width, offset, rows }, theme) {
     const description = hasInlineDescriptions(state, width)
       ? []
-      : FIELDS.map((field): ScreenRow => [dim(`${field.label}: `), span(field.description)]);
+      : NODE_FIELDS.map((field): ScreenRow => [dim(`${field.label}: `), span(field.description)]);
     return [...fieldRows(state, width, theme), ...description, [], ...logRows(state, width, theme)].slice(
       offset,
       offset + rows,
@@ -88,7 +88,7 @@ function fieldRows(state: ScreenState, width: number, theme: Theme): ScreenRow[]
   return [
     title,
     header,
-    ...FIELDS.map(
+    ...NODE_FIELDS.map(
       ({ label, description, format }): ScreenRow => [
         dim(fitToWidth(label, LABEL_WIDTH)),
         ...nodes.map((node) =>

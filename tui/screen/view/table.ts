@@ -12,8 +12,8 @@ export const TABLE_ROWS_MAX = 200;
 const COLUMN_WIDTH_MIN = 6;
 const HEADER_WIDTH_MIN = 4;
 /** The cells between two columns. `GAP_MIN` applies if the table does not fit otherwise. */
-const GAP = 2;
-const GAP_MIN = 1;
+const COLUMN_GAP = 2;
+const COLUMN_GAP_MIN = 1;
 
 export function isTable(value: unknown): value is readonly Readonly<Record<string, unknown>>[] {
   return Array.isArray(value) && value.length > 0 && value.every(isPlainObject);
@@ -86,8 +86,8 @@ function cellText(key: string, value: unknown): string {
 function shrinkToFit(columns: readonly TableColumn[], width: number): TableLayout {
   const excessOf = (subset: readonly TableColumn[], gapWidth: number) =>
     subset.reduce((sum, column) => sum + column.width + gapWidth, -gapWidth) - width;
-  const kept = excessOf(columns, GAP) > 0 ? columns.filter(({ isEmpty }) => !isEmpty) : columns;
-  const gapWidth = excessOf(kept, GAP) > 0 ? GAP_MIN : GAP;
+  const kept = excessOf(columns, COLUMN_GAP) > 0 ? columns.filter(({ isEmpty }) => !isEmpty) : columns;
+  const gapWidth = excessOf(kept, COLUMN_GAP) > 0 ? COLUMN_GAP_MIN : COLUMN_GAP;
   const shrunk = kept.map((column) => ({ ...column, width: Math.min(column.width, width) }));
   for (let excess = excessOf(shrunk, gapWidth); excess > 0; excess--) {
     const target =

@@ -5,10 +5,10 @@ import type { SpanStyle } from './row.js';
 import { type ScreenRow, span, type TextSpan } from './row.js';
 
 /** The maximum number of characters of a value in one row. The rest is truncated. */
-const VALUE_LENGTH_MAX = 2000;
+const ROW_LENGTH_MAX = 2000;
 const BYTES_SHOWN_MAX = 32;
 /** Values that are nested deeper than this are replaced with an ellipsis. */
-const DEPTH_MAX = 6;
+const NESTING_DEPTH_MAX = 6;
 
 const PLAIN_STYLE: SpanStyle = {};
 const PUNCTUATION_STYLE: SpanStyle = { dim: true };
@@ -25,7 +25,7 @@ export function wholeValueRow(value: unknown): ScreenRow | null {
 
 function renderValue(value: unknown): { spans: ScreenRow; isComplete: boolean } {
   const spans: TextSpan[] = [];
-  const budget: LengthBudget = { remaining: VALUE_LENGTH_MAX, isTruncated: false };
+  const budget: LengthBudget = { remaining: ROW_LENGTH_MAX, isTruncated: false };
   writeValue(value, spans, budget, 0);
   return { spans, isComplete: budget.remaining > 0 && !budget.isTruncated };
 }
@@ -33,7 +33,7 @@ function renderValue(value: unknown): { spans: ScreenRow; isComplete: boolean } 
 /** Renders an object's keys and values in one row, without the enclosing braces. */
 export function recordRow(record: Readonly<Record<string, unknown>>): ScreenRow {
   const spans: TextSpan[] = [];
-  writeEntries(record, spans, { remaining: VALUE_LENGTH_MAX, isTruncated: false }, 0, '  ', true);
+  writeEntries(record, spans, { remaining: ROW_LENGTH_MAX, isTruncated: false }, 0, '  ', true);
   return spans;
 }
 
@@ -77,8 +77,7 @@ function writeText(spans: TextSpan[], budget: LengthBudget, text: string, style:
 
 function writeValue(value: unknown, spans: TextSpan[], budget: LengthBudget, depth: number): void {
   if (budget.remaining <= 0) return;
-  if (typeof value === 'string')
-    writeText(spans, budget, JSON.stringify(value.slice(0, VALUE_LENGTH_MAX)), PLAIN_STYLE);
+  if (typeof value === 'string') writeText(spans, budget, JSON.stringify(value.slice(0, ROW_LENGTH_MAX)), PLAIN_STYLE);
   else if (typeof value === 'number') writeText(spans, budget, formatNumber(value), PLAIN_STYLE);
   else if (value instanceof Date) writeText(spans, budget, value.toISOString(), PLAIN_STYLE);
   else if (value instanceof Map) writeValue({ $map: [...value] }, spans, budget, depth);
@@ -88,7 +87,7 @@ function writeValue(value: unknown, spans: TextSpan[], budget: LengthBudget, dep
   } else if (Array.isArray(value)) writeList(value, spans, budget, depth);
   else if (isPlainObject(value)) {
     writeText(spans, budget, '{', PUNCTUATION_STYLE);
-    if (depth >= DEPTH_MAX) writeEllipsis(spans, budget);
+    if (depth >= NESTING_DEPTH_MAX) writeEllipsis(spans, budget);
     else writeEntries(value, spans, budget, depth, ', ');
     writeText(spans, budget, '}', PUNCTUATION_STYLE);
   } else writeText(spans, budget, String(value), PLAIN_STYLE);
@@ -101,7 +100,7 @@ function writeEllipsis(spans: TextSpan[], budget: LengthBudget): void {
 
 function writeList(list: readonly unknown[], spans: TextSpan[], budget: LengthBudget, depth: number): void {
   writeText(spans, budget, '[', PUNCTUATION_STYLE);
-  if (depth >= DEPTH_MAX && list.length > 0) writeEllipsis(spans, budget);
+  if (depth >= NESTING_DEPTH_MAX && list.length > 0) writeEllipsis(spans, budget);
   else {
     for (const [index, item] of list.entries()) {
       if (budget.remaining <= 0) break;

@@ -30,26 +30,26 @@ export class Barriers {
     const barrier = this.#barriers.get(name);
     if (barrier === undefined) return Promise.resolve(`unknown barrier ${name}`);
     const opened = new Promise<BarrierFailure>((resolve) => barrier.waiting.set(client, resolve));
-    if (barrier.waiting.size === barrier.participants.size) release(barrier, null);
-    else this.#breakUnreachable();
+    if (barrier.waiting.size === barrier.participants.size) releaseWaiters(barrier, null);
+    else this.#breakUnreachableBarriers();
     return opened;
   }
 
   markFinished(client: string): void {
     this.#activeClients.delete(client);
-    this.#breakUnreachable();
+    this.#breakUnreachableBarriers();
   }
 
   breakAll(reason: string): void {
-    for (const barrier of this.#barriers.values()) release(barrier, reason);
+    for (const barrier of this.#barriers.values()) releaseWaiters(barrier, reason);
   }
 
-  #breakUnreachable(): void {
+  #breakUnreachableBarriers(): void {
     for (const [name, barrier] of this.#barriers) {
       const { participants, waiting } = barrier;
       const finished = [...participants].find((client) => !waiting.has(client) && !this.#activeClients.has(client));
       if (waiting.size > 0 && finished !== undefined)
-        release(barrier, `client ${finished} ended before it reached barrier ${name}`);
+        releaseWaiters(barrier, `client ${finished} ended before it reached barrier ${name}`);
     }
     const waitingCount = [...this.#barriers.values()].reduce((sum, { waiting }) => sum + waiting.size, 0);
     if (waitingCount > 0 && waitingCount === this.#activeClients.size)
@@ -57,7 +57,7 @@ export class Barriers {
   }
 }
 
-function release(barrier: Barrier, failure: BarrierFailure): void {
+function releaseWaiters(barrier: Barrier, failure: BarrierFailure): void {
   const waiting = [...barrier.waiting.values()];
   barrier.waiting.clear();
   for (const resume of waiting) resume(failure);

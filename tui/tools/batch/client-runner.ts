@@ -17,7 +17,7 @@ export interface ClientEnvironment {
   report(stepResult: StepResult): void;
   readonly clock: BatchClock;
   readonly barriers: Barriers;
-  readonly goesOn: boolean;
+  readonly continueOnFailure: boolean;
 }
 
 /** A step's position within the repeats that enclose it. */
@@ -41,7 +41,7 @@ export class ClientRunner {
   readonly #env: ClientEnvironment;
   readonly #variables: ClientVariables;
   /** Repeated steps whose last iteration is still to come. Each is reported once, with its totals. */
-  readonly #tallies = new Map<LeafStep, StepTally>();
+  readonly #tallyByStep = new Map<LeafStep, StepTally>();
 
   constructor(client: BatchClient, env: ClientEnvironment) {
     this.#client = client;
@@ -51,7 +51,7 @@ export class ClientRunner {
 
   /** Runs the client's steps until one fails or the signal is aborted. */
   async runSteps(signal: AbortSignal): Promise<void> {
-    await this.#runList(this.#client.steps, { repeatCounter: null, isLast: true, signal });
+    await this.#runStepList(this.#client.steps, { repeatCounter: null, isLast: true, signal });
     this.#reportTallies();
   }
 
@@ -62,7 +62,7 @@ export class ClientRunner {
   }
 
   /** Resolves to false if the client must stop. */
-  async #runList(steps: readonly BatchStep[], iteration: Iteration): Promise<boolean> {
+  async #runStepList(steps: readonly BatchStep[], iteration: Iteration): Promise<boolean> {
     for (const step of steps) if (!(await this.#runStep(step, iteration))) return false;
     return true;
   }
@@ -70,7 +70,7 @@ export class ClientRunner {
   #runStep(step: BatchStep, iteration: Iteration): Promise<boolean> {
     switch (step.kind) {
       case 'do':
-        return this.#runRepeated(step.repeat, iteration, (inner) => this.#runList(step.steps, inner));
+        return this.#runRepeated(step.repeat, iteration, (inner) => this.#runStepList(step.steps, inner));
       case 'run':
         return this.#runRepeated(step.repeat, iteration, (inner) => this.#runCommand(step, inner));
       default:
@@ -128,7 +128,7 @@ export class ClientRunner {
       return this.#recordRun(
         step,
         iteration,
-        { ...EMPTY_RESULT, outcome, reply: createSyntheticReply(command, ms), reason },
+        { ...DEFAULT_RESULT_FIELDS, outcome, reply: createSyntheticReply(command, ms), reason },
         ms,
       );
     };
@@ -148,31 +148,31 @@ export class ClientRunner {
   #recordRun(
     step: LeafStep,
     iteration: Iteration,
-    result: Pick<StepResult, keyof typeof EMPTY_RESULT | 'outcome' | 'reply'>,
+    result: Pick<StepResult, keyof typeof DEFAULT_RESULT_FIELDS | 'outcome' | 'reply'>,
     ms: number,
   ): boolean {
-    const previous = this.#tallies.get(step);
+    const previous = this.#tallyByStep.get(step);
     const runs = (previous?.runs ?? 0) + 1;
     const total_ms = (previous?.ms ?? 0) + ms;
     const stepResult: StepResult = { ...result, client: this.#client.name, step, runs, ms: total_ms };
     if (iteration.isLast || result.outcome !== 'held') {
-      this.#tallies.delete(step);
+      this.#tallyByStep.delete(step);
       if (result.outcome !== 'held') this.#reportTallies();
       this.#env.report(stepResult);
     } else {
-      this.#tallies.set(step, { runs, ms: total_ms, stepResult });
+      this.#tallyByStep.set(step, { runs, ms: total_ms, stepResult });
     }
-    return result.outcome === 'held' || (result.outcome === 'missed' && this.#env.goesOn);
+    return result.outcome === 'held' || (result.outcome === 'missed' && this.#env.continueOnFailure);
   }
 
   #reportTallies(): void {
-    for (const { stepResult } of this.#tallies.values()) this.#env.report(stepResult);
-    this.#tallies.clear();
+    for (const { stepResult } of this.#tallyByStep.values()) this.#env.report(stepResult);
+    this.#tallyByStep.clear();
   }
 }
 
 /** Result fields of a step that has no expectation and no failure reason. */
-const EMPTY_RESULT = { expected: null, difference: null, reason: null, lastRunAttempts: 1 } as const;
+const DEFAULT_RESULT_FIELDS = { expected: null, difference: null, reason: null, lastRunAttempts: 1 } as const;
 
 class ClientVariables {
   readonly #predefined: ReadonlyMap<string, unknown>;

@@ -55,7 +55,7 @@ const SAMPLE_VALUES: readonly unknown[] = [1, 'x', '1s', 'x:1', 's0.x.1.1'];
 
 class StepCompiler {
   readonly #context: StepCompilerContext;
-  readonly #captured = new Set<string>();
+  readonly #capturedNames = new Set<string>();
   #stepNumber = 0;
 
   constructor(context: StepCompilerContext) {
@@ -153,14 +153,14 @@ class StepCompiler {
       errors.add(source.locateKey(path), `${name} is a built-in variable: use another name`);
     if (quantities.variables.has(name))
       errors.add(source.locateKey(path), `${name} is already defined in \`vars\`: use another name`);
-    this.#captured.add(name);
+    this.#capturedNames.add(name);
   }
 
   #compileCommand(text: string, path: ValuePath, inRepeat: boolean, expect: Expectation | null): Template {
     const { source, errors } = this.#context;
     const command = this.#compileTemplate(text, path, inRepeat);
     if (command === null) return createLiteralTemplate(text);
-    const problem = this.#findProblem(command);
+    const problem = this.#findCommandProblem(command);
     const expected: readonly string[] = expect?.error === undefined ? [] : [expect.error].flat();
     if (problem !== null && !expected.includes(problem.code))
       errors.add(
@@ -171,7 +171,7 @@ class StepCompiler {
   }
 
   /** Returns a command's error if no sample values make it valid. The error's position refers to the template. */
-  #findProblem(command: Template): CommandProblem | null {
+  #findCommandProblem(command: Template): CommandProblem | null {
     const { quantities, clientName } = this.#context;
     const values = new Map<string, unknown>([...quantities.variables, ['i', 1], ['client', clientName], ['index', 1]]);
     const unbound = new Set(listVariables(command).flatMap(({ name }) => (values.has(name) ? [] : [name])));
@@ -197,7 +197,7 @@ class StepCompiler {
       return null;
     }
     const builtIn = BUILT_IN_VARIABLES.filter((name) => name !== 'i' || inRepeat);
-    const known = new Set([...quantities.variables.keys(), ...this.#captured, ...builtIn]);
+    const known = new Set([...quantities.variables.keys(), ...this.#capturedNames, ...builtIn]);
     const unknown = listVariables(parsed).filter(({ name }) => !known.has(name));
     for (const { name, offset } of unknown) {
       if (hasDroppedSteps && name !== 'i') continue;

@@ -15,11 +15,12 @@ const SHOWN_LINES_MAX = 60;
 const CONTEXT_LINES = 2;
 export const DIFF_LINE_LENGTH_MAX = 160;
 /** Values whose JSON has at most this many characters are printed on one line. */
-const INLINE_LENGTH_MAX = 60;
+const ONE_LINE_JSON_LENGTH_MAX = 60;
 
 export function formatDiff({ field, expected, actual }: ReplyDifference): DiffLine[] {
   const isPhrase = expected instanceof Phrase || actual instanceof Phrase;
-  const isOneLine = isPhrase || [expected, actual].every((value) => JSON.stringify(value).length <= INLINE_LENGTH_MAX);
+  const isOneLine =
+    isPhrase || [expected, actual].every((value) => JSON.stringify(value).length <= ONE_LINE_JSON_LENGTH_MAX);
   const prefix = field === '' || field === 'result' ? '' : `${field}: `;
   const toLines = (value: unknown) => formatValue(value, isOneLine).map((line, i) => (i === 0 ? prefix + line : line));
   const [left, right] = [toLines(expected), toLines(actual)];

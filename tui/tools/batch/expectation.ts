@@ -69,16 +69,16 @@ export function findDifference(expectation: Expectation | null, reply: Reply): R
 
 /** @throws SyntaxError unless the text is a valid regular expression of the form `/.../flags` */
 export function parsePattern(text: string): RegExp {
-  const [, source, flags] = PATTERN.exec(text) ?? [];
+  const [, source, flags] = REGEX_LITERAL.exec(text) ?? [];
   if (source === undefined) throw new SyntaxError('expected a regular expression between slashes, such as /^job-/');
   return new RegExp(source, flags);
 }
 
 export function isPattern(text: string): boolean {
-  return PATTERN.test(text);
+  return REGEX_LITERAL.test(text);
 }
 
-const PATTERN = /^\/(.+)\/([imsu]*)$/s;
+const REGEX_LITERAL = /^\/(.+)\/([imsu]*)$/s;
 
 /** `health` succeeds even if the cluster is unhealthy. The CLI treats that as a failure, and so does a batch. */
 function checkHealth(reply: Reply): ReplyDifference | null {
@@ -96,7 +96,7 @@ function checkConditions(expectation: Expectation, reply: Reply): ReplyDifferenc
   for (const name of OPERATORS) {
     if (!Object.hasOwn(expectation, name)) continue;
     const operand = expectation[name];
-    if (PREDICATES[name](actual, operand)) continue;
+    if (PREDICATE_BY_OPERATOR[name](actual, operand)) continue;
     const expected = name === 'equals' ? operand : new Phrase(describeCondition(name, operand));
     return { field, expected, actual: actual === undefined ? new Phrase('(no such field)') : actual };
   }
@@ -109,7 +109,9 @@ function checkConditions(expectation: Expectation, reply: Reply): ReplyDifferenc
 
 const OPERATORS = ['equals', 'not', 'match', 'in', 'above', 'below'] as const;
 
-const PREDICATES: { readonly [O in (typeof OPERATORS)[number]]: (actual: unknown, operand: unknown) => boolean } = {
+const PREDICATE_BY_OPERATOR: {
+  readonly [O in (typeof OPERATORS)[number]]: (actual: unknown, operand: unknown) => boolean;
+} = {
   equals: isEqual,
   not: (actual, operand) => actual !== undefined && !isEqual(actual, operand),
   // Null never matches. Otherwise `/^n/` would accept a missing leader, because "null" starts with n.

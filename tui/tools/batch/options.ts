@@ -21,11 +21,11 @@ export function createRunCommand(): Command {
     .argument('<file...>', 'batch files: YAML, JSON, or plain text with one command per line')
     .option('--set <name=value>', 'override a variable of the batch file (repeatable)', parseSetOption)
     .option('--check', 'validate the files without running them, and report the line and column of each error')
-    .addHelpText('after', `\n${HELP}`);
+    .addHelpText('after', `\n${RUN_HELP}`);
   return addGlobalOptions(command);
 }
 
-const HELP = [
+const RUN_HELP = [
   'All files are validated first, and then run in order. Each file selects its',
   'cluster with `temp` or `connect` (default: CONCORD_CONNECT, the node deployed',
   'on this machine, or the local cluster); --temp and --connect override the file.',

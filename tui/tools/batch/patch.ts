@@ -9,13 +9,13 @@ export interface PatchedBatch {
 }
 
 /** Patching takes several rounds, because removing one error can reveal another. */
-const ROUNDS_MAX = 8;
+const PATCH_ROUNDS_MAX = 8;
 
 /** Patches `value` in place until it passes the schema. Returns null if it is beyond repair. */
 export function patchBatch(value: unknown, issues: readonly z.core.$ZodIssue[]): PatchedBatch | null {
   let remaining = issues;
   let hasDroppedSteps = false;
-  for (let round = 0; round < ROUNDS_MAX; round++) {
+  for (let round = 0; round < PATCH_ROUNDS_MAX; round++) {
     for (const issue of remaining) {
       const outcome = patchIssue(value, issue);
       if (outcome === 'hopeless') return null;

@@ -20,7 +20,7 @@ export class QuantityReader {
   }
 
   readCount(raw: unknown, path: ValuePath, max: number): number {
-    const value = coerceToNumber(this.#resolve(raw, path));
+    const value = coerceToNumber(this.#substituteVariables(raw, path));
     if (typeof value === 'number' && Number.isInteger(value) && value >= 1 && value <= max) return value;
     if (value !== undefined)
       this.#errors.add(this.#source.locate(path), `expected an integer from 1 to ${max}, got ${JSON.stringify(value)}`);
@@ -28,7 +28,7 @@ export class QuantityReader {
   }
 
   readDuration_ms(raw: unknown, path: ValuePath): number {
-    const value = this.#resolve(raw, path);
+    const value = this.#substituteVariables(raw, path);
     const ms = typeof value === 'string' ? parseWaitTime(value) : undefined;
     if (ms !== undefined) return ms;
     if (value !== undefined)
@@ -40,7 +40,7 @@ export class QuantityReader {
   }
 
   /** Substitutes variables. Returns undefined after recording an error. */
-  #resolve(raw: unknown, path: ValuePath): unknown {
+  #substituteVariables(raw: unknown, path: ValuePath): unknown {
     if (typeof raw !== 'string') return raw;
     try {
       return fillText(parseTemplate(raw), (name) => this.variables.get(name));

@@ -83,9 +83,9 @@ function parseStructuredBatch(
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, merge: true });
   const source = new BatchSource(text, document, lines);
-  const foreign = findPasteArtifact(text, document);
-  if (foreign !== undefined) {
-    errors.add(source.locateOffset(foreign.offset), foreign.message);
+  const artifact = findPasteArtifact(text, document);
+  if (artifact !== undefined) {
+    errors.add(source.locateOffset(artifact.offset), artifact.message);
     return null;
   }
   for (const { offset, message, code } of findYamlErrors(document))

@@ -41,14 +41,17 @@ export function formatStep(stepResult: StepResult, batch: Batch, style: ReportSt
   const times = runs > 1 ? `  ×${runs}` : '';
   const replyText = outcome === 'held' ? formatShortReply(reply) : '';
   const mark = style.glyphs ? glyph : label;
-  const available = Math.max(20, style.columns - mark.length - TIME_WIDTH - 3 - clientLabel.length - times.length);
+  const available = Math.max(
+    20,
+    style.columns - mark.length - TIME_COLUMN_WIDTH - 3 - clientLabel.length - times.length,
+  );
   const fullText = redactSecrets(replyText === '' || isRepeated ? command : `${command}  → ${replyText}`);
   const line = formatRemovedValue(reply) === null ? truncate(fullText, available) : fullText;
-  const first = `${colourize(mark, tone, style)} ${colourize(formatElapsed(ms).padStart(TIME_WIDTH), 'dim', style)}  ${clientLabel}${line}${times}`;
+  const first = `${colourize(mark, tone, style)} ${colourize(formatElapsed(ms).padStart(TIME_COLUMN_WIDTH), 'dim', style)}  ${clientLabel}${line}${times}`;
   return outcome === 'missed' ? [first, ...formatFailure(stepResult, batch, style)].join('\n') : first;
 }
 
-const TIME_WIDTH = 8;
+const TIME_COLUMN_WIDTH = 8;
 
 export function formatStepNotes({ reply, step }: StepResult, { file }: Batch): string[] {
   const { line, column } = step.location;

@@ -46,7 +46,12 @@ export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<Bat
   const clients = interrupt.aborted ? [] : batch.clients;
   await Promise.all(
     clients.map(async (client) => {
-      const clientRunner = new ClientRunner(client, { ...env, report, barriers, goesOn: batch.continueOnFailure });
+      const clientRunner = new ClientRunner(client, {
+        ...env,
+        report,
+        barriers,
+        continueOnFailure: batch.continueOnFailure,
+      });
       await clientRunner.runSteps(stop.signal);
       barriers.markFinished(client.name);
       await clientRunner.runFinally(env.forceStop);

@@ -49,7 +49,9 @@ const pattern = z.string({ error: 'expected a regular expression, such as /^job-
     context.addIssue({ code: 'custom', message: (error as Error).message });
   }
 });
-const bound = z.union([z.number(), z.string().regex(/^\$\{\w+\}$/, { error: NUMBER_RULE })], { error: NUMBER_RULE });
+const numericBound = z.union([z.number(), z.string().regex(/^\$\{\w+\}$/, { error: NUMBER_RULE })], {
+  error: NUMBER_RULE,
+});
 
 const conditions = {
   field: field.optional(),
@@ -60,8 +62,8 @@ const conditions = {
     .array(z.unknown(), { error: 'expected a list of values' })
     .min(1, { error: '`in` needs at least one value' })
     .optional(),
-  above: bound.optional(),
-  below: bound.optional(),
+  above: numericBound.optional(),
+  below: numericBound.optional(),
 };
 
 const emptyFlag = z.boolean({ error: 'expected true or false' }).optional();

@@ -63,21 +63,21 @@ export class BatchSource {
 
   /** Returns the location of the value at `path`, or of the innermost part of the path that exists. */
   locate(path: ValuePath): SourceLocation {
-    return this.locateOffset(this.#find(path).offset);
+    return this.locateOffset(this.#findYamlNode(path).offset);
   }
 
   has(path: ValuePath): boolean {
-    return this.#find(path).node !== null;
+    return this.#findYamlNode(path).node !== null;
   }
 
   /** Returns the location of the last key of `path`, or of the item if its parent is a list. */
   locateKey(path: ValuePath): SourceLocation {
-    return this.locateOffset(this.#find(path, true).offset);
+    return this.locateOffset(this.#findYamlNode(path, true).offset);
   }
 
   /** Locates a character of the string at `path`. If the string is escaped or folded, locates its start instead. */
   locateInString(path: ValuePath, position: number): SourceLocation {
-    const { node, offset } = this.#find(path);
+    const { node, offset } = this.#findYamlNode(path);
     if (!isScalar(node) || typeof node.value !== 'string') return this.locateOffset(offset);
     const quotes = node.type === 'QUOTE_DOUBLE' || node.type === 'QUOTE_SINGLE' ? 1 : 0;
     const start = offset + quotes;
@@ -85,7 +85,7 @@ export class BatchSource {
     return this.locateOffset(isVerbatim ? start + position : offset);
   }
 
-  #find(path: ValuePath, key = false): { node: Node | null; offset: number } {
+  #findYamlNode(path: ValuePath, key = false): { node: Node | null; offset: number } {
     let node = this.#document.contents as Node | null;
     let offset = node?.range?.[0] ?? 0;
     for (const [i, segment] of path.entries()) {

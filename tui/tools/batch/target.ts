@@ -45,8 +45,8 @@ export class BatchSessions {
   readonly #handle: ClusterHandle;
   readonly #options: GlobalOptions;
   readonly #getTtl: (client: string) => number | null;
-  readonly #sessions = new Map<string, BatchSession>();
-  readonly #closing: Promise<void>[] = [];
+  readonly #sessionByClient = new Map<string, BatchSession>();
+  readonly #pendingCloses: Promise<void>[] = [];
 
   /** `getTtl` returns the TTL of a client's session in ms, or null for the client library's default. */
   constructor(target: BatchTarget, options: GlobalOptions, getTtl: (client: string) => number | null) {
@@ -72,29 +72,29 @@ export class BatchSessions {
   }
 
   context(client: string): CommandContext {
-    const existing = this.#sessions.get(client);
+    const existing = this.#sessionByClient.get(client);
     if (existing !== undefined) return existing.context;
     const killable = createKillableEnv(this.#handle.loginEnv.env);
     const cluster = new Lazy(() => this.#connect(client, killable.env));
     const shared = this.#handle.context;
     const context = { ...shared, view: new TargetSelection(), locks: new OwnLocks(), cluster: () => cluster.get() };
-    this.#sessions.set(client, { context, cluster, cutNetwork: killable.kill });
+    this.#sessionByClient.set(client, { context, cluster, cutNetwork: killable.kill });
     return context;
   }
 
   /** Disconnects a client abruptly, without closing its session. Its next command opens a new session. */
   vanish(client: string): void {
-    const session = this.#sessions.get(client);
-    this.#sessions.delete(client);
+    const session = this.#sessionByClient.get(client);
+    this.#sessionByClient.delete(client);
     if (session === undefined) return;
     session.cutNetwork();
     // Clean up the local client object in the background. To the cluster, the client is already dead.
-    this.#closing.push(closeSession(session));
+    this.#pendingCloses.push(closeSession(session));
   }
 
   /** Closes all sessions, which also stops the local nodes unless another process is attached to them. */
   async close(): Promise<void> {
-    await Promise.all([...this.#closing, ...[...this.#sessions.values()].map(closeSession)]);
+    await Promise.all([...this.#pendingCloses, ...[...this.#sessionByClient.values()].map(closeSession)]);
     await this.#handle.close();
   }
 

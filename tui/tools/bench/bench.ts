@@ -27,7 +27,7 @@ export interface BenchOutput {
 }
 
 /** Resolves to the exit code, 1 if any command failed. Aborting the signal prints the results so far. */
-export async function bench(
+export async function runBenchmark(
   kind: BenchKind,
   options: GlobalOptions & Partial<BenchOptions>,
   signal: AbortSignal,

@@ -15,8 +15,8 @@ import { LatencyHistogram } from './measurement/histogram.js';
 import type { BenchStepResult } from './measurement/results.js';
 import { measurePipelined, measureSteps, type StepMeasurement, WARM_UP_MS } from './measurement/steps.js';
 
-const KEYS = Array.from({ length: 1000 }, (_, i) => `bench:${i}`);
-const CONNECTIONS = 64;
+const BENCH_KEYS = Array.from({ length: 1000 }, (_, i) => `bench:${i}`);
+const CONNECTION_COUNT = 64;
 /** Shared by all connections, which is safe because received data is processed synchronously. */
 const READ_BUFFER = Buffer.alloc(1 << 16);
 const LOOKUPS_PER_CLOCK_READ = 100_000;
@@ -39,9 +39,9 @@ export async function benchCache(
   const ms = seconds * 1000;
   const cycleKeys = (run: (key: string) => Promise<unknown>) => {
     let next = 0;
-    return [() => run(KEYS[next++ % KEYS.length] ?? '')];
+    return [() => run(BENCH_KEYS[next++ % BENCH_KEYS.length] ?? '')];
   };
-  const entries = KEYS.map((key) => [key, value] as const);
+  const entries = BENCH_KEYS.map((key) => [key, value] as const);
   const takeOwnership = () => firstClient.cache().setMany(entries, { node: n1 });
   const quorumWrites = cycleKeys((key) => firstClient.cache().set(key, value, { durability: 'quorum' }));
   const steps: readonly (() => Promise<StepMeasurement>)[] = [
@@ -54,9 +54,9 @@ export async function benchCache(
       // Invalidate the near cache's copies of the keys first, or a slow machine would measure only their recalls.
       await takeOwnership();
       const writes = cycleKeys((key) => firstClient.cache().set(key, value, { node: n1 }));
-      return measurePipelined('writes, memory', CONNECTIONS, writes, ms);
+      return measurePipelined('writes, memory', CONNECTION_COUNT, writes, ms);
     },
-    () => measurePipelined('writes, quorum', CONNECTIONS, quorumWrites, ms),
+    () => measurePipelined('writes, quorum', CONNECTION_COUNT, quorumWrites, ms),
     () => measureMisses(firstClient, secondClient, { n1, n2, value, ms }),
     () => measurePipelined('enqueues, beside them', 1, [() => firstClient.queue('bench').enqueue(value)], ms),
   ];
@@ -64,7 +64,7 @@ export async function benchCache(
     await measureSteps({ bench: 'cache', size }, steps, signal, onResult);
   } finally {
     const [cache, queue] = [firstClient.cache(), firstClient.queue('bench')];
-    await cache.deleteMany(KEYS).catch(() => {});
+    await cache.deleteMany(BENCH_KEYS).catch(() => {});
     while ((await queue.dequeue().catch(() => undefined)) !== undefined);
     await Promise.all(clients.map((client) => client.close()));
   }
@@ -73,12 +73,12 @@ export async function benchCache(
 /** Measures node cache hits, with one read in flight per connection. Raw sockets exclude the client's overhead. */
 async function measureNodeHits(address: string, ms: number): Promise<StepMeasurement> {
   const latencies = new LatencyHistogram();
-  const requests = KEYS.map((key) =>
+  const requests = BENCH_KEYS.map((key) =>
     encodeFrame({ kind: 'cache_read', correlation: 1, deadline_ms: 5000, key, flags: 0 }),
   );
   let isRecording = false;
   let isStopped = false;
-  const sockets = await Promise.all(Array.from({ length: CONNECTIONS }, () => openConnection(address)));
+  const sockets = await Promise.all(Array.from({ length: CONNECTION_COUNT }, () => openConnection(address)));
   for (const [index, { socket, onReply }] of sockets.entries()) {
     let next = index * 31;
     let started = 0;
@@ -100,7 +100,7 @@ async function measureNodeHits(address: string, ms: number): Promise<StepMeasure
   const elapsed = performance.now() - began;
   isStopped = true;
   for (const { socket } of sockets) socket.destroy();
-  return { what: 'hits of a node', in_flight: CONNECTIONS, latencies, count: latencies.count, ms: elapsed };
+  return { what: 'hits of a node', in_flight: CONNECTION_COUNT, latencies, count: latencies.count, ms: elapsed };
 }
 
 /** Opens a raw connection and completes the handshake. `onReply` sets the listener for replies to reads. */
@@ -152,13 +152,13 @@ function encodeFrame(message: WireMessage): Buffer {
 }
 
 async function measureNearHits(cluster: Cluster, ms: number): Promise<StepMeasurement> {
-  const near = cluster.nearCache<Buffer>({ lines: 2 * KEYS.length });
-  await near.getMany(KEYS);
+  const near = cluster.nearCache<Buffer>({ lines: 2 * BENCH_KEYS.length });
+  await near.getMany(BENCH_KEYS);
   const began = performance.now();
   let count = 0;
   while (performance.now() - began < ms) {
     for (let i = 0; i < LOOKUPS_PER_CLOCK_READ; i++) {
-      const key = KEYS[i % KEYS.length] ?? '';
+      const key = BENCH_KEYS[i % BENCH_KEYS.length] ?? '';
       if (near.peek(key) === undefined) await near.get(key);
     }
     count += LOOKUPS_PER_CLOCK_READ;
@@ -177,7 +177,7 @@ async function measureMisses(
   const latencies = new LatencyHistogram();
   const deadline = performance.now() + ms;
   for (let i = 0; performance.now() < deadline; i++) {
-    const key = KEYS[i % KEYS.length] ?? '';
+    const key = BENCH_KEYS[i % BENCH_KEYS.length] ?? '';
     await firstClient.cache().set(key, value, { node: n1 });
     const started = performance.now();
     await secondClient.cache().get(key, { node: n2 });

@@ -7,7 +7,7 @@ import { CallPipeline } from './measurement/pipeline.js';
 import { readProcesses, readRssAnon } from './measurement/proc.js';
 import { type FileBenchResult, roundTo, sampleLoadAverage } from './measurement/results.js';
 
-const DIRECTORY = 'bench/';
+const PATH_PREFIX = 'bench/';
 const SMALL_FILE_BYTES = 4096;
 const CONCURRENT_FILES = 64;
 const PIECE_BYTES = 1 << 16;
@@ -26,11 +26,11 @@ export async function benchFiles(
   const steps: readonly (() => Promise<FileMeasurement>)[] = [
     () =>
       measureLargeFile('put on all nodes', size, async () => {
-        await cluster.files.put(`${DIRECTORY}large`, generateUniqueBytes(size), { node, copies: 'all', signal });
+        await cluster.files.put(`${PATH_PREFIX}large`, generateUniqueBytes(size), { node, copies: 'all', signal });
       }),
     () =>
       measureLargeFile('read from the last node', size, async () => {
-        for await (const _ of cluster.files.get(`${DIRECTORY}large`, { node: lastNode, signal }));
+        for await (const _ of cluster.files.get(`${PATH_PREFIX}large`, { node: lastNode, signal }));
       }),
     () => measureSmallFiles(cluster, files, signal),
   ];
@@ -56,7 +56,7 @@ async function measureSmallFiles(cluster: Cluster, files: number, signal: AbortS
   const latencies = new LatencyHistogram();
   let next = 0;
   const put = () =>
-    cluster.files.put(`${DIRECTORY}${next++}`, randomBytes(SMALL_FILE_BYTES), { copies: 'all', signal });
+    cluster.files.put(`${PATH_PREFIX}${next++}`, randomBytes(SMALL_FILE_BYTES), { copies: 'all', signal });
   const began = performance.now();
   const pipeline = new CallPipeline({ calls: [put], depth: Math.min(CONCURRENT_FILES, files), calls_max: files });
   pipeline.recordInto(latencies);
@@ -94,7 +94,7 @@ async function* generateUniqueBytes(size: number): AsyncGenerator<Buffer> {
 
 async function removeBenchFiles(cluster: Cluster): Promise<void> {
   const paths: string[] = [];
-  for await (const { path } of cluster.files.list(DIRECTORY)) paths.push(path);
+  for await (const { path } of cluster.files.list(PATH_PREFIX)) paths.push(path);
   const calls = paths.map((path) => () => cluster.files.remove(path));
   const remove = () => calls.pop()?.() ?? Promise.resolve();
   await new CallPipeline({ calls: [remove], depth: CONCURRENT_FILES, calls_max: paths.length }).ended;

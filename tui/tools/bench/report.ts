@@ -6,12 +6,12 @@ import { formatComparison } from './compare/report.js';
 import type {
   BenchResult,
   BenchStepResult,
-  ComparisonResult,
   CpuByProcess,
   FailoverResult,
   FileBenchResult,
   IdleResult,
   LoadResult,
+  ServerComparison,
 } from './measurement/results.js';
 import { CPU_BUDGET_US, formatErrorCounts, roundForDisplay } from './measurement/results.js';
 
@@ -45,7 +45,7 @@ export function formatBenchReport(results: readonly BenchResult[], profile: bool
     case 'file':
       return formatFiles(results as readonly FileBenchResult[]);
     case 'compare':
-      return formatComparison(results as readonly ComparisonResult[]);
+      return formatComparison(results as readonly ServerComparison[]);
     case 'idle':
       return formatIdle(first as IdleResult);
     default:

@@ -17,8 +17,8 @@ const BASELINE_QUEUE = `{${QUEUE}} beside`;
 const WORKER_CONCURRENCY = 64;
 /** Messages to prefill per second of the benchmark, which is more than a worker can process. */
 const PREFILL_PER_S = 80_000;
-const MESSAGES_MAX = 500_000;
-const BYTES_MAX = 512 << 20;
+const PREFILL_MESSAGES_MAX = 500_000;
+const PREFILL_BYTES_MAX = 512 << 20;
 /** Longer than the usual warm-up, because the freshly filled nodes have not yet compiled the delivery code. */
 const WORK_WARM_UP_MS = 3 * WARM_UP_MS;
 /** Queue settings and worker results to measure. The defaults come first, so other variants cannot slow them. */
@@ -53,8 +53,8 @@ export async function benchWork(
   const ms = seconds * 1000;
   const queue = producer.queue(QUEUE);
   const messageCount = Math.min(
-    MESSAGES_MAX,
-    BYTES_MAX / Math.max(1, size),
+    PREFILL_MESSAGES_MAX,
+    PREFILL_BYTES_MAX / Math.max(1, size),
     (WORK_WARM_UP_MS / 1000 + seconds) * PREFILL_PER_S,
   );
   let baseline: StepMeasurement | undefined;
@@ -123,9 +123,9 @@ async function measureWorker(
     .queue(QUEUE)
     .work(() => result, { concurrency: WORKER_CONCURRENCY, signal: stop.signal, onProgress });
   await Promise.race([sleep(WORK_WARM_UP_MS), working]);
-  const [before, began, cpuBefore] = [done, performance.now(), readCombinedCpu(pids.values())];
+  const [before, startedAt, cpuBefore] = [done, performance.now(), readCombinedCpu(pids.values())];
   await Promise.race([delay(ms, stop.signal), working]);
-  const [count, elapsed, cpuAfter] = [done - before, performance.now() - began, readCombinedCpu(pids.values())];
+  const [count, elapsed, cpuAfter] = [done - before, performance.now() - startedAt, readCombinedCpu(pids.values())];
   const cpu_us = cpuBefore === null || cpuAfter === null ? null : cpuAfter - cpuBefore;
   stop.abort();
   await working;

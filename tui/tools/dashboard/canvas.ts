@@ -26,7 +26,7 @@ export interface DashboardFrame {
 /** The smallest terminal in which the charts can be drawn. */
 const TERMINAL_SIZE_MIN = { columns: 60, rows: 20 };
 /** Node colours in table order, with ANSI codes. Other text keeps the default: white is unreadable on light themes. */
-const COLOURS = [
+const NODE_COLOURS = [
   ['cyan', 36],
   ['yellow', 33],
   ['magenta', 35],
@@ -140,7 +140,7 @@ export class DashboardCanvas {
     if (hasCacheBox) screen.append(cacheLines);
     const block = this.#ascii ? '#' : '▇';
     return (frame) => {
-      const colours = new Map(frame.nodes.rows.map(([id = ''], i) => [id, COLOURS[i % COLOURS.length]]));
+      const colours = new Map(frame.nodes.rows.map(([id = ''], i) => [id, NODE_COLOURS[i % NODE_COLOURS.length]]));
       title.setContent(truncateEnd(frame.title, columns));
       commits.setData(toChartLines(frame.commits, colours));
       latencies.setData(toChartLines(frame.latencies, colours));
@@ -156,7 +156,7 @@ export class DashboardCanvas {
   }
 }
 
-type NodeColours = ReadonlyMap<string, (typeof COLOURS)[number] | undefined>;
+type NodeColours = ReadonlyMap<string, (typeof NODE_COLOURS)[number] | undefined>;
 
 function createChart(
   bounds: { top: number; left: number; width: number; height: number; label: string },

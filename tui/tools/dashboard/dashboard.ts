@@ -15,7 +15,7 @@ import type { LocalNode, Supervisor } from '../../supervisor/types.js';
 import type { ChartBar } from './canvas.js';
 import { DashboardCanvas, type DashboardFrame, type DashboardTable } from './canvas.js';
 import { tailLog } from './log-tail.js';
-import { LogView } from './log-view.js';
+import { MergedLogView } from './log-view.js';
 import { CommitRates, MeanLatencies } from './series.js';
 
 export interface DashboardOptions {
@@ -40,7 +40,7 @@ export async function runDashboard(options: DashboardOptions, output: NodeJS.Wri
   const store = new ReducerStore(initialScreenState(options.title, true, clock.now()), reduceScreen, clock);
   const commits = new CommitRates();
   const latencies = new MeanLatencies();
-  const logs = new LogView();
+  const logs = new MergedLogView();
   const exit = new AbortController();
   const theme = createTheme({ ascii: options.ascii, colour: true });
   let messagesByShard: readonly ChartBar[] = [];
@@ -121,7 +121,7 @@ async function fetchMetrics(cluster: Cluster, state: ScreenState): Promise<Map<s
   return new Map(await Promise.all(requests));
 }
 
-const BARS_MAX = 4;
+const SHARD_BARS_MAX = 4;
 
 /** Counts the messages of the fullest shards, including in-flight messages and dead letters. All replicas agree. */
 function countMessages(rows: readonly MetricRow[]): ChartBar[] {
@@ -131,7 +131,7 @@ function countMessages(rows: readonly MetricRow[]): ChartBar[] {
   return [...shards]
     .filter(([, value]) => value > 0)
     .sort(([, a], [, b]) => b - a)
-    .slice(0, BARS_MAX);
+    .slice(0, SHARD_BARS_MAX);
 }
 
 function countCacheLinesByState(state: ScreenState): ChartBar[] {
@@ -159,7 +159,7 @@ const NODE_COLUMNS = [
 export function buildFrame(
   state: ScreenState,
   theme: ReturnType<typeof createTheme>,
-  data: Pick<DashboardFrame, 'commits' | 'latencies' | 'messagesByShard'> & { logs: LogView },
+  data: Pick<DashboardFrame, 'commits' | 'latencies' | 'messagesByShard'> & { logs: MergedLogView },
 ): DashboardFrame {
   const nodes = sortedNodes(state).map((node) => describeNode(state, node, theme));
   const rows = nodes.map((node) => [

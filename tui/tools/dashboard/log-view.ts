@@ -10,7 +10,7 @@ const LEVEL_FILTERS = [
   { label: 'errors only', minLevel: 50 },
 ] as const;
 
-export class LogView {
+export class MergedLogView {
   #lines: LogLine[] = [];
   #filterIndex = 0;
   /** The node whose lines are shown; '' for all nodes. */

@@ -10,7 +10,7 @@ export type NodeSeries = ReadonlyMap<string, readonly (number | null)[]>;
 
 /** Entries committed per second by the Raft groups that each node leads. A group's count continues across leaders. */
 export class CommitRates {
-  readonly #commitIndexes = new Map<string, number>();
+  readonly #commitByGroup = new Map<string, number>();
   #sampledAt: number | null = null;
   #series = new Map<string, (number | null)[]>();
 
@@ -30,8 +30,8 @@ export class CommitRates {
     let count = 0;
     for (const [id, { role, commit }] of Object.entries(node.groups)) {
       if (role !== 'leader') continue;
-      count += Math.max(0, commit - (this.#commitIndexes.get(id) ?? commit));
-      this.#commitIndexes.set(id, Math.max(commit, this.#commitIndexes.get(id) ?? 0));
+      count += Math.max(0, commit - (this.#commitByGroup.get(id) ?? commit));
+      this.#commitByGroup.set(id, Math.max(commit, this.#commitByGroup.get(id) ?? 0));
     }
     return count;
   }
@@ -39,7 +39,7 @@ export class CommitRates {
 
 /** Each node's mean latency in ms, over the commands that it has completed since the previous sample. */
 export class MeanLatencies {
-  readonly #previous = new Map<string, { seconds: number; count: number }>();
+  readonly #lastTotalsByNode = new Map<string, { seconds: number; count: number }>();
   #series = new Map<string, (number | null)[]>();
 
   get series(): NodeSeries {
@@ -49,16 +49,16 @@ export class MeanLatencies {
   /** Takes each node's rows of the metric `command_seconds`, or null for a node that did not respond. */
   addSample(nodes: ReadonlyMap<string, readonly MetricRow[] | null>): void {
     const means = new Map<string, number | null>();
-    for (const [id, rows] of nodes) means.set(id, rows === null ? null : this.#mean(id, rows));
+    for (const [id, rows] of nodes) means.set(id, rows === null ? null : this.#meanSinceLastSample(id, rows));
     this.#series = appendValues(this.#series, means);
   }
 
-  #mean(id: string, rows: readonly MetricRow[]): number | null {
+  #meanSinceLastSample(id: string, rows: readonly MetricRow[]): number | null {
     const sum = (suffix: string) =>
       rows.reduce((total, [name, , value]) => (name.endsWith(suffix) ? total + value : total), 0);
     const now = { seconds: sum('_sum'), count: sum('_count') };
-    const before = this.#previous.get(id) ?? now;
-    this.#previous.set(id, now);
+    const before = this.#lastTotalsByNode.get(id) ?? now;
+    this.#lastTotalsByNode.set(id, now);
     const count = now.count - before.count;
     // A count that has decreased means that the node restarted.
     return count > 0 ? (1000 * (now.seconds - before.seconds)) / count : null;

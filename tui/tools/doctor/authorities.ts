@@ -3,7 +3,7 @@ import { findLockedOutUsers, joinNames } from '../../../protocol/tls/authorities
 import {
   type AuthorityStatus,
   describeAuthority,
-  shortId,
+  shortCaId,
   trustedAuthorities,
   usersNeedingSecret,
 } from '../../health/certificate-authorities.js';
@@ -89,6 +89,6 @@ function checkSteadyState(status: AuthorityStatus): AuthorityReport {
     };
   }
   const otherCas = trustedAuthorities(status).filter(({ id }) => id !== current);
-  const note = `all nodes have a certificate from the CA ${name}; the \`ca\` file also trusts ${joinNames(otherCas.map(({ id }) => shortId(id)))}`;
+  const note = `all nodes have a certificate from the CA ${name}; the \`ca\` file also trusts ${joinNames(otherCas.map(({ id }) => shortCaId(id)))}`;
   return { findings: [], notes: otherCas.length > 0 ? [note] : [] };
 }

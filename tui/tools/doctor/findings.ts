@@ -2,7 +2,7 @@
 
 import { formatLatency, formatSize } from '../../format/format.js';
 import type { ClusterStatus } from '../../health/cluster-status.js';
-import { findProblems, RENEW_ADVICE } from '../../health/problems.js';
+import { CERT_RENEWAL_ADVICE, findProblems } from '../../health/problems.js';
 
 /** An `error` means that something does not work. A `warning` means that it works but needs attention. */
 export interface DoctorFinding {
@@ -134,8 +134,8 @@ function checkCertificateExpiry(
   if (expiresAt === null || expiresAt - now > WEEK_MS || nodes.some(({ isResponding }) => isResponding)) return [];
   const day = new Date(expiresAt).toISOString().slice(0, 10);
   return expiresAt <= now
-    ? [errorFinding(`the certificate expired on ${day}: new connections fail`, RENEW_ADVICE)]
-    : [warningFinding(`the certificate expires on ${day}`, RENEW_ADVICE)];
+    ? [errorFinding(`the certificate expired on ${day}: new connections fail`, CERT_RENEWAL_ADVICE)]
+    : [warningFinding(`the certificate expires on ${day}`, CERT_RENEWAL_ADVICE)];
 }
 
 export function diagnoseCluster(status: ClusterStatus, p99SyncSeconds: ReadonlyMap<string, number>): DoctorFinding[] {

@@ -1,7 +1,7 @@
 /** Advice from `doctor` about this machine's node, whose process, unlike a remote node's, can be inspected. Pure. */
 import type { OwnNode } from '../../config/own-node.js';
 import type { ClusterStatus } from '../../health/cluster-status.js';
-import { RENEW_ADVICE } from '../../health/problems.js';
+import { CERT_RENEWAL_ADVICE } from '../../health/problems.js';
 import { type DoctorFinding, errorFinding, warningFinding } from './findings.js';
 
 export interface OwnNodeProcess {
@@ -33,7 +33,7 @@ export function unreachableFinding(message: string, own: OwnNodeProcess | null):
   if (/certificate/i.test(message))
     return errorFinding(
       message,
-      `check the nodes' certificate and this machine's clock. If the certificate has expired, ${RENEW_ADVICE}`,
+      `check the nodes' certificate and this machine's clock. If the certificate has expired, ${CERT_RENEWAL_ADVICE}`,
     );
   const remoteAdvice = 'check the addresses and the network, and run `sudo concord doctor` on the machine of a node';
   if (own === null) return errorFinding(message, remoteAdvice);

@@ -150,7 +150,7 @@ function checkNoDuplicates(dequeued: readonly LoadCall[]): GuaranteeResult {
 /** Checks that an acquire that starts after another has succeeded gets a higher fencing token. */
 function checkTokenOrder(grants: readonly LoadCall[]): GuaranteeResult {
   const done = grants.filter(isSuccess);
-  const highestBefore = trackHighest(done);
+  const highestBefore = createHighestValueLookup(done);
   const issued = new Set<number | null>();
   const violations: Violation[] = [];
   for (const { value: token, started_ms, completed_ms } of done.toSorted((a, b) => a.started_ms - b.started_ms)) {
@@ -170,7 +170,7 @@ function checkTokenOrder(grants: readonly LoadCall[]): GuaranteeResult {
 function checkNoStaleReads(writes: readonly LoadCall[], reads: readonly LoadCall[]): GuaranteeResult {
   const uncertain = new Set(writes.filter(({ outcome }) => outcome === 'unknown').map(({ value }) => value));
   const done = reads.filter(isSuccess);
-  const highestBefore = trackHighest([
+  const highestBefore = createHighestValueLookup([
     ...writes.filter(isSuccess),
     ...done.filter(({ value }) => !uncertain.has(value)),
   ]);
@@ -188,7 +188,7 @@ function checkNoStaleReads(writes: readonly LoadCall[], reads: readonly LoadCall
 }
 
 /** Returns a function that gives the highest value returned before a time. Its argument must never decrease. */
-function trackHighest(calls: readonly LoadCall[]): (time_ms: number) => number {
+function createHighestValueLookup(calls: readonly LoadCall[]): (time_ms: number) => number {
   const sorted = calls.toSorted((a, b) => a.completed_ms - b.completed_ms);
   let next = 0;
   let highest = 0;

@@ -94,7 +94,7 @@ export class DrillLoad {
   /** Retries each message until it is acknowledged. The cluster deduplicates the retries by `dedup`. */
   async #runProducer(client: Cluster): Promise<void> {
     const queue = client.queue<LoadMessage>(RESOURCE_NAME);
-    await this.#repeat(async () => {
+    await this.#repeatUntilStopped(async () => {
       const number = ++this.#messageCount;
       const options = { dedup: `${this.#runId} ${number}`, timeout_ms: CALL_TIMEOUT_MS };
       let isSuccess = false;
@@ -110,7 +110,7 @@ export class DrillLoad {
   }
 
   #runConsumer(client: Cluster): Promise<void> {
-    return this.#repeat(async (isRetry) => (await this.#dequeue(client, isRetry)) !== undefined);
+    return this.#repeatUntilStopped(async (isRetry) => (await this.#dequeue(client, isRetry)) !== undefined);
   }
 
   /** Resolves to the message's number, null if the queue is empty, or undefined if the call failed. */
@@ -127,7 +127,7 @@ export class DrillLoad {
   }
 
   #runLocker(client: Cluster): Promise<void> {
-    return this.#repeat((isRetry) =>
+    return this.#repeatUntilStopped((isRetry) =>
       this.#recordCall('acquire', isRetry, null, async () => {
         const lock = await client
           .lock(RESOURCE_NAME)
@@ -143,7 +143,7 @@ export class DrillLoad {
   #runWriter(client: Cluster): Promise<void> {
     let value = 0;
     const options = { durability: this.#durability, timeout_ms: CALL_TIMEOUT_MS };
-    return this.#repeat((isRetry) => {
+    return this.#repeatUntilStopped((isRetry) => {
       const next = ++value;
       return this.#recordCall('write', isRetry, next, async () => {
         await client.cache().set(RESOURCE_NAME, next, options);
@@ -155,7 +155,7 @@ export class DrillLoad {
   /** Reads from the nodes round-robin, even a partitioned one, because each caches its own copy of the key. */
   #runReader(client: Cluster): Promise<void> {
     let nextNode = 0;
-    return this.#repeat((isRetry) => {
+    return this.#repeatUntilStopped((isRetry) => {
       const nodes = client.members.filter(({ connected }) => connected);
       const node = nodes[nextNode++ % Math.max(1, nodes.length)]?.id;
       const options = { timeout_ms: CALL_TIMEOUT_MS, ...(node === undefined ? {} : { node }) };
@@ -169,7 +169,7 @@ export class DrillLoad {
   }
 
   /** Repeats `call` until the load stops. `call` learns whether it is a retry, and resolves to true on success. */
-  async #repeat(call: (isRetry: boolean) => Promise<boolean>): Promise<void> {
+  async #repeatUntilStopped(call: (isRetry: boolean) => Promise<boolean>): Promise<void> {
     const { signal } = this.#stop;
     for (let isSuccess = true; !signal.aborted; await this.#clock.sleep(CALL_INTERVAL_MS, signal))
       isSuccess = await call(!isSuccess);

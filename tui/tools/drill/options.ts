@@ -16,11 +16,11 @@ export function createDrillCommand(): Command {
     .argument('<file...>', 'batch files that describe the faults: YAML or JSON')
     .option('--junit <file>', 'write the results to this file as JUnit XML')
     .option('--recordings <folder>', 'directory for the recordings of the drills (default: the current directory)')
-    .addHelpText('after', `\n${HELP}`);
+    .addHelpText('after', `\n${DRILL_HELP}`);
   return addGlobalOptions(command);
 }
 
-const HELP = [
+const DRILL_HELP = [
   'While each batch file runs, two clients produce and consume messages, compete for',
   'a lock, write a key and read it from every node. The report shows the longest',
   'outage, the failed and retried requests, and any violated guarantee.',

@@ -57,11 +57,11 @@ export function createWithLockCommand(): Command {
     )
     .option('--note <text>', 'text to show with the holder in `concord lock`', parseNote)
     .option('--kill-after <time>', 'time between SIGTERM and SIGKILL if the lock is lost (default: 10s)', parseWait)
-    .addHelpText('after', `\n${HELP}`);
+    .addHelpText('after', `\n${WITH_LOCK_HELP}`);
   return addGlobalOptions(command);
 }
 
-const HELP = [
+const WITH_LOCK_HELP = [
   'The program receives CONCORD_FENCE (lock:token), CONCORD_LOCK and CONCORD_TOKEN',
   'in its environment. Pass CONCORD_FENCE to the resource that the lock protects:',
   'only fencing stops a holder that has lost the lock and not yet noticed.',

@@ -51,18 +51,18 @@ export class ProcessTree {
   readonly #marker: string;
   #root: ProcessIdentity | null;
   /** The result of the last scan. It keeps track of an orphan even if the orphan has cleared its environment. */
-  #known: readonly ProcessIdentity[];
+  #knownProcesses: readonly ProcessIdentity[];
   #termination: Promise<void> | null = null;
 
   /** `marker` is a string that occurs only in the environment of this program and its descendants. */
   constructor(root: ProcessIdentity | null, marker: string) {
     this.#root = root;
-    this.#known = root === null ? [] : [root];
+    this.#knownProcesses = root === null ? [] : [root];
     this.#marker = marker;
   }
 
   signal(name: NodeJS.Signals): void {
-    for (const pid of this.#scan()) sendSignal(pid, name);
+    for (const pid of this.#scanPids()) sendSignal(pid, name);
   }
 
   /** Must be called when the program itself has exited, because its pid can then be reused. */
@@ -79,7 +79,7 @@ export class ProcessTree {
   async #terminate(killAfter_ms: number): Promise<void> {
     const killAt = performance.now() + killAfter_ms;
     const signalled = new Set<number>();
-    for (let remaining = this.#scan(); remaining.length > 0; remaining = this.#scan()) {
+    for (let remaining = this.#scanPids(); remaining.length > 0; remaining = this.#scanPids()) {
       if (performance.now() >= killAt) {
         // Stop if none of the remaining processes can be signalled, because they belong to another user.
         if (!remaining.map((pid) => sendSignal(pid, 'SIGKILL')).includes(true)) return;
@@ -95,13 +95,13 @@ export class ProcessTree {
     }
   }
 
-  #scan(): number[] {
+  #scanPids(): number[] {
     const listed = process.platform === 'linux' ? listFromProc(this.#marker) : listFromPs(this.#marker);
     const root = this.#root;
     // Without a process list, only the program itself can be signalled.
     if (listed.length === 0) return root !== null && sendSignal(root.pid, 0) ? [root.pid] : [];
-    this.#known = selectProcessTree(this.#known, listed);
-    return this.#known.map(({ pid }) => pid);
+    this.#knownProcesses = selectProcessTree(this.#knownProcesses, listed);
+    return this.#knownProcesses.map(({ pid }) => pid);
   }
 }
 

@@ -9,18 +9,18 @@ const TICK_MS = 100;
  * After this many ticks without a report, `with-lock` counts as stopped. While it reports, it handles the loss of the
  * lock itself. Ticks are counted instead of time, because a system sleep pauses both processes.
  */
-const SILENT_TICKS_MAX = 7;
+const MISSED_TICKS_MAX = 7;
 /** A stopped `with-lock` may still continue, so its program gets SIGTERM only this long before SIGKILL. */
-const STOPPED_GRACE_MS = 1000;
+const SUSPENDED_GRACE_MS = 1000;
 /** Time to find and kill the processes before the lock can expire. */
 const KILL_MARGIN_MS = 2 * TICK_MS;
 
 let report: WatchdogReport | undefined;
 let partialLine = '';
-let silentTicks = 0;
+let missedTicks = 0;
 let isTerminating = false;
 
-function remainingTime({ safeUntil_ms }: WatchdogReport): number {
+function timeUntilKill_ms({ safeUntil_ms }: WatchdogReport): number {
   return safeUntil_ms === null ? Number.POSITIVE_INFINITY : safeUntil_ms - KILL_MARGIN_MS - machineUptimeMs();
 }
 
@@ -28,7 +28,7 @@ async function terminateProgram(): Promise<void> {
   if (isTerminating) return;
   isTerminating = true;
   if (report !== undefined) {
-    const grace_ms = Math.max(0, Math.min(report.killAfter_ms, remainingTime(report)));
+    const grace_ms = Math.max(0, Math.min(report.killAfter_ms, timeUntilKill_ms(report)));
     await new ProcessTree(report.root, report.mark).terminate(grace_ms);
   }
   process.exit(0);
@@ -44,12 +44,12 @@ process.stdin.on('data', (text: string) => {
   partialLine = lines.pop() ?? '';
   const last = lines.at(-1);
   if (last !== undefined) report = JSON.parse(last) as WatchdogReport;
-  silentTicks = 0;
+  missedTicks = 0;
 });
 process.stdin.on('end', terminateProgram).on('error', terminateProgram);
 setInterval(() => {
-  if (isTerminating || report === undefined || ++silentTicks < SILENT_TICKS_MAX) return;
-  if (remainingTime(report) > Math.min(report.killAfter_ms, STOPPED_GRACE_MS)) return;
+  if (isTerminating || report === undefined || ++missedTicks < MISSED_TICKS_MAX) return;
+  if (timeUntilKill_ms(report) > Math.min(report.killAfter_ms, SUSPENDED_GRACE_MS)) return;
   process.stdout.write('ending\n');
   void terminateProgram();
 }, TICK_MS);

@@ -3,7 +3,7 @@
  */
 import { expect } from 'chai';
 import { findNextAuthority, type UserAuthorities } from '../../../../protocol/tls/authorities.js';
-import type { NodeCertificate } from '../../../../tui/health/certificate-authorities.js';
+import type { NodeCertificateStatus } from '../../../../tui/health/certificate-authorities.js';
 import { buildAuthorityReport } from '../../../../tui/tools/doctor/authorities.js';
 
 /** Builds a node's certificate state. Each CA is one letter, and a later letter means a newer CA. */
@@ -11,8 +11,8 @@ function createNodeCertificate(
   id: string,
   trusted: string,
   served: string,
-  overrides: Partial<NodeCertificate> = {},
-): NodeCertificate {
+  overrides: Partial<NodeCertificateStatus> = {},
+): NodeCertificateStatus {
   return {
     id,
     trusted: [...trusted].map((id) => ({ id, subject: `CN=${id}`, begins_at: id.charCodeAt(0) })),
@@ -30,7 +30,7 @@ function createUserSecrets(secrets: Record<string, string>): UserAuthorities[] {
 }
 
 describe('choice of the next certificate authority', () => {
-  const cases: readonly (readonly [string, NodeCertificate, string, string | null])[] = [
+  const cases: readonly (readonly [string, NodeCertificateStatus, string, string | null])[] = [
     ['a newer second authority', createNodeCertificate('n1', 'ab', 'a'), '?', 'b'],
     ['a newer second authority that is listed first in `ca`', createNodeCertificate('n1', 'ba', 'a'), 'a', 'b'],
     ['no authority after the rotation has finished', createNodeCertificate('n1', 'ab', 'b'), 'b?', null],
@@ -51,7 +51,12 @@ describe('choice of the next certificate authority', () => {
 });
 
 describe('the `doctor` report on certificate authorities', () => {
-  const report = (nodes: NodeCertificate[], secrets: Record<string, string>, current: string, next: string | null) => {
+  const report = (
+    nodes: NodeCertificateStatus[],
+    secrets: Record<string, string>,
+    current: string,
+    next: string | null,
+  ) => {
     const { findings, notes } = buildAuthorityReport({
       nodes,
       users: createUserSecrets(secrets),

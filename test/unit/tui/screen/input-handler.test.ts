@@ -8,7 +8,7 @@ import type { ScreenContext } from '../../../../tui/screen/screen-context.js';
 import { reduceScreen } from '../../../../tui/screen/state/reducer.js';
 import { initialScreenState, SCREEN_LIMITS, type ScreenState } from '../../../../tui/screen/state/screen-state.js';
 import { ReducerStore } from '../../../../tui/screen/state/store.js';
-import { KeyReader } from '../../../../tui/terminal/key-reader.js';
+import { TtyKeyReader } from '../../../../tui/terminal/key-reader.js';
 import { FakeClock } from '../../../support/tui/fake-clock.js';
 import {
   errorReply,
@@ -90,7 +90,7 @@ class TuiDriver {
   /** Types each text and waits for the resulting asynchronous work. */
   async type(...texts: string[]): Promise<this> {
     for (const text of texts) {
-      const reader = new KeyReader();
+      const reader = new TtyKeyReader();
       this.#input.onKeys([...reader.push(Buffer.from(text)), ...reader.flush()]);
       await new Promise(setImmediate);
     }

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { ConcordError } from '../../../../protocol/errors.js';
-import { moveData } from '../../../../tui/supervisor/locate.js';
+import { moveClusterData } from '../../../../tui/supervisor/locate.js';
 import { toPersistentDirectory } from '../../../../tui/supervisor/user-directory.js';
 
 describe('data directory of an installed Concord', () => {
@@ -43,8 +43,8 @@ describe('data directory of an installed Concord', () => {
     afterEach(() => rmSync(home, { recursive: true }));
 
     it("moves the data to the user's data directory, and does nothing on a second call", async () => {
-      await moveData(oldDirectory, directory);
-      await moveData(oldDirectory, directory);
+      await moveClusterData(oldDirectory, directory);
+      await moveClusterData(oldDirectory, directory);
       expect(readFileSync(join(directory, 'cluster.json'), 'utf8')).to.equal('old');
       expect(existsSync(join(directory, 'n1'))).to.equal(true);
       expect(existsSync(oldDirectory)).to.equal(false);
@@ -55,7 +55,7 @@ describe('data directory of an installed Concord', () => {
       writeFileSync(join(directory, 'cluster.json'), 'new');
       let rejection: ConcordError | undefined;
       try {
-        await moveData(oldDirectory, directory);
+        await moveClusterData(oldDirectory, directory);
       } catch (error) {
         rejection = error as ConcordError;
       }

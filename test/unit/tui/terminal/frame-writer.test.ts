@@ -3,7 +3,7 @@ import { EventEmitter } from 'node:events';
 import xterm from '@xterm/headless';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { FrameWriter, type TerminalOutput } from '../../../../tui/terminal/frame-writer.js';
+import { type TerminalOutput, TtyFrameWriter } from '../../../../tui/terminal/frame-writer.js';
 import { FakeClock } from '../../../support/tui/fake-clock.js';
 
 /** A terminal that records everything written to it. */
@@ -34,7 +34,7 @@ class FakeTerminal extends EventEmitter implements TerminalOutput {
 function createFixture(columns?: number, rows?: number) {
   const terminal = new FakeTerminal(columns, rows);
   const clock = new FakeClock();
-  const out = new FrameWriter(terminal, clock);
+  const out = new TtyFrameWriter(terminal, clock);
   const paint = (frame: string) => {
     out.write(frame);
     clock.advance(100);

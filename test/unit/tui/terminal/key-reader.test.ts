@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { findKeyAction, formatKey, KEY_BINDINGS } from '../../../../tui/screen/state/key-bindings.js';
 import type { KeyEvent } from '../../../../tui/terminal/key-event.js';
-import { KeyReader, PASTE_BYTES_MAX } from '../../../../tui/terminal/key-reader.js';
+import { PASTE_BYTES_MAX, TtyKeyReader } from '../../../../tui/terminal/key-reader.js';
 
 const ESC = '\u001b';
 
@@ -18,7 +18,7 @@ function formatEvents(events: readonly KeyEvent[]): string {
 }
 
 function tokenize(...chunks: (string | Buffer)[]): string {
-  const reader = new KeyReader();
+  const reader = new TtyKeyReader();
   return formatEvents(chunks.flatMap((chunk) => reader.push(Buffer.from(chunk))).concat(reader.flush()));
 }
 
@@ -73,7 +73,7 @@ describe('keyboard input tokenizer', () => {
   });
 
   it('waits for the rest of an escape sequence, and emits the Escape key on flush', () => {
-    const reader = new KeyReader();
+    const reader = new TtyKeyReader();
     expect(reader.push(Buffer.from(ESC))).to.deep.equal([]);
     expect(reader.pending).to.equal('sequence');
     expect(formatEvents(reader.flush())).to.equal('<escape>');
@@ -82,7 +82,7 @@ describe('keyboard input tokenizer', () => {
   });
 
   it('ends an unterminated paste on flush', () => {
-    const reader = new KeyReader();
+    const reader = new TtyKeyReader();
     expect(reader.push(Buffer.from(`${ESC}[200~half`))).to.deep.equal([]);
     expect(reader.pending).to.equal('paste');
     expect(formatEvents(reader.flush())).to.equal('{half}');
@@ -90,7 +90,7 @@ describe('keyboard input tokenizer', () => {
   });
 
   it('truncates a paste at the size limit and marks it as truncated', () => {
-    const reader = new KeyReader();
+    const reader = new TtyKeyReader();
     const events = [`${ESC}[200~`, ...Array<string>(5).fill('y'.repeat(PASTE_BYTES_MAX / 4)), `${ESC}[201~z`].flatMap(
       (chunk) => reader.push(Buffer.from(chunk)),
     );
@@ -103,7 +103,7 @@ describe('keyboard input tokenizer', () => {
   it('never throws or hangs on arbitrary bytes, and has nothing pending after a flush', () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 64 }), { maxLength: 8 }), (chunks) => {
-        const reader = new KeyReader();
+        const reader = new TtyKeyReader();
         for (const chunk of chunks) reader.push(chunk);
         reader.flush();
         expect(reader.pending).to.equal(null);

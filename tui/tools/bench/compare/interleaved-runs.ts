@@ -1,7 +1,7 @@
 /** Measures servers in interleaved runs, so that background noise affects all equally, and takes the medians. */
-import { type ComparisonResult, type LoadResult, median, roundTo } from '../measurement/results.js';
+import { type LoadResult, median, roundTo, type ServerComparison } from '../measurement/results.js';
 
-export interface Contender extends Pick<ComparisonResult, 'version' | 'command' | 'nodes' | 'durable'> {
+export interface Contender extends Pick<ServerComparison, 'version' | 'command' | 'nodes' | 'durable'> {
   readonly name: string;
   /** Performs one run, with a result for each number of commands in flight. @throws ConcordError */
   measure(onResult: (result: LoadResult) => void): Promise<void>;
@@ -23,25 +23,25 @@ export async function runInterleaved(
 }
 
 export class ComparisonRuns {
-  readonly #runs = new Map<number, Map<Contender, LoadResult[]>>();
+  readonly #runsByDepth = new Map<number, Map<Contender, LoadResult[]>>();
 
   /** Ignores a run that was interrupted. */
   add(contender: Contender, result: LoadResult): void {
     if (result.interrupted) return;
-    const atDepth = this.#runs.get(result.in_flight) ?? new Map<Contender, LoadResult[]>();
-    this.#runs.set(result.in_flight, atDepth);
+    const atDepth = this.#runsByDepth.get(result.in_flight) ?? new Map<Contender, LoadResult[]>();
+    this.#runsByDepth.set(result.in_flight, atDepth);
     atDepth.set(contender, [...(atDepth.get(contender) ?? []), result]);
   }
 
   /** Returns the medians, grouped by number of commands in flight, with the servers in run order. */
-  medians(): ComparisonResult[] {
-    return [...this.#runs.values()].flatMap((atDepth) =>
+  medians(): ServerComparison[] {
+    return [...this.#runsByDepth.values()].flatMap((atDepth) =>
       [...atDepth].map(([contender, runs]) => summarizeRuns(contender, runs)),
     );
   }
 }
 
-function summarizeRuns({ measure, name, ...contender }: Contender, runs: readonly LoadResult[]): ComparisonResult {
+function summarizeRuns({ measure, name, ...contender }: Contender, runs: readonly LoadResult[]): ServerComparison {
   const [first] = runs as [LoadResult];
   const medianOf = (key: 'seconds' | 'per_second' | 'p50_ms' | 'p99_ms' | 'client_core_share', digits = 3) =>
     roundTo(median(runs.map((run) => run[key])), digits);

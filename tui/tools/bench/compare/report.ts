@@ -1,7 +1,7 @@
 /** Formats the results of `bench compare` as human-readable tables of 80 columns. */
 import { formatTable } from '../../../format/table.js';
 import type { ServerDurability } from '../drivers/servers.js';
-import type { ComparisonResult } from '../measurement/results.js';
+import type { ServerComparison } from '../measurement/results.js';
 import { formatErrorCounts, roundForDisplay } from '../measurement/results.js';
 
 const DURABILITY_LABELS: Readonly<Record<ServerDurability, string>> = {
@@ -12,8 +12,8 @@ const DURABILITY_LABELS: Readonly<Record<ServerDurability, string>> = {
 const BOTTLENECK_CORE_SHARE = 0.9;
 
 /** Formats a table of measurements, a table of servers, and any warnings. `results` must not be empty. */
-export function formatComparison(results: readonly ComparisonResult[]): string {
-  const [{ size, seconds }] = results as [ComparisonResult];
+export function formatComparison(results: readonly ServerComparison[]): string {
+  const [{ size, seconds }] = results as [ServerComparison];
   const clients = Math.max(...results.map((result) => result.clients));
   const runs = Math.max(...results.map(({ per_second_of }) => per_second_of.length));
   return [
@@ -25,7 +25,7 @@ export function formatComparison(results: readonly ComparisonResult[]): string {
   ].join('\n');
 }
 
-function toSpeedRow(result: ComparisonResult): object {
+function toSpeedRow(result: ServerComparison): object {
   return {
     'in flight': result.in_flight,
     server: result.server,
@@ -38,7 +38,7 @@ function toSpeedRow(result: ComparisonResult): object {
   };
 }
 
-function toServerRow({ server, version, command, nodes, durable }: ComparisonResult): object {
+function toServerRow({ server, version, command, nodes, durable }: ServerComparison): object {
   return { server, version, command, nodes, 'an answered write is': DURABILITY_LABELS[durable] };
 }
 
@@ -49,7 +49,7 @@ function formatWarnings({
   error_codes,
   elections,
   client_core_share,
-}: ComparisonResult): string[] {
+}: ServerComparison): string[] {
   const note = (text: string) => `! ${server}, ${in_flight} in flight: ${text}`;
   return [
     ...(errors > 0 ? [note(`${errors} commands failed: ${formatErrorCounts(error_codes)}`)] : []),

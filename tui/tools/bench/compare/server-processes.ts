@@ -28,7 +28,7 @@ export class ServerProcesses {
   readonly #directory = mkdtempSync(join(tmpdir(), 'concord-compare-'));
   readonly #children: ChildProcess[] = [];
   /** Addresses that are assigned to servers, which may not be listening on them yet. */
-  readonly #assigned = new Set<string>();
+  readonly #assignedAddresses = new Set<string>();
   #isStopping = false;
 
   /** Starts a server's dependency, then its nodes, and waits until all listen. @throws ConcordError START_FAILED */
@@ -61,11 +61,11 @@ export class ServerProcesses {
   }
 
   async #assignAddresses(count: number): Promise<readonly string[]> {
-    const found = await findFreeAddresses(this.#assigned.size + count);
+    const found = await findFreeAddresses(this.#assignedAddresses.size + count);
     // Servers start concurrently, so another server may have been assigned some of these addresses during the await.
-    const free = found.filter((address) => !this.#assigned.has(address)).slice(0, count);
+    const free = found.filter((address) => !this.#assignedAddresses.has(address)).slice(0, count);
     if (free.length < count) return this.#assignAddresses(count);
-    for (const address of free) this.#assigned.add(address);
+    for (const address of free) this.#assignedAddresses.add(address);
     return free;
   }
 

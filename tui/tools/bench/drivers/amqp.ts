@@ -31,7 +31,7 @@ const FRAME_END = 0xce;
 const FRAME_HEADER_BYTES = 7;
 const BASIC_CLASS_ID = 60;
 /** The flag of `delivery-mode`, the only message property that is set. `PERSISTENT` stores the message on disk. */
-const DELIVERY_MODE = 1 << 12;
+const DELIVERY_MODE_FLAG = 1 << 12;
 const PERSISTENT = 2;
 
 export function encodeMethod(channel: number, method: number, ...fields: readonly Buffer[]): Buffer {
@@ -44,7 +44,7 @@ export function encodePersistentPublish(channel: number, queue: string, message:
     encodeMethod(channel, METHODS.basicPublish, uint16(0), shortString(''), shortString(queue), uint8(0)),
     encodeFrame(HEADER_FRAME, channel, [
       ...[uint16(BASIC_CLASS_ID), uint16(0), uint32(0), uint32(message.length)],
-      ...[uint16(DELIVERY_MODE), uint8(PERSISTENT)],
+      ...[uint16(DELIVERY_MODE_FLAG), uint8(PERSISTENT)],
     ]),
   ];
   const payloadMax = FRAME_BYTES_MAX - FRAME_HEADER_BYTES - 1;

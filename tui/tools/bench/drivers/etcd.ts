@@ -5,7 +5,7 @@
 import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from 'node:http2';
 import { connectionError, findServerLeader, type ServerWriter, writeRejectedError } from './writer.js';
 
-const NAME = 'etcd';
+const SERVER_NAME = 'etcd';
 const PUT_HEADERS = {
   [constants.HTTP2_HEADER_METHOD]: 'POST',
   [constants.HTTP2_HEADER_PATH]: '/etcdserverpb.KV/Put',
@@ -18,7 +18,7 @@ const VALUE_TAG = (2 << 3) | 2;
 
 /** @throws ConcordError UNREACHABLE */
 export function findEtcdLeader(addresses: readonly string[]): Promise<string> {
-  return findServerLeader(NAME, addresses, async (address, signal) => {
+  return findServerLeader(SERVER_NAME, addresses, async (address, signal) => {
     const metrics = await fetch(`http://${address}/metrics`, { signal });
     return /^etcd_server_is_leader 1$/m.test(await metrics.text());
   });
@@ -28,7 +28,7 @@ export function findEtcdLeader(addresses: readonly string[]): Promise<string> {
 export function connectEtcd(address: string, size: number): Promise<ServerWriter> {
   return new Promise((resolve, reject) => {
     const session = connect(`http://${address}`);
-    session.on('error', (error) => reject(connectionError(NAME, address, error.message)));
+    session.on('error', (error) => reject(connectionError(SERVER_NAME, address, error.message)));
     session.once('connect', () => resolve(new EtcdWriter(session, address, size)));
   });
 }
@@ -46,20 +46,20 @@ class EtcdWriter implements ServerWriter {
 
   write(key: string): Promise<void> {
     return new Promise((resolve, reject) => {
-      if (this.#session.destroyed || this.#session.closed) throw connectionError(NAME, this.#address);
+      if (this.#session.destroyed || this.#session.closed) throw connectionError(SERVER_NAME, this.#address);
       const stream = this.#session.request(PUT_HEADERS);
       const onHeaders = (headers: IncomingHttpHeaders) => {
         const status = headers['grpc-status'];
         if (status === '0') resolve();
         else if (status !== undefined)
-          reject(writeRejectedError(NAME, `${headers['grpc-message'] ?? `status ${status}`}`));
+          reject(writeRejectedError(SERVER_NAME, `${headers['grpc-message'] ?? `status ${status}`}`));
       };
       // A response without a message carries its status in the headers instead of the trailers.
       stream.on('response', onHeaders);
       stream.on('trailers', onHeaders);
-      stream.on('error', (error) => reject(connectionError(NAME, this.#address, error.message)));
+      stream.on('error', (error) => reject(connectionError(SERVER_NAME, this.#address, error.message)));
       // This rejection has no effect if a response has already settled the promise.
-      stream.on('close', () => reject(connectionError(NAME, this.#address)));
+      stream.on('close', () => reject(connectionError(SERVER_NAME, this.#address)));
       stream.resume();
       stream.end(
         encodeGrpcFrame(Buffer.concat([encodeFieldHeader(KEY_TAG, key.length), Buffer.from(key), this.#value])),

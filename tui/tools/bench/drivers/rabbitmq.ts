@@ -18,7 +18,7 @@ import {
 } from './amqp.js';
 import { connectionError, connectToServer, type ServerWriter, writeCoalesced, writeRejectedError } from './writer.js';
 
-const NAME = 'RabbitMQ';
+const SERVER_NAME = 'RabbitMQ';
 const QUEUE = 'bench';
 /** Channel 0 is reserved for connection methods. The load needs only one other channel. */
 const CONTROL_CHANNEL = 0;
@@ -55,7 +55,7 @@ export async function connectRabbitmq(address: string, size: number): Promise<Se
 }
 
 async function openWriter(address: string, size: number): Promise<RabbitmqWriter> {
-  const writer = new RabbitmqWriter(await connectToServer(NAME, address), address, size);
+  const writer = new RabbitmqWriter(await connectToServer(SERVER_NAME, address), address, size);
   await writer.open();
   return writer;
 }
@@ -65,7 +65,7 @@ class RabbitmqWriter implements ServerWriter {
   readonly #message: Buffer;
   /** Unconfirmed messages by delivery tag. The first tag on a channel is 1. */
   readonly #unconfirmed = new Map<number, PendingCall>();
-  #lastTag = 0;
+  #lastDeliveryTag = 0;
   /** The method call that awaits its response. Only one is in flight at a time. */
   #pendingCall: PendingCall | null = null;
   #closeError: ConcordError | null = null;
@@ -78,7 +78,7 @@ class RabbitmqWriter implements ServerWriter {
       const all = this.#partialFrame.length === 0 ? chunk : Buffer.concat([this.#partialFrame, chunk]);
       this.#partialFrame = decodeMethods(all, (method, fields) => this.#onMethod(method, fields));
     });
-    socket.on('close', () => this.#fail(connectionError(NAME, address)));
+    socket.on('close', () => this.#fail(connectionError(SERVER_NAME, address)));
   }
 
   async open(): Promise<void> {
@@ -120,8 +120,8 @@ class RabbitmqWriter implements ServerWriter {
   write(): Promise<void> {
     if (this.#closeError !== null) return Promise.reject(this.#closeError);
     writeCoalesced(this.#socket, this.#message);
-    this.#lastTag++;
-    return new Promise((resolve, reject) => this.#unconfirmed.set(this.#lastTag, { resolve, reject }));
+    this.#lastDeliveryTag++;
+    return new Promise((resolve, reject) => this.#unconfirmed.set(this.#lastDeliveryTag, { resolve, reject }));
   }
 
   purge(): Promise<void> {
@@ -151,7 +151,7 @@ class RabbitmqWriter implements ServerWriter {
         break;
       case METHODS.basicNack:
         for (const { reject } of this.#takeConfirmed(fields))
-          reject(writeRejectedError(NAME, 'the queue did not accept the message'));
+          reject(writeRejectedError(SERVER_NAME, 'the queue did not accept the message'));
         break;
       case METHODS.connectionBlocked:
         this.#failWithReason(fields);
@@ -181,7 +181,7 @@ class RabbitmqWriter implements ServerWriter {
   }
 
   #failWithReason(reason: Buffer): void {
-    this.#fail(writeRejectedError(NAME, `${reason.subarray(1, 1 + (reason[0] ?? 0))}`));
+    this.#fail(writeRejectedError(SERVER_NAME, `${reason.subarray(1, 1 + (reason[0] ?? 0))}`));
     this.#socket.destroy();
   }
 

@@ -2,12 +2,12 @@
 import type { Socket } from 'node:net';
 import { connectionError, connectToServer, OrderedRequests, type ServerWriter, writeRejectedError } from './writer.js';
 
-const NAME = 'Redis';
+const SERVER_NAME = 'Redis';
 const LINE_END = '\r\n';
 
 /** @throws ConcordError UNREACHABLE */
 export async function connectRedis(address: string, size: number): Promise<ServerWriter> {
-  return new RedisWriter(await connectToServer(NAME, address), address, size);
+  return new RedisWriter(await connectToServer(SERVER_NAME, address), address, size);
 }
 
 class RedisWriter implements ServerWriter {
@@ -16,7 +16,7 @@ class RedisWriter implements ServerWriter {
   readonly #encodedValue: string;
   readonly #pending: OrderedRequests;
   /** The commands of the current event loop tick, which are sent in one write. */
-  #outgoing = '';
+  #unsentCommands = '';
   #partialLine = '';
 
   constructor(socket: Socket, address: string, size: number) {
@@ -25,13 +25,13 @@ class RedisWriter implements ServerWriter {
     this.#encodedValue = ['', `$${size}`, 'x'.repeat(size), ''].join(LINE_END);
     socket.setEncoding('latin1');
     socket.on('data', (text) => this.#onData(`${text}`));
-    this.#pending = new OrderedRequests(socket, NAME, address);
+    this.#pending = new OrderedRequests(socket, SERVER_NAME, address);
   }
 
   write(key: string): Promise<void> {
-    if (this.#socket.destroyed) return Promise.reject(connectionError(NAME, this.#address));
-    if (this.#outgoing === '') process.nextTick(() => this.#flush());
-    this.#outgoing += `*3\r\n$3\r\nSET\r\n$${key.length}\r\n${key}${this.#encodedValue}`;
+    if (this.#socket.destroyed) return Promise.reject(connectionError(SERVER_NAME, this.#address));
+    if (this.#unsentCommands === '') process.nextTick(() => this.#flush());
+    this.#unsentCommands += `*3\r\n$3\r\nSET\r\n$${key.length}\r\n${key}${this.#encodedValue}`;
     return this.#pending.add();
   }
 
@@ -40,14 +40,14 @@ class RedisWriter implements ServerWriter {
   }
 
   #flush(): void {
-    this.#socket.write(this.#outgoing, 'latin1');
-    this.#outgoing = '';
+    this.#socket.write(this.#unsentCommands, 'latin1');
+    this.#unsentCommands = '';
   }
 
   /** Each response to a SET command is one line. */
   #onData(text: string): void {
     const lines = (this.#partialLine + text).split(LINE_END);
     this.#partialLine = lines.pop() ?? '';
-    for (const line of lines) this.#pending.settleNext(line === '+OK' ? null : writeRejectedError(NAME, line));
+    for (const line of lines) this.#pending.settleNext(line === '+OK' ? null : writeRejectedError(SERVER_NAME, line));
   }
 }

@@ -14,8 +14,8 @@ import {
 } from './writer.js';
 
 const NAME = 'ZooKeeper';
-const CREATE = 1;
-const SET_DATA = 5;
+const CREATE_OPCODE = 1;
+const SET_DATA_OPCODE = 5;
 const OK = 0;
 const NODE_EXISTS = -110;
 const PASSWORD_BYTES = 16;
@@ -66,11 +66,11 @@ class ZookeeperWriter implements ServerWriter {
   }
 
   createKey(key: string): Promise<void> {
-    return this.#request(CREATE, [lengthPrefixed(`/${key}`), lengthPrefixed(''), OPEN_ACL, PERSISTENT]);
+    return this.#request(CREATE_OPCODE, [lengthPrefixed(`/${key}`), lengthPrefixed(''), OPEN_ACL, PERSISTENT]);
   }
 
   write(key: string): Promise<void> {
-    return this.#request(SET_DATA, [lengthPrefixed(`/${key}`), this.#value, ANY_VERSION]);
+    return this.#request(SET_DATA_OPCODE, [lengthPrefixed(`/${key}`), this.#value, ANY_VERSION]);
   }
 
   close(): void {

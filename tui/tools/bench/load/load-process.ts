@@ -50,7 +50,7 @@ const STOP_TIMEOUT_MS = 60_000;
 
 /** Runs a load in a child process and forwards its events. Aborting the signal ends it early. @throws ConcordError */
 export function runLoadProcess(
-  order: LoadRequest,
+  request: LoadRequest,
   signal: AbortSignal,
   onEvent: (event: Extract<FromLoadProcess, { readonly type: 'begun' | 'measured' }>) => void,
 ): Promise<void> {
@@ -81,7 +81,7 @@ export function runLoadProcess(
       else reject(outcome);
     });
     signal.addEventListener('abort', stop);
-    send({ type: 'begin', order });
+    send({ type: 'begin', order: request });
     if (signal.aborted) stop();
   });
 }

@@ -36,7 +36,7 @@ export class LockWorkload implements Workload {
     return Array.from({ length: depth }, (_, slot) => {
       const lock = locks[slot % count] as BenchLock;
       const handle = this.#clients[slot % this.#clients.length]?.lock(lock.name);
-      return handle === undefined ? () => Promise.resolve() : () => this.#cycle(handle, lock);
+      return handle === undefined ? () => Promise.resolve() : () => this.#acquireAndRelease(handle, lock);
     });
   }
 
@@ -44,7 +44,7 @@ export class LockWorkload implements Workload {
     this.#isRecording = isRecording;
   }
 
-  async #cycle(handle: NamedLock, lock: BenchLock): Promise<void> {
+  async #acquireAndRelease(handle: NamedLock, lock: BenchLock): Promise<void> {
     const held = await handle.acquire();
     // If no release was in progress, the lock was free, so there is no handover to record.
     if (this.#isRecording && !Number.isNaN(lock.releasedAt_ms))

@@ -64,7 +64,7 @@ const SECONDS_MAX = 3600;
 const DEPTHS_MAX = 16;
 const TRIALS_MAX = 1000;
 const RUNS_MAX = 100;
-const NAMES_MAX = 10_000;
+const LOCKS_MAX = 10_000;
 const QUEUES_MAX = 1000;
 const SLOW_DISK_MS_MAX = 1000;
 /** Leaves 64 bytes of a request body for the fields other than the message. */
@@ -72,13 +72,13 @@ const MESSAGE_BYTES_MAX = LIMITS.body_bytes_max - 64;
 
 export function createBenchCommands(): [BenchKind, Command][] {
   return BENCH_KINDS.map((kind) => {
-    const command = new Command(kind).description(DESCRIPTIONS[kind]);
+    const command = new Command(kind).description(DESCRIPTION_BY_KIND[kind]);
     for (const option of createOptions(kind)) command.addOption(option);
-    return [kind, addGlobalOptions(command).addHelpText('after', `\n${HELP[kind].join('\n')}`)];
+    return [kind, addGlobalOptions(command).addHelpText('after', `\n${HELP_BY_KIND[kind].join('\n')}`)];
   });
 }
 
-const DESCRIPTIONS: Readonly<Record<BenchKind, string>> = {
+const DESCRIPTION_BY_KIND: Readonly<Record<BenchKind, string>> = {
   queue: 'measure durable enqueues',
   read: 'measure linearizable reads of the size of a queue',
   lock: 'measure lock acquire and release cycles',
@@ -114,7 +114,7 @@ function createOptions(kind: BenchKind): Option[] {
   return {
     queue: [...load, valueSize, integer('--queues <n>', queuesHelp, '1, the queue `default`', 1, QUEUES_MAX)],
     read: [...load, valueSize],
-    lock: [...load, integer('--names <n>', namesHelp, '0, no contention', 0, NAMES_MAX)],
+    lock: [...load, integer('--names <n>', namesHelp, '0, no contention', 0, LOCKS_MAX)],
     cache: [duration('each measurement'), valueSize],
     work: [duration('each measurement'), valueSize],
     file: [
@@ -151,7 +151,7 @@ const LOAD_HELP = [
   'The column "others" is the CPU use of other processes on this machine, in cores.',
 ];
 
-const HELP: Readonly<Record<BenchKind, readonly string[]>> = {
+const HELP_BY_KIND: Readonly<Record<BenchKind, readonly string[]>> = {
   queue: [
     'Only enqueues are counted. Each is acknowledged once it is on disk on a majority.',
     'At the end, the benchmark checks that the queues hold all acknowledged messages.',

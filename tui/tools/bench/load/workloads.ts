@@ -5,8 +5,8 @@ import { BenchQueues } from './bench-queues.js';
 import { LockWorkload } from './lock-load.js';
 
 /** The queues are drained at half of a queue's capacity, in messages or in bytes. */
-const MESSAGES_MAX = 500_000;
-const BYTES_MAX = 512 << 20;
+const QUEUED_MESSAGES_MAX = 500_000;
+const QUEUED_BYTES_MAX = 512 << 20;
 export const READ_BENCH_QUEUE_LENGTH = 100;
 
 export interface LoadParameters {
@@ -18,7 +18,7 @@ export interface LoadParameters {
 }
 
 export function messagesBeforeDrain(size: number): number {
-  return Math.min(MESSAGES_MAX, Math.ceil(BYTES_MAX / Math.max(1, size)));
+  return Math.min(QUEUED_MESSAGES_MAX, Math.ceil(QUEUED_BYTES_MAX / Math.max(1, size)));
 }
 
 export function createWorkload(

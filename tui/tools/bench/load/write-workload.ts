@@ -13,7 +13,7 @@ import { messagesBeforeDrain } from './workloads.js';
 
 /** Keys are written round-robin. Large values use fewer keys, because the server keeps all values in memory. */
 const KEYS_MAX = 1000;
-const BYTES_MAX = 64 << 20;
+const STORED_BYTES_MAX = 64 << 20;
 
 const DRIVERS = {
   etcd: { chooseNode: findEtcdLeader, connect: connectEtcd },
@@ -49,7 +49,7 @@ export class WriteWorkload implements Workload {
   #fatalError: ConcordError | null = null;
 
   constructor(writers: readonly ServerWriter[], size: number) {
-    const count = Math.min(KEYS_MAX, Math.ceil(BYTES_MAX / Math.max(1, size)));
+    const count = Math.min(KEYS_MAX, Math.ceil(STORED_BYTES_MAX / Math.max(1, size)));
     const keys = Array.from({ length: count }, (_, i) => `bench:${i}`);
     this.#keys = keys;
     this.#writers = writers;

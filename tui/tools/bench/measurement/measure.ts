@@ -4,7 +4,7 @@ import { delay } from '../../../platform/control-flow.js';
 import { LatencyHistogram } from './histogram.js';
 import { CallPipeline } from './pipeline.js';
 import { readProcesses, readRssAnon } from './proc.js';
-import { addUsage, countElections, type ResourceUsage, sampleEnd, sampleStart, usageBetween } from './usage.js';
+import { addUsage, countElections, type IntervalUsage, sampleEnd, sampleStart, usageBetween } from './usage.js';
 import type { Workload } from './workload.js';
 import { createInterruptedError } from './workload.js';
 
@@ -22,7 +22,7 @@ export interface MonitoredCluster {
 export interface LoadSample {
   /** Latencies of the calls that completed during the measured intervals. */
   readonly latencies: LatencyHistogram;
-  readonly usage: ResourceUsage;
+  readonly usage: IntervalUsage;
   /** Times from a lock's release until the next holder has it; null if the load has no contended locks. */
   readonly handOvers: LatencyHistogram | null;
   /** The leader of the busiest Raft group at the end of the measurement, or '' if it has none. */
@@ -48,7 +48,7 @@ export async function measureWorkload(
   workload.handOvers?.clear();
   const failures = new Map<string, number>();
   const first = await sampleStart(cluster, pids);
-  let usage: ResourceUsage | null = null;
+  let usage: IntervalUsage | null = null;
   let hasGivenUp = false;
   while (!hasGivenUp && !signal.aborted && (usage?.ms ?? 0) < duration_ms) {
     await workload.drain?.();

@@ -128,7 +128,7 @@ export interface FileBenchResult extends LoadAverages {
 }
 
 /** The result of one server in `bench compare` at one number of commands in flight: the medians of its runs. */
-export interface ComparisonResult extends ThroughputResult {
+export interface ServerComparison extends ThroughputResult {
   readonly bench: 'compare';
   readonly server: string;
   readonly version: string;
@@ -147,7 +147,7 @@ export type BenchResult =
   | IdleResult
   | BenchStepResult
   | FileBenchResult
-  | ComparisonResult;
+  | ServerComparison;
 
 /** The conditions under which a sample was measured. */
 export type LoadConditions = LoadAverages &

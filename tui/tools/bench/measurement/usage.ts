@@ -28,7 +28,7 @@ export interface UsageSample {
   readonly countersByNode: ReadonlyMap<string, NodeCounters>;
 }
 
-export interface ResourceUsage {
+export interface IntervalUsage {
   readonly ms: number;
   readonly clientCpu: CpuTime;
   readonly cpuByNode: ReadonlyMap<string, CpuTime>;
@@ -52,7 +52,7 @@ export async function sampleEnd(cluster: MetricsSource, pids: ReadonlyMap<string
   return { ...local, countersByNode: await fetchCounters(cluster) };
 }
 
-export function usageBetween(from: UsageSample, to: UsageSample): ResourceUsage {
+export function usageBetween(from: UsageSample, to: UsageSample): IntervalUsage {
   const ms = to.at_ms - from.at_ms;
   const cpuByNode = new Map<string, CpuTime>();
   const syncs = new Map<string, number>();
@@ -62,13 +62,13 @@ export function usageBetween(from: UsageSample, to: UsageSample): ResourceUsage 
     if (before === undefined || after.uptime_ms <= before.uptime_ms) continue;
     const scale = ms / (after.uptime_ms - before.uptime_ms);
     syncs.set(node, (after.syncs - before.syncs) * scale);
-    cpuByNode.set(node, sum({ user_us: 0, system_us: 0 }, difference(before.cpu, after.cpu), scale));
+    cpuByNode.set(node, sum({ user_us: 0, system_us: 0 }, cpuBetween(before.cpu, after.cpu), scale));
   }
   for (const [node, after] of to.cpuByLocalNode) {
     const before = from.cpuByLocalNode.get(node);
-    if (before !== undefined) cpuByNode.set(node, difference(before, after));
+    if (before !== undefined) cpuByNode.set(node, cpuBetween(before, after));
   }
-  const clientCpu = difference(from.clientCpu, to.clientCpu);
+  const clientCpu = cpuBetween(from.clientCpu, to.clientCpu);
   // Only nodes on this machine count towards the machine's CPU time.
   const measured_us = [...to.cpuByLocalNode.keys()].reduce(
     (sum, node) => sum + totalCpu_us(cpuByNode.get(node)),
@@ -84,7 +84,7 @@ export function usageBetween(from: UsageSample, to: UsageSample): ResourceUsage 
   };
 }
 
-export function addUsage(a: ResourceUsage, b: ResourceUsage): ResourceUsage {
+export function addUsage(a: IntervalUsage, b: IntervalUsage): IntervalUsage {
   return {
     ms: a.ms + b.ms,
     clientCpu: sum(a.clientCpu, b.clientCpu),
@@ -144,7 +144,7 @@ function sum(a: CpuTime, b: CpuTime, factor = 1): CpuTime {
   return { user_us: a.user_us + factor * b.user_us, system_us: a.system_us + factor * b.system_us };
 }
 
-function difference(before: CpuTime, after: CpuTime): CpuTime {
+function cpuBetween(before: CpuTime, after: CpuTime): CpuTime {
   return sum(after, before, -1);
 }
 

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { METRIC_PREFIX, type MetricRow } from '../../../../../protocol/schema/metrics.js';
-import { complete, NO_NAMES, parseCommand } from '../../../../../tui/commands/parser/index.js';
+import { complete, NO_COMPLETION_NAMES, parseCommand } from '../../../../../tui/commands/parser/index.js';
 import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
 import type { Reply } from '../../../../../tui/commands/runtime/reply.js';
 import { renderJson, renderText } from '../../../../../tui/line-mode/render.js';
@@ -168,7 +168,7 @@ describe('`metrics` command', () => {
   });
 
   it('completes metric names with their help text', () => {
-    const { from, candidates } = complete('metrics disk_s', 14, NO_NAMES);
+    const { from, candidates } = complete('metrics disk_s', 14, NO_COMPLETION_NAMES);
     expect(from).to.equal(8);
     expect(candidates.map(({ text }) => text)).to.deep.equal(['disk_sync_seconds', 'disk_size_bytes', 'disk_space']);
     for (const { help } of candidates) expect(help).to.not.equal('');

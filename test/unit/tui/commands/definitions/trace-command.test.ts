@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { toOtlp } from '../../../../../tui/commands/definitions/otlp.js';
-import { complete, NO_NAMES } from '../../../../../tui/commands/parser/complete.js';
+import { complete, NO_COMPLETION_NAMES } from '../../../../../tui/commands/parser/complete.js';
 import { addYesFlag } from '../../../../../tui/commands/parser/confirm.js';
 import { usageForLine } from '../../../../../tui/commands/parser/help.js';
 import { parseCommand } from '../../../../../tui/commands/parser/parse.js';
@@ -49,7 +49,7 @@ describe('`trace` command', () => {
   });
 
   it('provides completion and signature help for the traced command', () => {
-    const { from, candidates } = complete('trace enq', 9, NO_NAMES);
+    const { from, candidates } = complete('trace enq', 9, NO_COMPLETION_NAMES);
     expect([from, candidates[0]?.text]).to.deep.equal([6, 'enqueue']);
     expect(usageForLine('trace dequeue ')).to.equal(usageForLine('dequeue'));
     expect(usageForLine('trace ')).to.include('trace command...');

@@ -1,6 +1,6 @@
 /** Tests when the TUI's screen store notifies subscribers, and that its contents are bounded. */
 import { expect } from 'chai';
-import { totalRates } from '../../../../../tui/screen/state/rate-samples.js';
+import { totalRequestRates } from '../../../../../tui/screen/state/rate-samples.js';
 import type { ScreenAction } from '../../../../../tui/screen/state/reducer.js';
 import { SCREEN_LIMITS } from '../../../../../tui/screen/state/screen-state.js';
 import { NOTIFY_INTERVAL_MS_MIN, ReducerStore } from '../../../../../tui/screen/state/store.js';
@@ -98,7 +98,7 @@ describe('limits of the screen state', () => {
     for (let nth = 1; nth < 50; nth++)
       screen.observe(statusEvent('n1', { s0: leaderState('n1') }, { served: nth * 20 })).advance(1000);
     expect(screen.state.work['n1']?.rates).to.have.lengthOf(30);
-    expect(totalRates(screen.state).at(-1)).to.equal(20);
+    expect(totalRequestRates(screen.state).at(-1)).to.equal(20);
   });
 
   it('assigns a unique ID to every event and output entry', () => {

@@ -4,7 +4,7 @@ import { encodeValue } from '../../../../../protocol/encoding/user-value.js';
 import { formatMsgpack as logText } from '../../../../../protocol/schema/services/command-format.js';
 import type { Reply } from '../../../../../tui/commands/runtime/reply.js';
 import { renderJson, renderText } from '../../../../../tui/line-mode/render.js';
-import { decodeEntry, encodeEntry } from '../../../../../tui/screen/recording/action-codec.js';
+import { decodeOutputEntry, encodeOutputEntry } from '../../../../../tui/screen/recording/action-codec.js';
 import type { OutputEntry } from '../../../../../tui/screen/state/screen-state.js';
 import { isTable } from '../../../../../tui/screen/view/table.js';
 import { formatCellValue } from '../../../../../tui/screen/view/value-row.js';
@@ -29,8 +29,8 @@ describe('a Date value in the CLI and TUI', () => {
 
   it('is restored as a Date when a recording is replayed, unlike an object that merely has the key $date', () => {
     const result = [new Date(ISO), { $date: 'tomorrow' }];
-    const recorded = JSON.stringify(encodeEntry({ form: 'done', reply: replyOf(result) } as OutputEntry));
-    expect(decodeEntry(JSON.parse(recorded))).to.have.deep.nested.property('reply.result', result);
+    const recorded = JSON.stringify(encodeOutputEntry({ form: 'done', reply: replyOf(result) } as OutputEntry));
+    expect(decodeOutputEntry(JSON.parse(recorded))).to.have.deep.nested.property('reply.result', result);
   });
 
   it('is compared by its time in the expectations of a batch file', () => {

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { formatBars } from '../../../../../tui/tools/dashboard/canvas.js';
 import { type LogLine, parseLogLine, tailLog } from '../../../../../tui/tools/dashboard/log-tail.js';
-import { LogView } from '../../../../../tui/tools/dashboard/log-view.js';
+import { MergedLogView } from '../../../../../tui/tools/dashboard/log-view.js';
 import { CHART_SECONDS, MeanLatencies } from '../../../../../tui/tools/dashboard/series.js';
 
 const logLine = (node: string, level: number, msg: string) =>
@@ -69,7 +69,7 @@ describe('dashboard logs', () => {
 
   it("converts UTC log timestamps to the viewer's local time zone", () => {
     process.env['TZ'] = 'Asia/Kolkata';
-    const view = new LogView();
+    const view = new MergedLogView();
     view.add({ node: 'n1', level: 30, time: '2026-12-21T20:00:01.000Z', text: 'leads' });
     expect(view.lines()).to.deep.equal(['01:30:01 n1 leads']);
     process.env['TZ'] = 'UTC';
@@ -83,7 +83,7 @@ describe('dashboard logs', () => {
   });
 
   it('filters lines by level and by node', () => {
-    const view = new LogView();
+    const view = new MergedLogView();
     for (const [node, level, msg] of [
       ['n1', 30, 'a'],
       ['n2', 40, 'b'],
@@ -101,7 +101,7 @@ describe('dashboard logs', () => {
   });
 
   it("sorts lines by timestamp, whichever node's file was read first", () => {
-    const view = new LogView();
+    const view = new MergedLogView();
     const add = (node: string, time: string, text: string) =>
       view.add({ node, level: 30, time: `2026-12-21T10:00:${time}Z`, text });
     add('n1', '01.100', 'has no peers');
