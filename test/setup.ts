@@ -1,7 +1,7 @@
 /** Global mocha setup: enables source maps in stack traces, and makes an unhandled rejection fail the current test. */
 import { config } from 'chai';
 
-const rejections = new Set<unknown>();
+const collectedErrors = new Set<unknown>();
 
 // The compiler already rejects misspelled assertions. Chai's proxies, which do the same, cost 10 % of the unit test
 // time.
@@ -13,29 +13,29 @@ delete process.env['CONCORD_CONNECT'];
 
 // Fail the test if the library, the CLI or a test passes an option that a call ignores.
 process.on('warning', (warning: NodeJS.ErrnoException) => {
-  if (warning.code === 'CONCORD_UNKNOWN_OPTION') rejections.add(warning);
+  if (warning.code === 'CONCORD_UNKNOWN_OPTION') collectedErrors.add(warning);
 });
 
-function throwCollected(): void {
-  const [first] = rejections;
-  if (rejections.size === 0) return;
-  rejections.clear();
+function throwCollectedError(): void {
+  const [first] = collectedErrors;
+  if (collectedErrors.size === 0) return;
+  collectedErrors.clear();
   throw first;
 }
 
-const nextIteration = () => new Promise<void>((resolve) => setImmediate(resolve));
+const nextLoopIteration = () => new Promise<void>((resolve) => setImmediate(resolve));
 
 /** Mocha's root hooks. Mocha finds them by this export name. */
 export const mochaHooks = {
   beforeAll(): void {
-    process.on('unhandledRejection', (reason) => rejections.add(reason));
+    process.on('unhandledRejection', (reason) => collectedErrors.add(reason));
   },
   async afterEach(): Promise<void> {
-    await nextIteration();
-    throwCollected();
+    await nextLoopIteration();
+    throwCollectedError();
   },
   async afterAll(): Promise<void> {
-    await nextIteration();
-    throwCollected();
+    await nextLoopIteration();
+    throwCollectedError();
   },
 };

@@ -51,7 +51,7 @@ const workloads = new BasicLoad([client]);
 await using prometheus = await Prometheus.start(directory, scrapeTargets(...INITIAL_MEMBERS));
 
 const sendAdmin = (node: string, request: string, argument: object) => client.admin(request, argument, { node });
-const start = async (...ids: string[]) => {
+const startNodes = async (...ids: string[]) => {
   await cluster.start(...ids);
   for (const id of ids) await until(`${id} is ready`, () => hasNodeCaughtUp(client, id), undefined, READY_TIMEOUT_MS);
 };
@@ -71,13 +71,13 @@ interface FaultScenario {
   readonly expected: ActiveAlerts;
 }
 
-const FAULTS: readonly FaultScenario[] = [
+const FAULT_SCENARIOS: readonly FaultScenario[] = [
   {
     drills: 'rolling-restart',
     inject: async () => {
       for (const id of INITIAL_MEMBERS) {
         await cluster.stop(id);
-        await start(id);
+        await startNodes(id);
       }
       return () => {};
     },
@@ -88,7 +88,7 @@ const FAULTS: readonly FaultScenario[] = [
     inject: async () => {
       const leader = await cluster.leader('c');
       await cluster.kill(leader);
-      return () => start(leader);
+      return () => startNodes(leader);
     },
     expected: { firing: ['ConcordNodeDown'], pending: ['ConcordNothingToSpare'] },
   },
@@ -124,7 +124,7 @@ const FAULTS: readonly FaultScenario[] = [
     drills: 'power-cut',
     inject: async () => {
       await cluster.kill();
-      return () => start(...INITIAL_MEMBERS);
+      return () => startNodes(...INITIAL_MEMBERS);
     },
     expected: { firing: ['ConcordDown'], pending: [] },
   },
@@ -147,7 +147,7 @@ try {
   const problems = await checkDashboardQueries(prometheus);
   print(`${problems.length === 0 ? '✓' : '✗'} the dashboard's queries return data ${problems.join('\n  ')}`);
   hasPassed &&= problems.length === 0;
-  for (const { drills, inject, expected } of FAULTS.filter(isSelected)) {
+  for (const { drills, inject, expected } of FAULT_SCENARIOS.filter(isFaultSelected)) {
     // An alert still pending from the previous fault would keep its start time and fire too early.
     const hasNoAlerts = async () => formatAlerts(await prometheus.alerts(IGNORED_ALERTS)) === formatAlerts(NO_ALERTS);
     await until('no alert is firing or pending', hasNoAlerts, undefined, ALERTS_CLEAR_TIMEOUT_MS);
@@ -168,7 +168,7 @@ try {
 process.exitCode = hasPassed ? 0 : 1;
 
 /** True if a command-line argument names the fault, or if there are no arguments. */
-function isSelected({ drills }: FaultScenario): boolean {
+function isFaultSelected({ drills }: FaultScenario): boolean {
   const names = process.argv.slice(2);
   return names.length === 0 || names.some((name) => drills.includes(name));
 }

@@ -39,7 +39,7 @@ export class Prometheus implements AsyncDisposable {
   /** `directory` contains the configuration and the alert rules. `nodes` maps each node ID to its HTTP address. */
   static async start(directory: string, nodes: ReadonlyMap<string, string>): Promise<Prometheus> {
     const [address = ''] = await findFreeAddresses(1);
-    writeTargets(directory, nodes);
+    writeScrapeTargets(directory, nodes);
     const prometheus = new Prometheus(directory, address);
     const isReady = () =>
       fetch(`http://${address}/-/ready`).then(
@@ -52,7 +52,7 @@ export class Prometheus implements AsyncDisposable {
 
   /** Rewrites the file of scrape targets, which Prometheus reloads automatically. */
   setTargets(nodes: ReadonlyMap<string, string>): void {
-    writeTargets(this.#directory, nodes);
+    writeScrapeTargets(this.#directory, nodes);
   }
 
   /** Returns the firing and pending alerts, except those named in `ignored`. */
@@ -85,7 +85,7 @@ export class Prometheus implements AsyncDisposable {
   }
 }
 
-function writeTargets(directory: string, nodes: ReadonlyMap<string, string>): void {
+function writeScrapeTargets(directory: string, nodes: ReadonlyMap<string, string>): void {
   const targets = [...nodes].map(([node, address]) => ({ labels: { cluster: 'drill', node }, targets: [address] }));
   writeFileSync(join(directory, 'nodes.yml'), stringify(targets));
 }

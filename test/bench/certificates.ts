@@ -9,21 +9,21 @@ import { TestCluster } from '../support/processes/cluster.js';
 
 const CLI_PATH = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const ROUNDS = 3;
-const SECONDS = 5;
+const RUN_SECONDS = 5;
 
-const options = { shards: 32, election_ms: null };
-await using plain = await TestCluster.make(options);
-await plain.start();
-await using tlsCluster = await CertifiedCluster.make(options);
-const secret = await tlsCluster.user('bench', 'write all');
+const clusterOptions = { shards: 32, election_ms: null };
+await using plainCluster = await TestCluster.make(clusterOptions);
+await plainCluster.start();
+await using tlsCluster = await CertifiedCluster.make(clusterOptions);
+const secret = await tlsCluster.createUser('bench', 'write all');
 
-interface BenchResult {
+interface QueueThroughput {
   readonly in_flight: number;
   readonly per_second: number;
 }
 
-function runBench({ addresses }: TestCluster, CONCORD_SECRET: string): Promise<BenchResult[]> {
-  const args = ['bench', 'queue', '--connect', addresses.join(','), '--seconds', `${SECONDS}`, '--json'];
+function runBench({ addresses }: TestCluster, CONCORD_SECRET: string): Promise<QueueThroughput[]> {
+  const args = ['bench', 'queue', '--connect', addresses.join(','), '--seconds', `${RUN_SECONDS}`, '--json'];
   return new Promise((resolve, reject) => {
     execFile(
       process.execPath,
@@ -36,7 +36,7 @@ function runBench({ addresses }: TestCluster, CONCORD_SECRET: string): Promise<B
             stdout
               .trim()
               .split('\n')
-              .map((line) => (JSON.parse(line) as { result: BenchResult }).result),
+              .map((line) => (JSON.parse(line) as { result: QueueThroughput }).result),
           );
       },
     );
@@ -44,7 +44,7 @@ function runBench({ addresses }: TestCluster, CONCORD_SECRET: string): Promise<B
 }
 
 for (let round = 1; round <= ROUNDS; round++) {
-  const [plainResults, tlsResults] = [await runBench(plain, ''), await runBench(tlsCluster.cluster, secret)];
+  const [plainResults, tlsResults] = [await runBench(plainCluster, ''), await runBench(tlsCluster.cluster, secret)];
   for (const [i, plainResult] of plainResults.entries()) {
     const tlsRate = tlsResults[i]?.per_second ?? 0;
     const ratio = (tlsRate / plainResult.per_second).toFixed(2);

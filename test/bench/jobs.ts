@@ -4,22 +4,22 @@
  * acknowledged. The queue configurations are interleaved.
  */
 import { encode } from '../../protocol/encoding/codec.js';
-import { ANN, createQueueShard, PRODUCER } from '../support/services/queue-shard-fixture.js';
+import { createQueueShard, PRODUCER, WORKER_A } from '../support/services/queue-shard-fixture.js';
 
 const JOB_COUNT = 20_000;
 const ROUNDS = 7;
 const BATCH_SIZE = 100;
-const BODY = encode({ file: 'a.png' });
-const RESULT = encode({ path: 'thumb/a.png' });
+const JOB_BODY = encode({ file: 'a.png' });
+const JOB_RESULT = encode({ path: 'thumb/a.png' });
 const NEW_MESSAGES = Array.from(
   { length: BATCH_SIZE },
-  () => [BODY, 0, 4, '', 0] as [Buffer, number, number, string, number],
+  () => [JOB_BODY, 0, 4, '', 0] as [Buffer, number, number, string, number],
 );
 
 type TestShard = ReturnType<typeof createQueueShard>;
 
 /** For each queue configuration, a function that applies its settings and then produces and acknowledges the jobs. */
-const SCENARIOS: Record<string, (jobs: TestShard) => void> = {
+const QUEUE_SCENARIOS: Record<string, (jobs: TestShard) => void> = {
   plain: (jobs) => runJobs(jobs),
   'plain, while another queue retains events': (jobs) => {
     jobs.ask(PRODUCER, 'queue.keep', [3_600_000], 'others');
@@ -47,16 +47,16 @@ function runJobs(jobs: TestShard, mode: 'plain' | 'results' | 'groups' = 'plain'
     if (mode === 'groups')
       for (const [i, message] of NEW_MESSAGES.entries()) jobs.ask(PRODUCER, 'queue.line', [`${i}`, [message]]);
     else jobs.ask(PRODUCER, 'queue.produce', [NEW_MESSAGES, 0]);
-    const deliveries = jobs.consumeUnconfirmed(ANN, BATCH_SIZE) as [id: number, body: unknown, delivery: number][];
+    const deliveries = jobs.consumeUnconfirmed(WORKER_A, BATCH_SIZE) as [id: number, body: unknown, delivery: number][];
     if (mode === 'results')
-      for (const [id, , delivery] of deliveries) jobs.ask(ANN, 'queue.finish', [id, delivery, RESULT]);
-    else jobs.ask(ANN, 'queue.ack', [deliveries.map(([id, , delivery]) => [id, delivery] as const), []]);
+      for (const [id, , delivery] of deliveries) jobs.ask(WORKER_A, 'queue.finish', [id, delivery, JOB_RESULT]);
+    else jobs.ask(WORKER_A, 'queue.ack', [deliveries.map(([id, , delivery]) => [id, delivery] as const), []]);
   }
 }
 
-const cpuTimes = new Map<string, number[]>(Object.keys(SCENARIOS).map((scenario) => [scenario, []]));
+const cpuTimes = new Map<string, number[]>(Object.keys(QUEUE_SCENARIOS).map((scenario) => [scenario, []]));
 for (let round = 0; round < ROUNDS; round++)
-  for (const [scenario, run] of Object.entries(SCENARIOS)) {
+  for (const [scenario, run] of Object.entries(QUEUE_SCENARIOS)) {
     const jobs = createQueueShard();
     // Measure CPU time, which excludes other load on the machine.
     const cpuBefore = process.cpuUsage();

@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { parseAddress } from '../../protocol/platform/address.js';
 import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 
-const SECONDS = 6;
+const MEASURED_SECONDS = 6;
 const FLOOD_IN_FLIGHT = 800;
 /** The number of processes that a flood keeps busy: the flooding client and the three nodes. */
 const BUSY_PROCESSES = 4;
@@ -18,8 +18,8 @@ const FLOOD_SCRIPT = fileURLToPath(new URL('./flood.js', import.meta.url));
 
 await using tlsCluster = await CertifiedCluster.make({ shards: 32, election_ms: null });
 const { cluster } = tlsCluster;
-const measuredClient = await cluster.client({ secret: await tlsCluster.user('calm', 'write all') });
-const flooderSecret = await tlsCluster.user('rude', 'write all');
+const measuredClient = await cluster.client({ secret: await tlsCluster.createUser('calm', 'write all') });
+const flooderSecret = await tlsCluster.createUser('rude', 'write all');
 
 /** A queue for the measured user with the same leader as the flooded queue, which is the worst case for latency. */
 const queueName = Array.from({ length: 500 }, (_, i) => `calm-${i}`).find(
@@ -30,7 +30,7 @@ const queueName = Array.from({ length: 500 }, (_, i) => `calm-${i}`).find(
 /** Enqueues one message at a time, and returns the p50 and p99 latency in ms. */
 async function measureLatency(): Promise<{ p50: number; p99: number }> {
   const latencies: number[] = [];
-  const end = performance.now() + SECONDS * 1000;
+  const end = performance.now() + MEASURED_SECONDS * 1000;
   while (performance.now() < end) {
     const startedAt = performance.now();
     await measuredClient.queue(queueName).produce('x', { timeout_ms: 60_000 });

@@ -41,7 +41,7 @@ function readRecords(socket: Socket, size: number, onRecords: (bytes: Buffer, co
 class PlainLog {
   readonly #file: FileHandle;
   readonly #onSynced: (count: number) => void;
-  #pending: Buffer[] = [];
+  #pendingWrites: Buffer[] = [];
   #isWriting = false;
   #offset = 0;
 
@@ -51,11 +51,11 @@ class PlainLog {
   }
 
   async append(writes: Buffer): Promise<void> {
-    this.#pending.push(writes);
+    this.#pendingWrites.push(writes);
     if (this.#isWriting) return;
     this.#isWriting = true;
-    while (this.#pending.length > 0) {
-      const bytes = Buffer.concat(this.#pending.splice(0));
+    while (this.#pendingWrites.length > 0) {
+      const bytes = Buffer.concat(this.#pendingWrites.splice(0));
       if (this.#offset + bytes.length > LOG_BYTES) this.#offset = 0;
       await this.#file.write(bytes, 0, bytes.length, this.#offset);
       this.#offset += bytes.length;
@@ -66,7 +66,7 @@ class PlainLog {
 }
 
 /** Runs one of the three replicas. `ports` are the ports of the replicas to forward writes to. */
-async function serve(path: string, ports: readonly number[]): Promise<void> {
+async function runReplica(path: string, ports: readonly number[]): Promise<void> {
   const file = await open(path, constants.O_RDWR | constants.O_CREAT | constants.O_DSYNC);
   await file.write(Buffer.alloc(LOG_BYTES));
   /** The number of writes that each replica has synced. Index 0 is this replica. */
@@ -156,5 +156,5 @@ async function main(depths: readonly number[]): Promise<void> {
 }
 
 const [mode, ...rest] = process.argv.slice(2);
-if (mode === 'serve') await serve(rest[0] ?? '', rest.slice(1).map(Number));
+if (mode === 'serve') await runReplica(rest[0] ?? '', rest.slice(1).map(Number));
 else await main([mode ?? '64', ...rest].map(Number));

@@ -42,7 +42,7 @@ function formatDistribution(nodes: readonly string[], owners: readonly string[])
 }
 
 /** Formats the percentage of all queue replicas that are on a node which did not have that queue before. */
-function formatMovedShare(before: ReplicaLookup, after: ReplicaLookup): string {
+function formatMovedPercent(before: ReplicaLookup, after: ReplicaLookup): string {
   const copies = QUEUE_NAMES.flatMap((name) => after(name).map((node) => before(name).includes(node)));
   return formatPercent(copies.filter((stayed) => !stayed).length / copies.length);
 }
@@ -77,7 +77,7 @@ function printDistribution(size: number): void {
 }
 
 /** Prints what moves when a cluster grows or shrinks to `size` nodes, and returns the new placements. */
-function printChange(before: readonly ShardPlacement[], from: number, size: number): ShardPlacement[] {
+function printResize(before: readonly ShardPlacement[], from: number, size: number): ShardPlacement[] {
   const after = planPlacements(before, nodeIds(size), REPLICA_COUNT);
   const isNew = (shard: number) => (node: string) => !before[shard]?.replicas.includes(node);
   const replicas = after.flatMap((placement, shard) => placement.replicas.filter(isNew(shard)));
@@ -86,8 +86,8 @@ function printChange(before: readonly ShardPlacement[], from: number, size: numb
     `${from} to ${size}`,
     String(replicas.length).padStart(8),
     String(leaders.length).padStart(7),
-    formatMovedShare(lookupByShard(before), lookupByShard(after)),
-    formatMovedShare(lookupByHashRing(nodeIds(from)), lookupByHashRing(nodeIds(size))),
+    formatMovedPercent(lookupByShard(before), lookupByShard(after)),
+    formatMovedPercent(lookupByHashRing(nodeIds(from)), lookupByHashRing(nodeIds(size))),
     formatPercent(1 / Math.max(from, size)),
   );
   return after;
@@ -114,7 +114,7 @@ print(
 );
 print('nodes   replicas  leaders     Concord    hashring       ideal');
 let placements = planInitialPlacements(SHARDS_DEFAULT, nodeIds(3));
-for (let size = 3; size < 9; size++) placements = printChange(placements, size, size + 1);
-for (let size = 9; size > 3; size--) placements = printChange(placements, size, size - 1);
+for (let size = 3; size < 9; size++) placements = printResize(placements, size, size + 1);
+for (let size = 9; size > 3; size--) placements = printResize(placements, size, size - 1);
 
 print(`\nPlanning 64 shards on 9 nodes takes ${measurePlanningTime().toFixed(1)} ms.`);

@@ -9,8 +9,8 @@ import { readProcessCpu } from '../../tui/tools/bench/measurement/proc.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 const TUI_PATH = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
-const SECONDS = Number(process.argv[2] ?? 10);
-const WORKERS = 64;
+const MEASURED_SECONDS = Number(process.argv[2] ?? 10);
+const LOAD_CLIENT_LOOPS = 64;
 const KEY_PRESSES = 100;
 const SCREEN_SAMPLES = 300;
 /** Returns the CPU time that a process has used, in ms. */
@@ -22,7 +22,7 @@ function cpuTimeOf(pid: number): number {
 /** Measures the TUI's CPU usage, as a percentage of one core, and the frames that it paints per second. */
 async function measureCpuAndFrames(terminal: PseudoTerminal): Promise<{ processor_percent: number; frames_s: number }> {
   const [before, frames, startedAt] = [cpuTimeOf(terminal.pid), terminal.frameCount, performance.now()];
-  await sleep(SECONDS * 1000);
+  await sleep(MEASURED_SECONDS * 1000);
   const ms = performance.now() - startedAt;
   const share = (100 * (cpuTimeOf(terminal.pid) - before)) / ms;
   return {
@@ -70,7 +70,7 @@ function startLoad(client: Cluster): () => Promise<void> {
       if (i % 8 === 0) await client.withLock(`lock-${i % 3}`, () => client.cache().set(`key-${i}`, performance.now()));
     }
   };
-  const workers = Array.from({ length: WORKERS }, (_, i) => runWorker(i));
+  const workers = Array.from({ length: LOAD_CLIENT_LOOPS }, (_, i) => runWorker(i));
   return async () => {
     isStopped = true;
     await Promise.all(workers);

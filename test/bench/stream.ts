@@ -84,7 +84,7 @@ async function receiveFiles(socket: Socket, directory: string, ports: readonly n
 }
 
 /** Runs one of the three replicas. Gets its directory and downstream ports over IPC, and replies with its own port. */
-async function serve(): Promise<void> {
+async function runReplica(): Promise<void> {
   const [{ directory, ports }] = (await once(process, 'message')) as [{ directory: string; ports: number[] }];
   const server = createServer({ noDelay: true }, (socket) => {
     receiveFiles(socket, directory, ports).catch((error: unknown) => {
@@ -156,4 +156,4 @@ async function main(size: number, files: number): Promise<void> {
 }
 
 const [, , modeOrSize = '', files = ''] = process.argv;
-await (modeOrSize === 'serve' ? serve() : main(Number(modeOrSize) || 256 << 20, Number(files) || 10_000));
+await (modeOrSize === 'serve' ? runReplica() : main(Number(modeOrSize) || 256 << 20, Number(files) || 10_000));

@@ -12,21 +12,25 @@ import type { DifferentialWorkload } from './workload.js';
 type FieldPath = readonly number[];
 
 /** Maximum number of searches for an accepted request per boundary value. A random step precedes each search. */
-const SEARCHES_MAX = 5;
+const REQUEST_SEARCHES_MAX = 5;
 /** A clock advance longer than all ordinary durations, so that anything a command has scheduled takes effect. */
 const SETTLE_MS = 7_200_000;
 
-export function sendBoundaries(declared: DeclaredOperation, pair: ReplicaPair, workload: DifferentialWorkload): void {
-  for (const [path, value] of boundariesOf(declared.operation.argument, []))
-    for (let i = 0; i < SEARCHES_MAX; i++) {
+export function sendBoundaryValues(
+  declared: DeclaredOperation,
+  pair: ReplicaPair,
+  workload: DifferentialWorkload,
+): void {
+  for (const [path, value] of boundaryValuesOf(declared.operation.argument, []))
+    for (let i = 0; i < REQUEST_SEARCHES_MAX; i++) {
       workload.step();
       if (workload.findAcceptedRequest(declared, 6, (argument) => replaceAt(argument, path, value)) === undefined)
         continue;
-      pair.restart(true);
+      pair.restartRebuilt(true);
       workload.proposeHousekeeping(i % 2 === 0 ? 'plan' : 'wallPlan');
       pair.time += SETTLE_MS;
       workload.proposeHousekeeping('tick');
-      pair.restart(true);
+      pair.restartRebuilt(true);
       break;
     }
   pair.compare();
@@ -35,12 +39,13 @@ export function sendBoundaries(declared: DeclaredOperation, pair: ReplicaPair, w
 /**
  * Yields each integer field's boundary values: its wire type's maximum, and the first value above its declared range.
  */
-function* boundariesOf(field: Field<unknown>, path: FieldPath): Generator<readonly [FieldPath, number]> {
+function* boundaryValuesOf(field: Field<unknown>, path: FieldPath): Generator<readonly [FieldPath, number]> {
   const shape = shapeOf(field);
-  if (shape.kind === 'orNull') yield* boundariesOf(shape.field, path);
-  if (shape.kind === 'list') yield* boundariesOf(shape.item, [...path, 0]);
-  if (shape.kind === 'either') for (const item of shape.items) yield* boundariesOf(item, path);
-  if (shape.kind === 'tuple') for (const [i, item] of shape.items.entries()) yield* boundariesOf(item, [...path, i]);
+  if (shape.kind === 'orNull') yield* boundaryValuesOf(shape.field, path);
+  if (shape.kind === 'list') yield* boundaryValuesOf(shape.item, [...path, 0]);
+  if (shape.kind === 'either') for (const item of shape.items) yield* boundaryValuesOf(item, path);
+  if (shape.kind === 'tuple')
+    for (const [i, item] of shape.items.entries()) yield* boundaryValuesOf(item, [...path, i]);
   if (shape.kind !== 'integer') return;
   yield [path, shape.max];
   if (field.bound?.kind === 'range' && field.bound.max < shape.max) yield [path, field.bound.max + 1];

@@ -17,20 +17,24 @@ import type { DifferentialWorkload } from './workload.js';
 export type TargetLimit = 'rows' | 'bytes' | 'items';
 
 /** A change to one part of an argument. A string is made unique and padded with `filler`; a list or body is filled. */
-interface Variation {
+interface ArgumentVariation {
   readonly filler: string;
 }
 /** Maps the path of an argument part to its variation. All items of a list have the same path. */
-type VariationPlan = ReadonlyMap<string, Variation>;
+type VariationPlan = ReadonlyMap<string, ArgumentVariation>;
 
 /**
  * Repetitions needed to exceed each limit. Most responses have at most 1,000 rows; rows of four values exceed the item
  * limit.
  */
-const REPEATS: Readonly<Record<TargetLimit, number>> = { rows: 1100, bytes: 1100, items: LIMITS.items_max / 5 + 100 };
-const BYTES_MAX = 1.25 * LIMITS.frame_bytes_max;
+const REPEATS_BY_LIMIT: Readonly<Record<TargetLimit, number>> = {
+  rows: 1100,
+  bytes: 1100,
+  items: LIMITS.items_max / 5 + 100,
+};
+const STATE_BYTES_MAX = 1.25 * LIMITS.frame_bytes_max;
 const BODY_BYTES = 3000;
-const LIST_ITEMS = 64;
+const FILLED_LIST_LENGTH = 64;
 /** Attempts to find a request that grows the state, for commands that are declared to use storage and for others. */
 const SEARCH_ROUNDS = { grows: 120, other: 4 };
 const TRIAL_REPEATS = 8;
@@ -41,7 +45,7 @@ export class BulkLoader {
   readonly #pair: ReplicaPair;
   readonly #workload: DifferentialWorkload;
   readonly #targetLimit: TargetLimit;
-  #serial = 0;
+  #nextUniqueSuffix = 0;
 
   constructor(random: RandomChoices, pair: ReplicaPair, workload: DifferentialWorkload, targetLimit: TargetLimit) {
     this.#random = random;
@@ -51,19 +55,19 @@ export class BulkLoader {
   }
 
   /** Grows the state by repeating a command. Returns the repeated request, or undefined if none grew the state. */
-  fill(declared: DeclaredOperation): ClientRequest | undefined {
-    const rounds = canGrow(declared) ? SEARCH_ROUNDS.grows : SEARCH_ROUNDS.other;
+  growState(declared: DeclaredOperation): ClientRequest | undefined {
+    const rounds = canGrowState(declared) ? SEARCH_ROUNDS.grows : SEARCH_ROUNDS.other;
     for (let round = 0; round < rounds; round++) {
       for (let i = 0; i < 3; i++) this.#workload.step();
       const request = this.#workload.findAcceptedRequest(declared);
       if (request === undefined) continue;
       const plan = this.#planVariations(request);
       const before = this.#pair.bytes;
-      if (this.#repeat(request, plan, TRIAL_REPEATS) < TRIAL_REPEATS) continue;
+      if (this.#repeatRequest(request, plan, TRIAL_REPEATS) < TRIAL_REPEATS) continue;
       const growth = (this.#pair.bytes - before) / TRIAL_REPEATS;
       if (growth < 8) continue;
-      const repeats = REPEATS[this.#targetLimit] / longestListLength(request.argument);
-      this.#repeat(request, plan, Math.min(repeats, BYTES_MAX / growth));
+      const repeats = REPEATS_BY_LIMIT[this.#targetLimit] / longestListLength(request.argument);
+      this.#repeatRequest(request, plan, Math.min(repeats, STATE_BYTES_MAX / growth));
       return request;
     }
     return undefined;
@@ -72,14 +76,14 @@ export class BulkLoader {
   /**
    * Sends extreme requests to all operations that return lists. Reads go first, because commands can shrink the state.
    */
-  probe(operations: readonly DeclaredOperation[], filled: ClientRequest): void {
-    const { clients, values } = this.#workload;
-    const recipe = this.#workload.generatorOptions({ ...filled, result: null });
+  probeListOperations(operations: readonly DeclaredOperation[], filled: ClientRequest): void {
+    const { clients, valueGenerator } = this.#workload;
+    const options = this.#workload.generatorOptions({ ...filled, result: null });
     const listOperations = operations.filter(({ operation }) => hasList(operation.result));
     for (const form of ['read', 'command'])
       for (const declared of listOperations.filter(({ operation }) => operation.form === form)) {
         const extremes = Array.from({ length: PROBES_PER_OPERATION }, () =>
-          values.generateExtreme(declared.operation.argument, recipe),
+          valueGenerator.generateExtreme(declared.operation.argument, options),
         );
         for (const argument of new Map(extremes.map((candidate) => [JSON.stringify(candidate), candidate])).values())
           clients.send({ declared, session: this.#workload.pickSession(), name: filled.name, argument });
@@ -90,11 +94,11 @@ export class BulkLoader {
   #planVariations(request: ClientRequest): VariationPlan {
     let plan: VariationPlan = new Map();
     const isLarge = this.#targetLimit === 'bytes';
-    for (const [path, kind] of variableParts(fieldOf(request), '')) {
+    for (const [path, kind] of variableParts(requestFieldOf(request), '')) {
       if (kind === 'text' ? this.#random.chance(0.3) : !isLarge) continue;
       for (const filler of isLarge && kind === 'text' ? ['€', 'x', ''] : ['']) {
         const extended: VariationPlan = new Map([...plan, [path, { filler }]]);
-        if (this.#repeat(request, extended, 1) === 0) continue;
+        if (this.#repeatRequest(request, extended, 1) === 0) continue;
         plan = extended;
         break;
       }
@@ -103,41 +107,44 @@ export class BulkLoader {
   }
 
   /** Repeats a request up to `times` times. Returns how many repetitions were accepted before the first rejection. */
-  #repeat(request: ClientRequest, plan: VariationPlan, times: number): number {
-    const field = fieldOf(request);
+  #repeatRequest(request: ClientRequest, plan: VariationPlan, times: number): number {
+    const field = requestFieldOf(request);
     for (let done = 0; done < times; done++) {
-      const [name, argument] = this.#vary(field, [request.name, request.argument], '', plan) as [string, unknown];
+      const [name, argument] = this.#applyVariations(field, [request.name, request.argument], '', plan) as [
+        string,
+        unknown,
+      ];
       const outcome = this.#workload.clients.send({ ...request, name, argument });
       if (outcome === undefined || outcome.form === 'refusal') return done;
     }
     return times;
   }
 
-  #vary(field: Field<unknown>, value: unknown, path: string, plan: VariationPlan): unknown {
+  #applyVariations(field: Field<unknown>, value: unknown, path: string, plan: VariationPlan): unknown {
     const shape = shapeOf(field);
     const variation = plan.get(path);
-    if (shape.kind === 'orNull') return value === null ? null : this.#vary(shape.field, value, path, plan);
+    if (shape.kind === 'orNull') return value === null ? null : this.#applyVariations(shape.field, value, path, plan);
     if (shape.kind === 'tuple')
-      return shape.items.map((item, i) => this.#vary(item, (value as unknown[])[i], `${path}.${i}`, plan));
+      return shape.items.map((item, i) => this.#applyVariations(item, (value as unknown[])[i], `${path}.${i}`, plan));
     if (shape.kind === 'list') {
       const items = value as unknown[];
       const isFilled = variation !== undefined && items.length > 0;
-      const all = isFilled ? new Array(Math.min(shape.max, LIST_ITEMS)).fill(items[0]) : items;
-      return all.map((item) => this.#vary(shape.item, item, `${path}.*`, plan));
+      const all = isFilled ? new Array(Math.min(shape.max, FILLED_LIST_LENGTH)).fill(items[0]) : items;
+      return all.map((item) => this.#applyVariations(shape.item, item, `${path}.*`, plan));
     }
     if (variation === undefined) return value;
-    if (shape.kind === 'text') return `u${this.#serial++}`.padEnd(shape.max, variation.filler);
+    if (shape.kind === 'text') return `u${this.#nextUniqueSuffix++}`.padEnd(shape.max, variation.filler);
     return shape.kind === 'bytes' ? Buffer.alloc(Math.min(shape.max, BODY_BYTES), 1) : value;
   }
 }
 
 /** True if the command is declared to use storage, at least with some arguments. */
-export function canGrow({ operation }: DeclaredOperation): boolean {
+export function canGrowState({ operation }: DeclaredOperation): boolean {
   return operation.grows(Buffer.alloc(0));
 }
 
 /** Returns one tuple field that describes both the name and the argument of a request. */
-function fieldOf({ declared }: ClientRequest): Field<unknown> {
+function requestFieldOf({ declared }: ClientRequest): Field<unknown> {
   return tuple(ENVELOPE_FIELDS.name, declared.operation.argument);
 }
 

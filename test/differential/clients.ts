@@ -34,7 +34,7 @@ export interface ClientSession {
   readonly id: number;
   /** The highest sequence number that the state machine has consumed. */
   lastSequence: number;
-  confirmed: number;
+  confirmedSequence: number;
   /** The commands that can still be retried or completed, by sequence number. */
   readonly sent: Map<number, ClientRequest>;
   /** Sequence numbers of blocking commands whose outcome has arrived but is not yet confirmed. */
@@ -66,12 +66,12 @@ export class SimulatedClients {
   }
 
   /** Opens a session with typical arguments. */
-  open(): void {
-    if (this.#pair.group !== COORDINATION_GROUP) this.#add(++this.#coordinationIndex);
+  openSession(): void {
+    if (this.#pair.group !== COORDINATION_GROUP) this.#addSession(++this.#coordinationIndex);
     else this.send({ declared: declarationOf('session.open'), session: 0, name: '', argument: ['client', 10_000] });
   }
 
-  find(id: number): ClientSession | undefined {
+  findSession(id: number): ClientSession | undefined {
     return this.sessions.find((session) => session.id === id);
   }
 
@@ -86,20 +86,20 @@ export class SimulatedClients {
     const describe = () => `${declared.name} ${formatValue(name)} ${formatValue(argument)} ${fence}`;
     if (declared.operation.form === 'read' && fence === '') {
       const outcome = this.#pair.read(declared, name, body, describe);
-      this.#receive(request, outcome, false);
+      this.#receiveOutcome(request, outcome, false);
       return outcome;
     }
     const isOpen = declared.name === 'session.open';
-    const session = isOpen ? undefined : this.find(request.session);
-    if (session !== undefined && confirms) session.confirmed = session.lastSequence;
-    const number = isOpen ? 0 : (lane ?? (session?.lastSequence ?? 0) + 1);
+    const session = isOpen ? undefined : this.findSession(request.session);
+    if (session !== undefined && confirms) session.confirmedSequence = session.lastSequence;
+    const sequence = isOpen ? 0 : (lane ?? (session?.lastSequence ?? 0) + 1);
     const { group } = this.#pair;
     const id = isOpen ? 0 : request.session;
-    const confirmed = session?.confirmed ?? 0;
+    const confirmed = session?.confirmedSequence ?? 0;
     const envelope = encodeEnvelope({
       group,
       session: id,
-      lane: number,
+      lane: sequence,
       confirmed,
       deadline_ms: 1000,
       name,
@@ -110,32 +110,32 @@ export class SimulatedClients {
     });
     const isFirst = group !== COORDINATION_GROUP && session?.lastSequence === 0;
     const entry = isFirst ? encodeFirstCommandEntry(this.horizon, envelope) : encodeCommandEntry(envelope);
-    const applied = this.#pair.apply(entry, () => `${id}.${number}/${confirmed} ${describe()}`);
-    if (session !== undefined) this.#recordSent(session, number, request);
-    const originalRequest = session?.sent.get(number) ?? request;
-    if (applied.outcome !== undefined) this.#receive(originalRequest, applied.outcome, true);
+    const applied = this.#pair.apply(entry, () => `${id}.${sequence}/${confirmed} ${describe()}`);
+    if (session !== undefined) this.#recordSent(session, sequence, request);
+    const originalRequest = session?.sent.get(sequence) ?? request;
+    if (applied.outcome !== undefined) this.#receiveOutcome(originalRequest, applied.outcome, true);
     if (declared.name === 'lane.void' && applied.outcome?.form === 'refusal' && applied.outcome.code === 'VOID')
       this.#onSuccess({ ...request, result: null });
-    if (isOpen && applied.outcome?.form === 'result') this.#add(this.#pair.index);
-    this.#dispatch(applied);
+    if (isOpen && applied.outcome?.form === 'result') this.#addSession(this.#pair.index);
+    this.#dispatchCompletions(applied);
     return applied.outcome;
   }
 
   /** Applies a log entry that comes from the leader instead of a client. */
   propose(entry: Buffer, describe: () => string): void {
-    this.#dispatch(this.#pair.apply(entry, describe));
+    this.#dispatchCompletions(this.#pair.apply(entry, describe));
   }
 
   /** Removes sessions from the list of open sessions. */
-  forget(ids: readonly number[]): void {
+  forgetSessions(ids: readonly number[]): void {
     for (const id of ids) {
       const index = this.sessions.findIndex((session) => session.id === id);
       if (index !== -1) this.sessions.splice(index, 1);
     }
   }
 
-  #add(id: number): void {
-    this.sessions.push({ id, lastSequence: 0, confirmed: 0, sent: new Map(), settled: [] });
+  #addSession(id: number): void {
+    this.sessions.push({ id, lastSequence: 0, confirmedSequence: 0, sent: new Map(), settled: [] });
   }
 
   #recordSent(session: ClientSession, number: number, request: ClientRequest): void {
@@ -145,17 +145,17 @@ export class SimulatedClients {
     session.sent.set(number, request);
   }
 
-  #dispatch({ settled, ended }: ApplyResult): void {
+  #dispatchCompletions({ settled, ended }: ApplyResult): void {
     for (const { session: id, lane, outcome } of settled) {
-      const session = this.find(id);
+      const session = this.findSession(id);
       const request = session?.sent.get(lane);
       session?.settled.push(lane);
-      if (request !== undefined) this.#receive(request, outcome, true);
+      if (request !== undefined) this.#receiveOutcome(request, outcome, true);
     }
-    this.forget(ended);
+    this.forgetSessions(ended);
   }
 
-  #receive(request: ClientRequest, outcome: Outcome, isLogged: boolean): void {
+  #receiveOutcome(request: ClientRequest, outcome: Outcome, isLogged: boolean): void {
     const { declared } = request;
     const result = checkDeliverable(declared.name, outcome);
     if (result === undefined) return;

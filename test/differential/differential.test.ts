@@ -1,6 +1,14 @@
 import { expect } from 'chai';
-import { canGrow } from './bulk.js';
-import { ALL_OPERATIONS, COMMANDS, DifferentialFailure, focusOf, runBoundaries, runBulk, runSequence } from './run.js';
+import { canGrowState } from './bulk.js';
+import {
+  ALL_OPERATIONS,
+  DifferentialFailure,
+  FOCUS_COMMANDS,
+  focusCommandOf,
+  runBoundaries,
+  runBulk,
+  runSequence,
+} from './run.js';
 
 /** Each round has one seed for each command. Later rounds run only the seeds for operations that have not succeeded. */
 const ROUNDS_MAX = 30;
@@ -29,23 +37,23 @@ describe('a replica that is rebuilt from its stored rows', function () {
 
   it('matches a replica that only replays the log, for random sequences in which every operation succeeds', () => {
     const notSucceeded = new Set<string>(ALL_OPERATIONS.map(({ name }) => name));
-    for (let seed = 0; seed < ROUNDS_MAX * COMMANDS.length; seed++) {
-      const { name: focus, service } = focusOf(seed);
+    for (let seed = 0; seed < ROUNDS_MAX * FOCUS_COMMANDS.length; seed++) {
+      const { name: focus, service } = focusCommandOf(seed);
       const isWanted = (name: string) => name === focus || service.operations[name]?.form === 'read';
-      if (seed >= COMMANDS.length && ![...notSucceeded].some(isWanted)) continue;
+      if (seed >= FOCUS_COMMANDS.length && ![...notSucceeded].some(isWanted)) continue;
       for (const name of withTrace(() => runSequence(seed))) notSucceeded.delete(name);
     }
     expect([...notSucceeded], 'operations that never succeeded').to.eql([]);
   });
 
   it('loads after any command that has a numeric argument at a boundary value', () => {
-    for (let seed = 0; seed < 3 * COMMANDS.length; seed++) withTrace(() => runBoundaries(seed));
+    for (let seed = 0; seed < 3 * FOCUS_COMMANDS.length; seed++) withTrace(() => runBoundaries(seed));
   });
 
   it('matches a replica that only replays the log, and keeps responses within limits, if the state exceeds one response', () => {
     // Test the row limit for all commands, and the byte limit for those that store data. `npm run differential` covers
     // the other cases.
-    for (let seed = 0; seed < 2 * COMMANDS.length; seed++)
-      if (seed < COMMANDS.length || canGrow(focusOf(seed))) withTrace(() => runBulk(seed));
+    for (let seed = 0; seed < 2 * FOCUS_COMMANDS.length; seed++)
+      if (seed < FOCUS_COMMANDS.length || canGrowState(focusCommandOf(seed))) withTrace(() => runBulk(seed));
   });
 });

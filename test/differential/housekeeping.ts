@@ -23,10 +23,10 @@ import type { SimulatedClients } from './clients.js';
 import type { RandomChoices } from './random-choices.js';
 import type { ReplicaPair } from './replica-pair.js';
 
-export const NODES = ['n1', 'n2', 'n3'] as const;
+export const NODE_IDS = ['n1', 'n2', 'n3'] as const;
 
 /** The wall-clock time at cluster time 0, in ms since 1970. */
-const EPOCH_MS = 1_800_000_000_000;
+const WALL_CLOCK_START_MS = 1_800_000_000_000;
 const CLOCK_STEPS_MS = [0, 0, 0, 1, -1, 1000, -1000, 50_000, -50_000, 86_400_000, -7_200_000, 10 ** 12];
 
 export class HousekeepingGenerator {
@@ -34,7 +34,7 @@ export class HousekeepingGenerator {
   readonly #pair: ReplicaPair;
   readonly #clients: SimulatedClients;
   /** Wall-clock time minus cluster time, in ms. */
-  #wallClockOffset = EPOCH_MS;
+  #wallClockOffset = WALL_CLOCK_START_MS;
 
   /** One generator for each kind of entry. The `Record` type causes a compile error if a new kind has no generator. */
   readonly generators: Readonly<Record<InternalEntry['kind'], () => Buffer>> = {
@@ -98,7 +98,7 @@ export class HousekeepingGenerator {
       );
     },
     found: () => {
-      const members = NODES.slice(0, this.#random.pick([1, 1, 3])).map((id) => [id, 'host:1', 'a'] as const);
+      const members = NODE_IDS.slice(0, this.#random.pick([1, 1, 3])).map((id) => [id, 'host:1', 'a'] as const);
       return encodeBootstrapEntry('cluster', this.#random.pick([1, 4, 64]), 3, members);
     },
     place: () => {

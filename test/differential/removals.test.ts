@@ -36,7 +36,7 @@ describe('a replica that is rebuilt while removed in-flight jobs block their mes
       const [[id = 0] = []] = (send('queue.consume', [3, 0, 500, false]) ?? []) as number[][];
       if (send('queue.discard', [id]) === 'taken') removed++;
       if (random.chance(0.3)) send('queue.clear', ['taken', 0]);
-      pair.restart(true);
+      pair.restartRebuilt(true);
       for (let step = 0; step < 5; step++) workload.step();
       pair.compare();
     }

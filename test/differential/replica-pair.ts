@@ -24,22 +24,22 @@ export class ReplicaPair {
   time = 0;
   version = RULES_V3;
   readonly #limits: MachineLimits;
-  #replayed: TestReplica;
+  #replayedReplica: TestReplica;
   /** The replica that restarts from its stored rows. Undefined during `withoutComparing`. */
-  #rebuilt: TestReplica | undefined;
+  #rebuiltReplica: TestReplica | undefined;
   /** The most recent events, as functions, so that they are formatted only if a check fails. */
   readonly #trace: (() => string)[] = [];
 
   constructor(group: string, limits: MachineLimits) {
     this.group = group;
     this.#limits = limits;
-    this.#replayed = new TestReplica(group, limits);
-    this.#rebuilt = new TestReplica(group, limits);
+    this.#replayedReplica = new TestReplica(group, limits);
+    this.#rebuiltReplica = new TestReplica(group, limits);
   }
 
   /** The state machine of the replica that only replays. The workload can read it, as a leader or a client would. */
   get machine(): GroupMachine {
-    return this.#replayed.machine;
+    return this.#replayedReplica.machine;
   }
 
   get trace(): string[] {
@@ -48,7 +48,7 @@ export class ReplicaPair {
 
   /** Total size of the rows, in bytes. */
   get bytes(): number {
-    return this.#replayed.rows().reduce((sum, [key, value]) => sum + key.length + value.length, 0);
+    return this.#replayedReplica.rows().reduce((sum, [key, value]) => sum + key.length + value.length, 0);
   }
 
   apply(entry: Buffer, describe: () => string): ApplyResult {
@@ -57,9 +57,9 @@ export class ReplicaPair {
     this.#recordEvent(
       () => `${position.index} t=${position.time} v${position.version} ${describe()} -> ${formatApplied(applied)}`,
     );
-    applied = this.#replayed.apply(entry, position);
-    if (this.#rebuilt !== undefined)
-      checkEqual('a response', applied, this.#rebuilt.apply(entry, position), formatApplied);
+    applied = this.#replayedReplica.apply(entry, position);
+    if (this.#rebuiltReplica !== undefined)
+      checkEqual('a response', applied, this.#rebuiltReplica.apply(entry, position), formatApplied);
     return applied;
   }
 
@@ -71,32 +71,32 @@ export class ReplicaPair {
   ): Outcome {
     this.#recordEvent(() => `read ${describe()}`);
     const outcome = this.machine.read(operation.number, body, name, this.time);
-    const rebuiltOutcome = this.#rebuilt?.machine.read(operation.number, body, name, this.time);
+    const rebuiltOutcome = this.#rebuiltReplica?.machine.read(operation.number, body, name, this.time);
     if (rebuiltOutcome !== undefined) checkReadsEqual(operationName, outcome, rebuiltOutcome);
     return outcome;
   }
 
   /** Writes one slice of a checkpoint, so that later entries change rows while the checkpoint is in progress. */
-  writeSlice(bytes: number): void {
-    if (this.#rebuilt?.writeSlice(bytes)) this.#recordEvent(() => 'checkpoint committed');
+  writeCheckpointSlice(bytes: number): void {
+    if (this.#rebuiltReplica?.writeCheckpointSlice(bytes)) this.#recordEvent(() => 'checkpoint committed');
   }
 
-  evict(): void {
+  evictBodies(): void {
     this.#recordEvent(() => 'bodies evicted');
-    this.#rebuilt?.evict();
+    this.#rebuiltReplica?.evictBodies();
   }
 
   /** Restarts the rebuilt replica. If `isCheckpointed`, it writes a checkpoint first and has no entries to replay. */
-  restart(isCheckpointed: boolean): void {
+  restartRebuilt(isCheckpointed: boolean): void {
     this.#recordEvent(() => (isCheckpointed ? 'checkpoint and restart' : 'crash and restart'));
-    if (isCheckpointed) this.#rebuilt?.checkpoint();
-    this.#rebuilt?.restart();
+    if (isCheckpointed) this.#rebuiltReplica?.checkpoint();
+    this.#rebuiltReplica?.restart();
   }
 
   compare(): void {
-    if (this.#rebuilt === undefined) return;
-    const { machine } = this.#rebuilt;
-    checkRowsEqual(this.#replayed.rows(), this.#rebuilt.rows());
+    if (this.#rebuiltReplica === undefined) return;
+    const { machine } = this.#rebuiltReplica;
+    checkRowsEqual(this.#replayedReplica.rows(), this.#rebuiltReplica.rows());
     checkEqual('derived state', derivedStateOf(this.machine), derivedStateOf(machine));
     if (machine.rules.version <= RULES_V3 && machine.rowsVersion > PREVIOUS_ROWS_VERSION)
       throw new Error(`rows of version ${machine.rowsVersion} were written before the rules version was upgraded`);
@@ -104,15 +104,15 @@ export class ReplicaPair {
 
   /** Digests must match although the stores have different histories, or a cluster would rebuild a healthy replica. */
   compareDigests(): void {
-    checkEqual('digests', this.#replayed.digest(), this.#rebuilt?.digest());
+    checkEqual('digests', this.#replayedReplica.digest(), this.#rebuiltReplica?.digest());
   }
 
   /** Runs `fill` on the replaying replica only, which is faster, and then builds the other replica from its rows. */
   withoutComparing<T>(fill: () => T): T {
-    this.#rebuilt = undefined;
+    this.#rebuiltReplica = undefined;
     const result = fill();
     this.#recordEvent(() => 'rebuilt from logical rows');
-    this.#rebuilt = new TestReplica(this.group, this.#limits, this.#replayed.rows(), this.machine.time);
+    this.#rebuiltReplica = new TestReplica(this.group, this.#limits, this.#replayedReplica.rows(), this.machine.time);
     return result;
   }
 
@@ -123,13 +123,13 @@ export class ReplicaPair {
     const cluster = { cluster: 'restored', node: 'n1', address: 'host:1', incarnation: 'a', lowestToken: this.index };
     const change = createRowTransform(cluster, this.index);
     const rows: Row[] = [...initialRows(this.group, cluster)];
-    for (const [key, value] of this.#replayed.rows()) {
+    for (const [key, value] of this.#replayedReplica.rows()) {
       const row = change(key, value);
       if (row !== null) rows.push(row);
     }
     const { time } = this.machine;
-    this.#replayed = new TestReplica(this.group, this.#limits, rows, time);
-    this.#rebuilt = new TestReplica(this.group, this.#limits, rows, time);
+    this.#replayedReplica = new TestReplica(this.group, this.#limits, rows, time);
+    this.#rebuiltReplica = new TestReplica(this.group, this.#limits, rows, time);
   }
 
   #recordEvent(line: () => string): void {

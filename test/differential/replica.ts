@@ -54,7 +54,7 @@ export class TestReplica {
     this.#limits = limits;
     this.#store = new RowStore(rows);
     this.#checkpointTime = time;
-    this.#state = this.#load();
+    this.#state = this.#loadCheckpoint();
   }
 
   get machine(): GroupMachine {
@@ -74,7 +74,7 @@ export class TestReplica {
   /**
    * Writes one slice of a checkpoint, starting a new one if necessary. Returns true if the checkpoint was committed.
    */
-  writeSlice(bytes: number): boolean {
+  writeCheckpointSlice(bytes: number): boolean {
     const { machine } = this;
     if (this.#pendingCheckpoint === undefined) machine.enableRowCounts();
     this.#pendingCheckpoint ??= {
@@ -99,7 +99,7 @@ export class TestReplica {
 
   /** Writes checkpoints until the store has the current state. */
   checkpoint(): void {
-    while (this.#log.length > 0 || this.#pendingCheckpoint !== undefined) this.writeSlice(4096);
+    while (this.#log.length > 0 || this.#pendingCheckpoint !== undefined) this.writeCheckpointSlice(4096);
   }
 
   /** Writes a checkpoint, and computes from it the digest that a cluster uses to compare its replicas. */
@@ -111,7 +111,7 @@ export class TestReplica {
   }
 
   /** Evicts from memory all message bodies and cache values that are already in the store. */
-  evict(): void {
+  evictBodies(): void {
     this.#state.messages.evictBodies(0);
     this.#state.values.evictBodies(0);
   }
@@ -120,7 +120,7 @@ export class TestReplica {
   restart(): void {
     this.#pendingCheckpoint = undefined;
     this.#wasRestarted = true;
-    this.#state = this.#load();
+    this.#state = this.#loadCheckpoint();
     for (const [entry, position] of this.#log) this.#apply(entry, position);
   }
 
@@ -133,7 +133,7 @@ export class TestReplica {
     return this.machine.applyEntry(entry, position);
   }
 
-  #load(): ReplicaState {
+  #loadCheckpoint(): ReplicaState {
     const [group, store] = [this.#group, this.#store];
     const rowReader = (table: string) => (key: Buffer) =>
       store.readRow(group, Buffer.concat([keyPrefixOf(table), key]));

@@ -4,8 +4,8 @@ import { RULES_V3 } from '../../node/engine/rules.js';
 import { ENTRIES_VERSION } from '../../node/raft/entry-batch.js';
 import { type DeclaredOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
-import { sendBoundaries } from './boundaries.js';
-import { BulkLoader, canGrow, type TargetLimit } from './bulk.js';
+import { sendBoundaryValues } from './boundaries.js';
+import { BulkLoader, canGrowState, type TargetLimit } from './bulk.js';
 import { declarationOf } from './clients.js';
 import { pickLowLimits } from './limits.js';
 import { RandomChoices } from './random-choices.js';
@@ -17,14 +17,14 @@ export const ALL_OPERATIONS: readonly DeclaredOperation[] = Object.keys(OPERATIO
 );
 
 /** The commands that consecutive seeds focus on. Lane commands are excluded because every run sends them. */
-export const COMMANDS = ALL_OPERATIONS.filter(
+export const FOCUS_COMMANDS = ALL_OPERATIONS.filter(
   ({ operation, service }) => operation.form === 'command' && service.home !== 'any',
 );
 
 const TARGET_LIMITS: readonly TargetLimit[] = ['rows', 'bytes', 'items'];
 const SHARD = 's0';
-const NAMES = ['a', 'b', 'n2', 'default'];
-const STEPS = 300;
+const RESOURCE_NAMES = ['a', 'b', 'n2', 'default'];
+const STEPS_PER_RUN = 300;
 
 /** A failed check or an exception, with the information needed to reproduce it. */
 export class DifferentialFailure extends Error {
@@ -44,26 +44,33 @@ export class DifferentialFailure extends Error {
 }
 
 /** Returns the command that a seed's run sends most often. */
-export function focusOf(seed: number): DeclaredOperation {
-  return COMMANDS[seed % COMMANDS.length] as DeclaredOperation;
+export function focusCommandOf(seed: number): DeclaredOperation {
+  return FOCUS_COMMANDS[seed % FOCUS_COMMANDS.length] as DeclaredOperation;
 }
 
 /** Runs a random sequence. Returns the names of the operations that succeeded. @throws DifferentialFailure */
 export function runSequence(seed: number): Iterable<string> {
   const random = new RandomChoices(seed);
-  const focus = focusOf(seed);
+  const focus = focusCommandOf(seed);
   const pair = new ReplicaPair(groupOf(focus), random.chance(0.3) ? pickLowLimits(random) : {});
   const workload = new DifferentialWorkload(random, pair, randomMix(random, focus));
-  const upgradeStep = random.pick([0, 0, 0, random.below(STEPS / 2), random.below(STEPS), STEPS]);
-  const restoreStep = random.chance(0.1) ? random.below(STEPS) : -1;
+  const upgradeStep = random.pick([
+    0,
+    0,
+    0,
+    random.below(STEPS_PER_RUN / 2),
+    random.below(STEPS_PER_RUN),
+    STEPS_PER_RUN,
+  ]);
+  const restoreStep = random.chance(0.1) ? random.below(STEPS_PER_RUN) : -1;
   withFailureReport(`--seed ${seed} --mode sequence`, pair, () => {
     pair.version = upgradeStep === 0 ? ENTRIES_VERSION : RULES_V3;
     if (random.chance(0.9)) workload.proposeHousekeeping('found');
     if (random.chance(0.8)) workload.proposeHousekeeping('date');
     // Send some commands first, because a settings change is only exercised if it comes early.
-    for (const declared of random.subset(commandsOf(focus), 0.5)) workload.findAcceptedRequest(declared, 3);
-    pair.restart(true);
-    for (let step = 0; step < STEPS; step++) {
+    for (const declared of random.subset(sameServiceCommands(focus), 0.5)) workload.findAcceptedRequest(declared, 3);
+    pair.restartRebuilt(true);
+    for (let step = 0; step < STEPS_PER_RUN; step++) {
       if (step === upgradeStep) pair.version = ENTRIES_VERSION;
       if (step === restoreStep) pair.restoreBackup();
       workload.step();
@@ -71,21 +78,21 @@ export function runSequence(seed: number): Iterable<string> {
     restartAndCompare(pair);
     pair.compareDigests();
   });
-  return workload.succeeded;
+  return workload.succeededOperations;
 }
 
 /** Sends the seed's command with all its boundary values, under old and current rules. @throws DifferentialFailure */
 export function runBoundaries(seed: number): void {
-  const declared = focusOf(seed);
+  const declared = focusCommandOf(seed);
   const pair = new ReplicaPair(groupOf(declared), {});
-  const workload = new DifferentialWorkload(new RandomChoices(seed), pair, plainMix(declared));
+  const workload = new DifferentialWorkload(new RandomChoices(seed), pair, typicalMix(declared));
   withFailureReport(`--seed ${seed} --mode boundaries`, pair, () => {
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
     for (const version of [RULES_V3, ENTRIES_VERSION]) {
       pair.version = version;
       for (let step = 0; step < 10; step++) workload.step();
-      sendBoundaries(declared, pair, workload);
+      sendBoundaryValues(declared, pair, workload);
     }
   });
 }
@@ -97,20 +104,20 @@ export function runBoundaries(seed: number): void {
  */
 export function runBulk(seed: number): boolean {
   const random = new RandomChoices(seed);
-  const declared = focusOf(seed);
-  const targetLimit = TARGET_LIMITS[Math.floor(seed / COMMANDS.length) % TARGET_LIMITS.length] as TargetLimit;
+  const declared = focusCommandOf(seed);
+  const targetLimit = TARGET_LIMITS[Math.floor(seed / FOCUS_COMMANDS.length) % TARGET_LIMITS.length] as TargetLimit;
   const pair = new ReplicaPair(groupOf(declared), {});
   const operations = ALL_OPERATIONS.filter(({ service }) => service === declared.service);
-  const workload = new DifferentialWorkload(random, pair, plainMix(declared));
+  const workload = new DifferentialWorkload(random, pair, typicalMix(declared));
   const bulk = new BulkLoader(random, pair, workload, targetLimit);
   return withFailureReport(`--seed ${seed} --mode bulk`, pair, () => {
     // Under the old rules, a result can have more rows than declared.
     pair.version = targetLimit === 'rows' ? ENTRIES_VERSION : random.pick([RULES_V3, ENTRIES_VERSION]);
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
-    const filled = pair.withoutComparing(() => bulk.fill(declared));
+    const filled = pair.withoutComparing(() => bulk.growState(declared));
     if (filled === undefined) return false;
-    bulk.probe(operations, filled);
+    bulk.probeListOperations(operations, filled);
     for (let step = 0; step < 10; step++) workload.step();
     restartAndCompare(pair);
     if (targetLimit !== 'bytes') pair.compareDigests();
@@ -118,8 +125,8 @@ export function runBulk(seed: number): boolean {
   });
 }
 
-function commandsOf({ service }: DeclaredOperation): DeclaredOperation[] {
-  return COMMANDS.filter((command) => command.service === service);
+function sameServiceCommands({ service }: DeclaredOperation): DeclaredOperation[] {
+  return FOCUS_COMMANDS.filter((command) => command.service === service);
 }
 
 function groupOf({ service }: DeclaredOperation): string {
@@ -130,17 +137,17 @@ function groupOf({ service }: DeclaredOperation): string {
 function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix {
   const groupOperations = ALL_OPERATIONS.filter(({ service }) => service.home === focus.service.home);
   const serviceOperations = groupOperations.filter(({ service }) => service === focus.service);
-  const commands = commandsOf(focus);
+  const commands = sameServiceCommands(focus);
   const favorites = [focus, ...random.subset(commands, 0.3)];
   return {
     operations: [
       ...random.subset(groupOperations, random.pick([0, 0.1, 0.5])),
       ...random.subset(serviceOperations, random.pick([0.5, 1])),
       // Always include the commands that create something, because few others can succeed without them.
-      ...commands.filter(canGrow),
+      ...commands.filter(canGrowState),
       ...favorites.flatMap((favorite) => new Array<DeclaredOperation>(random.pick([2, 4, 8])).fill(favorite)),
     ],
-    names: NAMES.slice(0, random.pick([1, 1, 2, 4])),
+    names: RESOURCE_NAMES.slice(0, random.pick([1, 1, 2, 4])),
     sessions: random.pick([2, 3, 6]),
     boundary: random.pick([0, 0.01, 0.05, 0.2]),
     variety: random.pick([0.05, 0.2, 0.5]),
@@ -159,9 +166,9 @@ function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix
 }
 
 /** Returns a mix with only commands of the same service as `focus`, typical arguments and one resource name. */
-function plainMix(focus: DeclaredOperation): WorkloadMix {
+function typicalMix(focus: DeclaredOperation): WorkloadMix {
   return {
-    operations: [...commandsOf(focus), ...commandsOf(focus).filter(canGrow)],
+    operations: [...sameServiceCommands(focus), ...sameServiceCommands(focus).filter(canGrowState)],
     names: ['a'],
     sessions: 2,
     boundary: 0,
@@ -176,7 +183,7 @@ function plainMix(focus: DeclaredOperation): WorkloadMix {
 }
 
 function restartAndCompare(pair: ReplicaPair): void {
-  pair.restart(true);
+  pair.restartRebuilt(true);
   pair.compare();
 }
 

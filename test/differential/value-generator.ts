@@ -4,7 +4,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { RandomChoices } from './random-choices.js';
 
 /** A value from an earlier argument or result that the generator can reuse. `label` is its field's name or type. */
-export interface Hint {
+export interface ValueHint {
   readonly label: string;
   readonly value: unknown;
 }
@@ -12,7 +12,7 @@ export interface Hint {
 /** The inputs and probabilities for generating one value. */
 export interface GeneratorOptions {
   /** Earlier values to reuse in matching fields. This is how IDs, receipts, tokens and versions get into arguments. */
-  readonly hints: readonly Hint[];
+  readonly hints: readonly ValueHint[];
   /** The probability that a number, string, byte string or list is a boundary value. */
   readonly boundary: number;
   /**
@@ -55,9 +55,9 @@ const UNUSUAL_STRINGS = [
   '/',
 ];
 /** Characters of 1, 2, 3 and 4 bytes in UTF-8. */
-const FILLERS = ['x', 'é', '€', '\u{1f600}'];
+const FILLER_CHARACTERS = ['x', 'é', '€', '\u{1f600}'];
 /** Message bodies: some are valid MessagePack values and some are malformed. */
-const BODIES = [[1], [2], [50], [0xc0], [0xa1, 0x61], [], [0xc1], [0xd4, 1, 1], [0x91]].map((bytes) =>
+const MESSAGE_BODIES = [[1], [2], [50], [0xc0], [0xa1, 0x61], [], [0xc1], [0xd4, 1, 1], [0x91]].map((bytes) =>
   Buffer.from(bytes),
 );
 const HINTS_PER_LIST_MAX = 4;
@@ -92,7 +92,7 @@ export function numberLabelsOf(field: Field<unknown>): string[] {
 }
 
 /** Appends `value`, which must match `field`, and all its nested parts to `hints`. */
-export function collectHints(field: Field<unknown>, value: unknown, hints: Hint[]): void {
+export function collectHints(field: Field<unknown>, value: unknown, hints: ValueHint[]): void {
   const shape = shapeOf(field);
   if (value === null || typeof value === 'boolean') return;
   if (shape.kind === 'orNull') {
@@ -200,7 +200,7 @@ export class ValueGenerator {
   }
 
   /** Picks a hint with the field's label if possible, and otherwise sometimes any hint of the field's type. */
-  #pickHint(field: Field<unknown>, { kind }: FieldShape, hints: readonly Hint[]): Hint | undefined {
+  #pickHint(field: Field<unknown>, { kind }: FieldShape, hints: readonly ValueHint[]): ValueHint | undefined {
     const random = this.#random;
     if (hints.length === 0 || kind === 'orNull' || kind === 'flag') return undefined;
     const label = labelOf(field);
@@ -245,7 +245,7 @@ export class ValueGenerator {
       ).slice(0, max);
     }
     if (random.chance(0.4) || this.#bytesLeft < 3 * max) return random.pick(UNUSUAL_STRINGS).slice(0, max);
-    const filler = random.pick(FILLERS);
+    const filler = random.pick(FILLER_CHARACTERS);
     this.#bytesLeft -= 3 * max;
     // Some limits count characters and others count bytes.
     return filler.repeat(Math.floor(max / (random.chance(0.7) ? filler.length : Buffer.byteLength(filler))));
@@ -255,7 +255,7 @@ export class ValueGenerator {
     const random = this.#random;
     // A short maximum is usually an exact length, such as that of a hash.
     if (min > 0 || (max <= 64 && !isBoundary)) return Buffer.alloc(max, random.below(3));
-    if (!isBoundary) return random.pick(BODIES);
+    if (!isBoundary) return random.pick(MESSAGE_BODIES);
     const wanted = random.chance(0.1) ? max : random.pick([0, 255, 256, 4000, 20_000, 65_536]);
     const length = Math.max(0, Math.min(wanted, max, this.#bytesLeft));
     this.#bytesLeft -= length;

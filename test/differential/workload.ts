@@ -5,10 +5,16 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';
 import { formatValue } from './checks.js';
 import { type ClientRequest, type ClientSession, declarationOf, type Exchange, SimulatedClients } from './clients.js';
-import { HousekeepingGenerator, NODES } from './housekeeping.js';
+import { HousekeepingGenerator, NODE_IDS } from './housekeeping.js';
 import type { RandomChoices } from './random-choices.js';
 import type { ReplicaPair } from './replica-pair.js';
-import { collectHints, type GeneratorOptions, type Hint, numberLabelsOf, ValueGenerator } from './value-generator.js';
+import {
+  collectHints,
+  type GeneratorOptions,
+  numberLabelsOf,
+  ValueGenerator,
+  type ValueHint,
+} from './value-generator.js';
 
 /**
  * The operations and probabilities of one run. Mixes differ widely, because a feature that is always used hides the
@@ -33,29 +39,29 @@ export interface WorkloadMix {
 /** Maximum number of attempts in one search for an accepted request. */
 const ATTEMPTS_MAX = 12;
 /** The largest clock jump to a deadline. It is limited because cluster time is stored in 48 bits. */
-const JUMP_MS_MAX = 2 ** 33;
+const CLOCK_JUMP_MS_MAX = 2 ** 33;
 
 export class DifferentialWorkload {
   readonly clients: SimulatedClients;
-  readonly values: ValueGenerator;
+  readonly valueGenerator: ValueGenerator;
   /** The names of the operations that have succeeded. */
-  readonly succeeded = new Set<string>();
+  readonly succeededOperations = new Set<string>();
   readonly #random: RandomChoices;
   readonly #pair: ReplicaPair;
   readonly #mix: WorkloadMix;
   readonly #housekeeping: HousekeepingGenerator;
   /** Each operation's last successful request that had a non-empty result. The most recent comes last. */
-  readonly #lastExchanges = new Map<DeclaredOperation, Exchange>();
+  readonly #lastSuccessByOperation = new Map<DeclaredOperation, Exchange>();
   /** Maps each operation to the operation that it last followed successfully, for example an ack to a consume. */
-  readonly #predecessors = new Map<DeclaredOperation, DeclaredOperation>();
+  readonly #predecessorByOperation = new Map<DeclaredOperation, DeclaredOperation>();
   /** Requests that blocked or got an unconfirmed delivery. Repeating them from other sessions creates contention. */
-  readonly #contended: ClientRequest[] = [];
+  readonly #contendedRequests: ClientRequest[] = [];
 
   constructor(random: RandomChoices, pair: ReplicaPair, mix: WorkloadMix) {
     this.#random = random;
     this.#pair = pair;
     this.#mix = mix;
-    this.values = new ValueGenerator(random);
+    this.valueGenerator = new ValueGenerator(random);
     this.clients = new SimulatedClients(pair, (exchange) => this.#recordSuccess(exchange));
     this.#housekeeping = new HousekeepingGenerator(random, pair, this.clients);
   }
@@ -63,21 +69,21 @@ export class DifferentialWorkload {
   step(): void {
     const [random, mix] = [this.#random, this.#mix];
     if (random.chance(mix.clockStep)) this.#advanceClock();
-    this.#exerciseStore();
+    this.#maybeCheckpointOrRestart();
     const { sessions } = this.clients;
-    if (sessions.length < mix.sessions) this.clients.open();
+    if (sessions.length < mix.sessions) this.clients.openSession();
     if (sessions.length === 0) return;
     const kinds = Object.keys(this.#housekeeping.generators) as InternalEntry['kind'][];
     if (random.chance(mix.sessionEnd))
       this.proposeHousekeeping(this.#pair.group === COORDINATION_GROUP ? 'expire' : 'sweep');
     else if (random.chance(0.08)) this.proposeHousekeeping(random.pick(kinds));
-    else if (random.chance(0.12)) this.#exerciseLane(random.pick(sessions));
-    else if (this.#contended.length > 0 && random.chance(mix.contention))
-      this.clients.send({ ...random.pick(this.#contended), session: this.pickSession() }, random.chance(0.7));
+    else if (random.chance(0.12)) this.#retryCancelOrConfirm(random.pick(sessions));
+    else if (this.#contendedRequests.length > 0 && random.chance(mix.contention))
+      this.clients.send({ ...random.pick(this.#contendedRequests), session: this.pickSession() }, random.chance(0.7));
     else {
       const declared = random.pick(mix.operations);
       const isSearch =
-        declared.operation.form === 'command' && random.chance(this.#lastExchanges.has(declared) ? 0.1 : 0.3);
+        declared.operation.form === 'command' && random.chance(this.#lastSuccessByOperation.has(declared) ? 0.1 : 0.3);
       this.findAcceptedRequest(declared, isSearch ? ATTEMPTS_MAX : 1);
     }
   }
@@ -97,18 +103,18 @@ export class DifferentialWorkload {
     let best = this.#generateRequest(declared, related, options);
     for (let attempt = 0; attempt < attempts; attempt++) {
       const variant = () =>
-        this.values.mutate(declared.operation.argument, best.argument, { ...options, variety: 0.6 });
+        this.valueGenerator.mutate(declared.operation.argument, best.argument, { ...options, variety: 0.6 });
       const request = { ...best, argument: adjust(attempt === 0 ? best.argument : variant()) };
-      const before = this.#lastExchanges.get(declared);
+      const before = this.#lastSuccessByOperation.get(declared);
       const outcome = this.clients.send(request, this.#random.chance(0.7));
       if (outcome?.form === 'pending' && !declared.operation.lasting?.includes('wait'))
         throw new Error(
           `${declared.name} waits, but does not declare \`lasting: ['wait']\`: revocation is not tested for it`,
         );
       if (outcome?.form === 'pending' || (outcome?.form === 'result' && outcome.isReserved))
-        this.#contended.push(request);
-      if (outcome?.form === 'pending' || this.#lastExchanges.get(declared) !== before) {
-        if (related !== undefined) this.#predecessors.set(declared, related.declared);
+        this.#contendedRequests.push(request);
+      if (outcome?.form === 'pending' || this.#lastSuccessByOperation.get(declared) !== before) {
+        if (related !== undefined) this.#predecessorByOperation.set(declared, related.declared);
         return request;
       }
       const message = outcome?.form === 'refusal' ? outcome.message : '';
@@ -123,15 +129,16 @@ export class DifferentialWorkload {
     const decoded = decodeEntry(entry);
     this.clients.propose(entry, () => formatValue(decoded));
     // A shard does not report the end of a session that it has never seen.
-    if (decoded?.kind === 'sweep' && this.#pair.group !== COORDINATION_GROUP) this.clients.forget(decoded.sessions);
+    if (decoded?.kind === 'sweep' && this.#pair.group !== COORDINATION_GROUP)
+      this.clients.forgetSessions(decoded.sessions);
   }
 
   /** Picks an earlier exchange to follow up on. The new request usually reuses its session, name and values. */
   #pickRelatedExchange(declared: DeclaredOperation): Exchange | undefined {
     const random = this.#random;
-    const predecessor = this.#predecessors.get(declared);
-    if (predecessor !== undefined && random.chance(0.4)) return this.#lastExchanges.get(predecessor);
-    const candidates = [...this.#lastExchanges.values()].filter(
+    const predecessor = this.#predecessorByOperation.get(declared);
+    if (predecessor !== undefined && random.chance(0.4)) return this.#lastSuccessByOperation.get(predecessor);
+    const candidates = [...this.#lastSuccessByOperation.values()].filter(
       (exchange) => exchange.declared.service === declared.service,
     );
     const suppliers = candidates.filter((exchange) => suppliersOf(declared).has(exchange.declared.operation));
@@ -148,32 +155,32 @@ export class DifferentialWorkload {
   ): ClientRequest {
     const [random, mix] = [this.#random, this.#mix];
     const { argument: field, about } = declared.operation;
-    const earlier = random.chance(0.3) ? this.#lastExchanges.get(declared) : undefined;
+    const earlier = random.chance(0.3) ? this.#lastSuccessByOperation.get(declared) : undefined;
     const argument = earlier
-      ? this.values.mutate(field, earlier.argument, options)
-      : this.values.generate(field, options);
-    const isSameSession = related !== undefined && this.clients.find(related.session) && random.chance(0.7);
+      ? this.valueGenerator.mutate(field, earlier.argument, options)
+      : this.valueGenerator.generate(field, options);
+    const isSameSession = related !== undefined && this.clients.findSession(related.session) && random.chance(0.7);
     const session = isSameSession ? related.session : this.pickSession();
     const isFreeName = random.chance(about === undefined ? 0.2 : mix.boundary);
     const usualName = related?.name || random.pick(mix.names);
-    const name = isFreeName ? (this.values.generate(ENVELOPE_FIELDS.name, options) as string) : usualName;
+    const name = isFreeName ? (this.valueGenerator.generate(ENVELOPE_FIELDS.name, options) as string) : usualName;
     return { declared, session, name, argument, fence: random.chance(mix.fence) ? this.#generateFence() : '' };
   }
 
   /** Returns the ID of a random open session, or an unused ID if a session limit prevents opening one. */
   pickSession(): number {
     const { sessions } = this.clients;
-    if (sessions.length === 0) this.clients.open();
+    if (sessions.length === 0) this.clients.openSession();
     return sessions.length === 0 ? 1 : this.#random.pick(sessions).id;
   }
 
   generatorOptions(related?: Exchange): GeneratorOptions {
     const { boundary, variety, names } = this.#mix;
-    const hints: Hint[] = [
+    const hints: ValueHint[] = [
       { label: 'u53', value: this.#pair.time },
       { label: 'session', value: this.pickSession() },
-      { label: 'nodes', value: NODES },
-      { label: 'node', value: this.#random.pick(NODES) },
+      { label: 'nodes', value: NODE_IDS },
+      { label: 'node', value: this.#random.pick(NODE_IDS) },
     ];
     if (related !== undefined) {
       const { declared, name, session, argument, result } = related;
@@ -186,10 +193,10 @@ export class DifferentialWorkload {
 
   #recordSuccess(exchange: Exchange): void {
     const { result, declared } = exchange;
-    this.succeeded.add(declared.name);
+    this.succeededOperations.add(declared.name);
     if (isEmptyResult(result)) return;
-    this.#lastExchanges.delete(declared);
-    this.#lastExchanges.set(declared, exchange);
+    this.#lastSuccessByOperation.delete(declared);
+    this.#lastSuccessByOperation.set(declared, exchange);
   }
 
   #generateFence(): string {
@@ -199,7 +206,7 @@ export class DifferentialWorkload {
   }
 
   /** Retries, cancels or confirms a recent command. */
-  #exerciseLane(session: ClientSession): void {
+  #retryCancelOrConfirm(session: ClientSession): void {
     const random = this.#random;
     const lane = Math.max(1, session.lastSequence + random.pick([0, 0, 0, -1, -1, -2, -3, -6, 1, 2]));
     const base = { session: session.id, name: '' };
@@ -216,30 +223,30 @@ export class DifferentialWorkload {
   #advanceClock(): void {
     const pair = this.#pair;
     const untilDue = pair.machine.deadline() - pair.time;
-    const isJump = untilDue > 0 && untilDue < JUMP_MS_MAX && this.#random.chance(untilDue < 2000 ? 0.3 : 0.02);
+    const isJump = untilDue > 0 && untilDue < CLOCK_JUMP_MS_MAX && this.#random.chance(untilDue < 2000 ? 0.3 : 0.02);
     pair.time += isJump ? untilDue - this.#random.pick([0, 0, 1]) : this.#random.pick(this.#mix.clockSteps_ms);
   }
 
-  #exerciseStore(): void {
+  #maybeCheckpointOrRestart(): void {
     const [random, pair] = [this.#random, this.#pair];
-    if (random.chance(0.2)) pair.writeSlice(random.pick([1, 200, 4096]));
-    if (random.chance(0.03)) pair.evict();
+    if (random.chance(0.2)) pair.writeCheckpointSlice(random.pick([1, 200, 4096]));
+    if (random.chance(0.03)) pair.evictBodies();
     if (!random.chance(this.#mix.restart)) return;
     // Sometimes compare before restarting, because a restart would hide a difference that exists only in memory.
     if (random.chance(0.2)) pair.compare();
-    pair.restart(random.chance(0.8));
+    pair.restartRebuilt(random.chance(0.8));
     if (random.chance(0.2)) pair.compare();
   }
 }
 
-const SUPPLIER_CACHE = new Map<DeclaredOperation, ReadonlySet<unknown>>();
+const SUPPLIERS_BY_OPERATION = new Map<DeclaredOperation, ReadonlySet<unknown>>();
 
 /**
  * Returns the operations whose results best supply the integer fields that `declared` takes, such as `id` and
  * `delivery`.
  */
 function suppliersOf(declared: DeclaredOperation): ReadonlySet<unknown> {
-  const cached = SUPPLIER_CACHE.get(declared);
+  const cached = SUPPLIERS_BY_OPERATION.get(declared);
   if (cached !== undefined) return cached;
   const wanted = numberLabelsOf(declared.operation.argument);
   const operations = Object.values(declared.service.operations);
@@ -247,7 +254,7 @@ function suppliersOf(declared: DeclaredOperation): ReadonlySet<unknown> {
     ({ result }) => new Set(numberLabelsOf(result).filter((label) => wanted.includes(label))).size,
   );
   const suppliers = new Set(operations.filter((_, i) => scores[i] === Math.max(1, ...scores)));
-  SUPPLIER_CACHE.set(declared, suppliers);
+  SUPPLIERS_BY_OPERATION.set(declared, suppliers);
   return suppliers;
 }
 

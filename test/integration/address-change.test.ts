@@ -23,7 +23,7 @@ describe('node addresses @long', () => {
     rmSync(directory, { recursive: true });
   });
 
-  async function start(id: string, listen: string, peers: string, flags: string[] = [], cluster = 'test') {
+  async function startNode(id: string, listen: string, peers: string, flags: string[] = [], cluster = 'test') {
     const data = join(directory, `${cluster}-${id}`);
     const node = new RealNode({ id, listen, data, cluster, peers, flags: ['--shards', '1', ...flags], runtime: [] });
     nodes.push(node);
@@ -34,8 +34,8 @@ describe('node addresses @long', () => {
   it('reconnects the nodes of a cluster that grew by joining after all their addresses change, and updates the cluster map', async () => {
     const addresses = await findFreeAddresses(6);
     const startAll = async ([first = '', second = '', third = '']: string[]) => {
-      await start('n1', first, `n1=${first}`);
-      await Promise.all([start('n2', second, first), start('n3', third, first)]);
+      await startNode('n1', first, `n1=${first}`);
+      await Promise.all([startNode('n2', second, first), startNode('n3', third, first)]);
     };
     await startAll(addresses.slice(0, 3));
     await Promise.all(nodes.map((node) => node.stop()));
@@ -50,10 +50,10 @@ describe('node addresses @long', () => {
 
   it('logs why a bootstrapping node cannot reach each member', async () => {
     const [ownAddress = '', refusing, secured = '', foreign = '', misnamed = ''] = await findFreeAddresses(5);
-    await start('n3', secured, `n3=${secured}`, writeCertificateFlags(directory));
-    await start('n4', foreign, `n1=${refusing},n4=${foreign}`, [], 'other');
-    await start('n9', misnamed, `n9=${misnamed}`);
-    const node = await start(
+    await startNode('n3', secured, `n3=${secured}`, writeCertificateFlags(directory));
+    await startNode('n4', foreign, `n1=${refusing},n4=${foreign}`, [], 'other');
+    await startNode('n9', misnamed, `n9=${misnamed}`);
+    const node = await startNode(
       'n1',
       ownAddress,
       `n1=${ownAddress},n2=${refusing},n3=${secured},n4=${foreign},n5=${misnamed}`,

@@ -28,11 +28,11 @@ async function lastBackupTime(client: Cluster, node: string): Promise<number> {
 describe('a backup through a pipe @long', function () {
   this.timeout(120_000);
   const shared = useSharedCluster({ shards: 2 });
-  const run = (line: string) => {
+  const runShell = (line: string) => {
     const { directory, addresses } = shared().cluster;
     return runBash(directory, line.replace('CONNECT', `--connect ${addresses.join()}`), { TMPDIR: directory });
   };
-  const path = (name: string) => join(shared().cluster.directory, name);
+  const pathOf = (name: string) => join(shared().cluster.directory, name);
 
   before(async () => {
     await shared().client.queue('jobs').enqueue('precious');
@@ -42,7 +42,7 @@ describe('a backup through a pipe @long', function () {
 
   it('fails on a broken pipe without updating the last backup time', async () => {
     for (const line of ['concord CONNECT backup - | head -c 100', 'concord CONNECT backup >(head -c 100)']) {
-      const { code, err } = await run(line);
+      const { code, err } = await runShell(line);
       expect(code, line).to.equal(1);
       expect(err).to.include('LOCAL_FILE');
     }
@@ -58,15 +58,15 @@ describe('a backup through a pipe @long', function () {
     'mkfifo fifo; cat fifo > piped & concord CONNECT backup fifo > /dev/null; wait',
   ])
     it(`produces a verifiable backup with \`${line}\``, async () => {
-      const { out, err } = await run(`rm -f piped; ${line} && cat piped | concord backup --verify - --json`);
+      const { out, err } = await runShell(`rm -f piped; ${line} && cat piped | concord backup --verify - --json`);
       const { result } = JSON.parse(out || `"${err}"`);
       expect(result, err).to.deep.include({ shards: 2, queues: 1, messages: 1, files: 1, missing_shards: [] });
-      expect(result.bytes).to.equal(readFileSync(path('piped')).length);
+      expect(result.bytes).to.equal(readFileSync(pathOf('piped')).length);
       expect(Date.parse(result.date)).to.be.above(0);
     });
 
   it('refuses to write to stdout after other output, or to a terminal', async () => {
-    const mixed = await run('printf "size jobs\\nbackup -\\n" | concord CONNECT');
+    const mixed = await runShell('printf "size jobs\\nbackup -\\n" | concord CONNECT');
     expect([mixed.code, mixed.out]).to.deep.equal([2, '1\n']);
     for (const target of ['-', '/dev/tty']) {
       const args = ['--connect', shared().cluster.addresses.join(), 'backup', target];
@@ -79,49 +79,51 @@ describe('a backup through a pipe @long', function () {
 
   it('leaves the data directory empty if the archive is truncated, so that the restore can be repeated', async () => {
     const node = 'concord-node --id m1 --listen 127.0.0.1:1 --peers m1=127.0.0.1:1 --data cut';
-    await run('concord CONNECT backup whole');
+    await runShell('concord CONNECT backup whole');
     for (const line of [`head -c -1 whole | ${node} --from -`, `${node} --from <(head -c -1 whole)`]) {
-      const { code, err } = await run(line);
+      const { code, err } = await runShell(line);
       expect(code, line).to.be.above(0);
       expect(err).to.include('its end is missing');
-      expect(readdirSync(path('cut')).filter((name) => !name.startsWith('node.'))).to.deep.equal([]);
+      expect(readdirSync(pathOf('cut')).filter((name) => !name.startsWith('node.'))).to.deep.equal([]);
     }
-    const writing = run('mkfifo whole.fifo; cat whole > whole.fifo');
-    await until('the FIFO exists', () => existsSync(path('whole.fifo')));
-    await withRestoredNode(path(''), 'whole.fifo', async (client) => {
+    const writing = runShell('mkfifo whole.fifo; cat whole > whole.fifo');
+    await until('the FIFO exists', () => existsSync(pathOf('whole.fifo')));
+    await withRestoredNode(pathOf(''), 'whole.fifo', async (client) => {
       expect(await client.queue('jobs').size()).to.equal(1);
     });
     await writing;
   });
 
   it('discards the partial data of an interrupted restore, so that the restore can be repeated', async () => {
-    await run('concord CONNECT backup whole');
-    mkdirSync(path('interrupted'));
+    await runShell('concord CONNECT backup whole');
+    mkdirSync(pathOf('interrupted'));
     const options = {
       id: 'm1',
       cluster: 'test',
       advertisedAddress: '127.0.0.1:1',
-      data: path('interrupted'),
-      from: path('whole'),
+      data: pathOf('interrupted'),
+      from: pathOf('whole'),
     };
     const env = createRealEnvironment();
     const fail = (_: string, done: (error: Error) => void) => done(new Error('power cut'));
     // The restore's first file removal is of a temporary log segment, after all rows are written.
     const failing = { ...env, files: { ...env.files, remove: fail } };
     expect(await restoreBackup(failing, options).catch((error: Error) => error.message)).to.equal('power cut');
-    const started = await run('concord-node --id m1 --listen 127.0.0.1:1 --peers m1=127.0.0.1:1 --data interrupted');
+    const started = await runShell(
+      'concord-node --id m1 --listen 127.0.0.1:1 --peers m1=127.0.0.1:1 --data interrupted',
+    );
     expect(started.code).to.be.above(0);
-    expect(existsSync(path('interrupted/identity.json'))).to.equal(false);
-    expect(await restoreBackup(env, options)).to.include({ bytes: readFileSync(path('whole')).length });
+    expect(existsSync(pathOf('interrupted/identity.json'))).to.equal(false);
+    expect(await restoreBackup(env, options)).to.include({ bytes: readFileSync(pathOf('whole')).length });
   });
 
   it('fails verification if the checksums are valid but a row does not load', async () => {
-    await run('concord CONNECT backup whole');
+    await runShell('concord CONNECT backup whole');
     const writer = new BackupWriter();
     const packer = new RowPacker(1);
     packer.put(Buffer.from('no such table\0key'), Buffer.of(1));
     const pieces: Buffer[] = [];
-    for await (const record of readBackupRecords(asStream(readFileSync(path('whole'))))) {
+    for await (const record of readBackupRecords(asStream(readFileSync(pathOf('whole'))))) {
       const { kind, body } = record;
       pieces.push(
         kind === RECORD_KIND.cluster
@@ -130,11 +132,11 @@ describe('a backup through a pipe @long', function () {
       );
       if (kind === RECORD_KIND.group && packer.length > 0) pieces.push(writer.add(RECORD_KIND.rows, packer.take()));
     }
-    writeFileSync(path('wrong'), Buffer.concat([...pieces, writer.end()]));
-    const { code, err } = await run('concord backup --verify wrong');
+    writeFileSync(pathOf('wrong'), Buffer.concat([...pieces, writer.end()]));
+    const { code, err } = await runShell('concord backup --verify wrong');
     expect(code).to.equal(1);
     expect(err).to.include('the state of s0 in the backup does not load');
-    expect(readdirSync(path('')).filter((name) => name.startsWith('concord-verify'))).to.deep.equal([]);
+    expect(readdirSync(pathOf('')).filter((name) => name.startsWith('concord-verify'))).to.deep.equal([]);
   });
 
   it('rejects a request for a part of the backup that is out of sequence', async () => {
@@ -146,7 +148,7 @@ describe('a backup through a pipe @long', function () {
 
   it('sets the time of the last backup on every node, also after a restart of all nodes', async () => {
     const { cluster, client } = shared();
-    await run('concord CONNECT backup whole');
+    await runShell('concord CONNECT backup whole');
     const time = await lastBackupTime(client, await cluster.leader('c'));
     expect(time).to.be.above(0);
     await cluster.kill();

@@ -35,19 +35,19 @@ describe('backup and restore', function () {
   it('restores everything acknowledged before the backup into a new cluster that rejects old fencing tokens', async () => {
     const cluster = await createCluster({ shards: 2 });
     await cluster.start();
-    const before = await cluster.client();
-    await before.queue('jobs').produce('the first');
-    const { version } = await before.cache<string>().set('key', 'value');
+    const oldClient = await cluster.client();
+    await oldClient.queue('jobs').produce('the first');
+    const { version } = await oldClient.cache<string>().set('key', 'value');
     const large = Buffer.alloc(3_000_000, 'large');
-    await before.files.put('docs/large.bin', large);
-    await before.files.put('docs/empty.txt', Buffer.alloc(0));
-    const held = await before.lock('leader').acquire();
+    await oldClient.files.put('docs/large.bin', large);
+    await oldClient.files.put('docs/empty.txt', Buffer.alloc(0));
+    const heldLock = await oldClient.lock('leader').acquire();
 
     let isDone = false;
     const written: number[] = [];
     const writing = (async () => {
       for (let i = 0; !isDone; i++) {
-        await before.queue('busy').produce(i);
+        await oldClient.queue('busy').produce(i);
         written.push(i);
       }
     })();
@@ -60,7 +60,7 @@ describe('backup and restore', function () {
     await writing;
     expect(code, backup.stderr).to.equal(0);
 
-    const later = await before.lock('later').acquire();
+    const laterLock = await oldClient.lock('later').acquire();
 
     const [listen = ''] = await findFreeAddresses(1);
     const { plan } = cluster.node('n1');
@@ -79,24 +79,24 @@ describe('backup and restore', function () {
       expect(identityOf('m1').cluster)
         .to.match(/^test#/)
         .and.not.equal(identityOf('n1').cluster);
-      await using after = await connect({ nodes: [listen], timeout_ms: 30_000 });
-      await expectFenced(after, held.fence, later.fence);
-      expect((await after.queue('jobs').dequeue())?.body).to.equal('the first');
-      const entry = await after.cache<string>().entry('key');
+      await using restoredClient = await connect({ nodes: [listen], timeout_ms: 30_000 });
+      await expectFenced(restoredClient, heldLock.fence, laterLock.fence);
+      expect((await restoredClient.queue('jobs').dequeue())?.body).to.equal('the first');
+      const entry = await restoredClient.cache<string>().entry('key');
       expect(entry?.value).to.equal('value');
       expect(entry?.version).to.be.at.least(2 ** 40 + version);
       const chunks: Buffer[] = [];
-      for await (const chunk of after.files.get('docs/large.bin')) chunks.push(chunk);
+      for await (const chunk of restoredClient.files.get('docs/large.bin')) chunks.push(chunk);
       expect(Buffer.concat(chunks).equals(large)).to.equal(true);
-      expect((await after.files.stat('docs/empty.txt'))?.size).to.equal(0);
+      expect((await restoredClient.files.stat('docs/empty.txt'))?.size).to.equal(0);
       // The old holder's session has ended, and its token is lower than any new token.
-      const lock = await after.lock('leader').acquire();
-      expect(lock.token).to.be.greaterThan(held.token + 2 ** 39);
-      await after.queue('jobs').enqueue('fenced', { fence: lock.fence });
+      const lock = await restoredClient.lock('leader').acquire();
+      expect(lock.token).to.be.greaterThan(heldLock.token + 2 ** 39);
+      await restoredClient.queue('jobs').enqueue('fenced', { fence: lock.fence });
       const restoredBodies: number[] = [];
-      for (let next = await after.queue<number>('busy').dequeue(); next !== undefined; ) {
+      for (let next = await restoredClient.queue<number>('busy').dequeue(); next !== undefined; ) {
         restoredBodies.push(next.body);
-        next = await after.queue<number>('busy').dequeue({ wait_ms: 0 });
+        next = await restoredClient.queue<number>('busy').dequeue({ wait_ms: 0 });
       }
       expect(restoredBodies.length).to.be.at.least(acknowledged);
       expect(restoredBodies).to.deep.equal(restoredBodies.map((_, i) => i));
@@ -104,17 +104,17 @@ describe('backup and restore', function () {
       // A restart with the same `--from` flag keeps the current data instead of restoring again.
       await restored.stop();
       await restored.start({ flags: [...plan.flags, '--from', file] });
-      expect(await after.cache<string>().get('key')).to.equal('value');
+      expect(await restoredClient.cache<string>().get('key')).to.equal('value');
 
       // The restored cluster's tokens have already jumped once, and a second restore must jump above them.
-      const second = join(cluster.directory, 'second.backup');
-      expect(await new ChildProgram(CLI_PROGRAM, '--connect', listen, 'backup', second).ended).to.equal(0);
-      await after.close();
+      const secondBackup = join(cluster.directory, 'second.backup');
+      expect(await new ChildProgram(CLI_PROGRAM, '--connect', listen, 'backup', secondBackup).ended).to.equal(0);
+      await restoredClient.close();
       await restored.stop();
       rmSync(join(cluster.directory, 'm1'), { recursive: true });
-      await restored.start({ flags: [...plan.flags, '--from', second] });
-      await using third = await connect({ nodes: [listen], timeout_ms: 30_000 });
-      await expectFenced(third, held.fence, lock.fence);
+      await restored.start({ flags: [...plan.flags, '--from', secondBackup] });
+      await using twiceRestoredClient = await connect({ nodes: [listen], timeout_ms: 30_000 });
+      await expectFenced(twiceRestoredClient, heldLock.fence, lock.fence);
     } finally {
       await restored.kill();
     }

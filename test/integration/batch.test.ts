@@ -48,7 +48,7 @@ function parseJsonLines(out: string): Record<string, unknown>[] {
 describe('concord run', function () {
   this.timeout(90_000);
   // Redirect temporary clusters to a directory of this test, so that leftovers can be detected.
-  const before = process.env['TMPDIR'];
+  const originalTmpdir = process.env['TMPDIR'];
   let home = '';
 
   beforeEach(() => {
@@ -57,8 +57,8 @@ describe('concord run', function () {
   });
 
   afterEach(() => {
-    if (before === undefined) delete process.env['TMPDIR'];
-    else Object.assign(process.env, { TMPDIR: before });
+    if (originalTmpdir === undefined) delete process.env['TMPDIR'];
+    else Object.assign(process.env, { TMPDIR: originalTmpdir });
     rmSync(home, { recursive: true });
   });
 

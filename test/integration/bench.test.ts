@@ -10,7 +10,7 @@ import { until } from '../support/processes/local-cluster.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
-interface BenchResult {
+interface BenchOutput {
   readonly code: number | null;
   readonly out: string;
   readonly err: string;
@@ -24,7 +24,7 @@ interface OutputListeners {
 }
 
 /** Runs `concord bench` until it exits. */
-function runBench(args: readonly string[], listeners: OutputListeners = {}): Promise<BenchResult> {
+function runBench(args: readonly string[], listeners: OutputListeners = {}): Promise<BenchOutput> {
   const child = spawn(process.execPath, [CLI_PROGRAM, 'bench', ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
   let out = '';
   let err = '';
@@ -72,7 +72,7 @@ function isAlive(pid: number): boolean {
   }
 }
 
-const NODES = ['n1', 'n2', 'n3'];
+const NODE_IDS = ['n1', 'n2', 'n3'];
 
 describe('concord bench', function () {
   this.timeout(90_000);
@@ -128,9 +128,9 @@ describe('concord bench', function () {
     const { code, out } = await runBench(['idle', '--rest', '1', '--seconds', '1', '--json']);
     expect(code).to.equal(0);
     const [measurements] = parseResults(out);
-    expect(measurements?.['cpu_percent_of']).to.have.all.keys(NODES);
+    expect(measurements?.['cpu_percent_of']).to.have.all.keys(NODE_IDS);
     expect(measurements?.['cpu_percent']).to.be.at.least(0);
-    if (process.platform === 'linux') expect(measurements?.['rss_anon_bytes']).to.have.all.keys(NODES);
+    if (process.platform === 'linux') expect(measurements?.['rss_anon_bytes']).to.have.all.keys(NODE_IDS);
     expect(readdirSync(home)).to.deep.equal([]);
   });
 
@@ -157,8 +157,8 @@ describe('concord bench', function () {
       expect(code).to.equal(0);
       const [measurements] = parseResults(out);
       expect(measurements).to.include({ in_flight: 64, size: 256, clients: 8 });
-      expect(measurements?.['leader']).to.be.oneOf(NODES);
-      const followers = NODES.filter((id) => id !== measurements?.['leader']);
+      expect(measurements?.['leader']).to.be.oneOf(NODE_IDS);
+      const followers = NODE_IDS.filter((id) => id !== measurements?.['leader']);
       expect(measurements).to.have.property('cpu_us').with.property('followers').that.has.all.keys(followers);
 
       const cluster = await existing.connect();
@@ -183,7 +183,7 @@ describe('concord bench', function () {
         interrupted: false,
       });
       expect(measurements?.['per_second']).to.be.greaterThan(0);
-      expect(measurements?.['syncs_per_s']).to.have.all.keys(NODES);
+      expect(measurements?.['syncs_per_s']).to.have.all.keys(NODE_IDS);
     });
 
     it('prints the completed results when it is interrupted', async () => {
@@ -205,7 +205,7 @@ describe('concord bench', function () {
     it('removes its slow-disk fault and empties the queue when it is interrupted', async () => {
       const cluster = await existing.connect();
       const activeFaults = async () => {
-        const responses = await Promise.all(NODES.map((node) => cluster.admin('faults', null, { node })));
+        const responses = await Promise.all(NODE_IDS.map((node) => cluster.admin('faults', null, { node })));
         return responses.map(({ value }) => (value as { readonly faults: readonly { ms: number }[] }).faults);
       };
       let delaysDuringRun: unknown;

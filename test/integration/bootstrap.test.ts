@@ -72,7 +72,7 @@ describe('cluster bootstrap and membership', () => {
 
     it('bootstraps only once even if the nodes are killed during the bootstrap @long', async () => {
       const cluster = await createCluster();
-      const bootstraps = () => new Set([...cluster.nodes.values()].flatMap((node) => clusterNames(node)));
+      const distinctClusterNames = () => new Set([...cluster.nodes.values()].flatMap((node) => clusterNames(node)));
       const clusterNames = (node: RealNode) =>
         node.log().flatMap(({ msg, cluster: name }) => (msg === 'member' ? [name] : []));
       for (const delay of [0, 1, 2, 4, 8, 16]) {
@@ -84,7 +84,7 @@ describe('cluster bootstrap and membership', () => {
       expect(await (await cluster.client()).queue().enqueue('first')).to.equal(1);
       for (const node of cluster.nodes.values())
         await until(`${node.id} has logged its membership`, () => clusterNames(node).length > 0);
-      expect(bootstraps().size).to.equal(1);
+      expect(distinctClusterNames().size).to.equal(1);
     });
   });
 

@@ -22,12 +22,12 @@ import { until } from '../support/until.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const TLS_NAME = 'concord';
-const IDS = ['n1', 'n2', 'n3'];
+const NODE_IDS = ['n1', 'n2', 'n3'];
 const TIMEOUT_MS = 30_000;
 
 /** Runs queue, lock, cache and file calls concurrently on a long-lived client, and repeatedly connects new clients. */
 class MixedLoad {
-  readonly succeeded: Record<string, number> = {};
+  readonly successCountByKind: Record<string, number> = {};
   readonly failures: string[] = [];
   readonly #loops: Promise<void>[];
   #isStopped = false;
@@ -51,13 +51,13 @@ class MixedLoad {
         await fresh.queue('jobs').size();
       },
     };
-    this.#loops = Object.entries(calls).map(([kind, call]) => this.#repeat(kind, call));
+    this.#loops = Object.entries(calls).map(([kind, call]) => this.#repeatCall(kind, call));
   }
 
   /** Resolves when at least one new call of every kind has started and completed. */
   async waitForProgress(): Promise<void> {
-    const before = Object.entries(this.succeeded);
-    const hasAdvanced = () => before.every(([kind, count]) => (this.succeeded[kind] ?? 0) >= count + 2);
+    const before = Object.entries(this.successCountByKind);
+    const hasAdvanced = () => before.every(([kind, count]) => (this.successCountByKind[kind] ?? 0) >= count + 2);
     while (!hasAdvanced() && this.failures.length === 0) await sleep(50);
     expect(this.failures).to.deep.equal([]);
   }
@@ -67,13 +67,13 @@ class MixedLoad {
     await Promise.all(this.#loops);
   }
 
-  async #repeat(kind: string, call: (round: number) => Promise<unknown>): Promise<void> {
+  async #repeatCall(kind: string, call: (round: number) => Promise<unknown>): Promise<void> {
     let count = 0;
-    this.succeeded[kind] = count;
+    this.successCountByKind[kind] = count;
     while (!this.#isStopped) {
       try {
         await call(count);
-        this.succeeded[kind] = ++count;
+        this.successCountByKind[kind] = ++count;
       } catch (error) {
         this.failures.push(`${kind}: ${(error as Error).message}`);
       }
@@ -122,8 +122,8 @@ describe('certificate rotation under load @long', () => {
     const connectWorker = () => connect({ nodes: cluster.addresses, secret, timeout_ms: TIMEOUT_MS });
     await using worker = await connectWorker();
     const load = new MixedLoad(worker, connectWorker);
-    const install = async (files: PemFiles) => {
-      for (const id of IDS) {
+    const installCertificates = async (files: PemFiles) => {
+      for (const id of NODE_IDS) {
         const node = cluster.node(id);
         const reloads = () => node.log().filter(({ msg }) => msg === 'certificate renewed').length;
         const before = reloads();
@@ -136,12 +136,12 @@ describe('certificate rotation under load @long', () => {
     try {
       // cert-manager renews the CA certificate with the same key, and the nodes' certificate with a new key.
       const renewed = { ...oldCa.issueNodeCertificate(TLS_NAME), ca: oldCa.reissue({ from: -2, days: 3650 }) };
-      await install(renewed);
+      await installCertificates(renewed);
 
       // Step 1: all nodes trust both CAs.
       const newCa = new TestCertificateAuthority('New CA', { issuer: new TestCertificateAuthority('Vault Root') });
       const bothCas = newCa.ca + renewed.ca;
-      await install({ ...renewed, ca: bothCas });
+      await installCertificates({ ...renewed, ca: bothCas });
       expect(await concord('doctor')).to.match(/the new CA is .*New CA.*no login secret for it yet: ann, worker\n/);
 
       // Step 2: issue secrets for the new CA. Repeating the command must not invalidate the secret that is in use.
@@ -156,9 +156,9 @@ describe('certificate rotation under load @long', () => {
 
       // Steps 3 and 4: install certificates from the new CA, then stop trusting the old CA.
       const finalFiles = newCa.issueNodeCertificate(TLS_NAME);
-      await install({ ...finalFiles, ca: bothCas });
+      await installCertificates({ ...finalFiles, ca: bothCas });
       expect(await concord('doctor')).to.match(/all nodes have a certificate from the CA .*New CA/);
-      await install(finalFiles);
+      await installCertificates(finalFiles);
 
       // Step 5: forget the old secrets.
       for (const [user, text] of newSecrets) {
@@ -169,11 +169,11 @@ describe('certificate rotation under load @long', () => {
       await load.waitForProgress();
     } finally {
       await load.stop();
-      process.stdout.write(`succeeded: ${JSON.stringify(load.succeeded)}, failed: ${load.failures.length}\n`);
+      process.stdout.write(`succeeded: ${JSON.stringify(load.successCountByKind)}, failed: ${load.failures.length}\n`);
       rmSync(directory, { recursive: true });
     }
     expect(load.failures).to.deep.equal([]);
-    for (const id of IDS)
+    for (const id of NODE_IDS)
       expect(
         cluster
           .node(id)

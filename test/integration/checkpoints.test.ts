@@ -7,7 +7,7 @@ import { CATCH_UP_DEFAULTS, runCatchUp } from '../soak/follower-catch-up.js';
 import { MIB } from '../soak/measurements.js';
 import { POWER_FAILURE_DEFAULTS, runPowerFailures } from '../soak/power-failures.js';
 
-const NO_OUTPUT = () => {};
+const DISCARD_OUTPUT = () => {};
 
 describe('a cluster whose state is larger than its log budget', function () {
   this.timeout(120_000);
@@ -15,7 +15,7 @@ describe('a cluster whose state is larger than its log budget', function () {
   it('catches up a lagging follower with a snapshot while clients keep working @long', async () => {
     const sizes = { live: MIB, log: 4 * MIB, memory_budget: 4 * MIB, log_budget: MIB, segment_bytes: 128 << 10 };
     const plan = { ...CATCH_UP_DEFAULTS, ...sizes, commands_per_s: 200, seconds: 0.2, kill: true };
-    const { installed, intactMessages, during } = await runCatchUp(plan, NO_OUTPUT);
+    const { installed, intactMessages, during } = await runCatchUp(plan, DISCARD_OUTPUT);
     expect(installed?.bytes).to.be.above(plan.live / 2);
     expect(intactMessages).to.be.above(0);
     expect(during.histogram.count, 'commands completed during the snapshot').to.be.above(0);
@@ -24,7 +24,7 @@ describe('a cluster whose state is larger than its log budget', function () {
   it('loses and duplicates no acknowledged message in power cuts during checkpoints and snapshots @long', async () => {
     const run = await runPowerFailures(
       { ...POWER_FAILURE_DEFAULTS, cuts: 3, seed: 3, pause_ms: 300, down_ms: 1200 },
-      NO_OUTPUT,
+      DISCARD_OUTPUT,
     );
     expect(run.violations).to.deep.equal([]);
     expect(run.dequeued).to.be.at.least(run.acknowledged);

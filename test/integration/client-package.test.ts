@@ -36,7 +36,7 @@ describe('the concord-client package', function () {
     const packages = join(directory, 'node_modules');
     mkdirSync(packages);
     execFileSync(process.execPath, ['.ci/packages.mjs', join(packages, 'concord-client')], { cwd: root });
-    install('msgpack-lite', packages);
+    copyPackage('msgpack-lite', packages);
   });
 
   after(async () => {
@@ -45,14 +45,14 @@ describe('the concord-client package', function () {
   });
 
   /** Copies a package and its dependencies from this checkout, in place of `npm install`. */
-  function install(name: string, packages: string): void {
+  function copyPackage(name: string, packages: string): void {
     const from = join(root, 'node_modules', name);
     cpSync(from, join(packages, name), { recursive: true });
     const { dependencies = {} } = JSON.parse(readFileSync(join(from, 'package.json'), 'utf8'));
-    for (const dependency of Object.keys(dependencies)) install(dependency, packages);
+    for (const dependency of Object.keys(dependencies)) copyPackage(dependency, packages);
   }
 
-  const write = (name: string, text: string) => {
+  const writeFile = (name: string, text: string) => {
     writeFileSync(join(directory, name), text);
     return join(directory, name);
   };
@@ -97,14 +97,14 @@ describe('the concord-client package', function () {
   });
 
   it('works with import, with require, and inside an ES module bundle', async () => {
-    const module = write('module.mjs', `import { connect } from 'concord-client';${usageScript()}`);
-    const common = write('common.cjs', `const { connect } = require('concord-client');${usageScript()}`);
+    const module = writeFile('module.mjs', `import { connect } from 'concord-client';${usageScript()}`);
+    const common = writeFile('common.cjs', `const { connect } = require('concord-client');${usageScript()}`);
     const bundle = join(directory, 'bundle.mjs');
     await build({ entryPoints: [module], outfile: bundle, bundle: true, platform: 'node', format: 'esm' });
     rmSync(join(directory, 'node_modules', 'msgpack-lite', 'package.json'), { force: false });
     const bundled = new ChildProgram(bundle);
     expect([await bundled.ended, bundled.stdout, bundled.stderr]).to.deep.equal([0, 'true 1\n', '']);
-    install('msgpack-lite', join(directory, 'node_modules'));
+    copyPackage('msgpack-lite', join(directory, 'node_modules'));
     const withoutRequireOfModules = new ChildProgram(...WITHOUT_REQUIRE_OF_MODULES, common);
     for (const program of [new ChildProgram(module), new ChildProgram(common), withoutRequireOfModules]) {
       const code = await program.ended;
@@ -114,7 +114,7 @@ describe('the concord-client package', function () {
 
   it('prints an uncaught error briefly, with its code and the line of the caller', async () => {
     const program = new ChildProgram(
-      write(
+      writeFile(
         'uncaught.mjs',
         `import { connect } from 'concord-client';
          const cluster = await connect({ nodes: ${JSON.stringify(cluster.addresses)}, timeout_ms: 30_000 });
@@ -130,7 +130,7 @@ describe('the concord-client package', function () {
     symlinkSync(root, join(directory, 'node_modules', 'concord'));
     const program = new ChildProgram(
       ...WITHOUT_REQUIRE_OF_MODULES,
-      write(
+      writeFile(
         'both.cjs',
         `require('concord/testing').startTestCluster({ nodes: 1 }).then(async (nodes) => {
            const error = await (await nodes.connect({ timeout_ms: 30_000 })).queue().remove(7).catch((thrown) => thrown);
@@ -143,8 +143,8 @@ describe('the concord-client package', function () {
   });
 
   it('has types that resolve with both bundler and node16 module resolution', () => {
-    write('package.json', '{ "type": "module" }');
-    write(
+    writeFile('package.json', '{ "type": "module" }');
+    writeFile(
       'typed.ts',
       `import { connect, type Queue } from 'concord-client';
        export async function use() {

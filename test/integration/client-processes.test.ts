@@ -8,7 +8,7 @@ import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { ChildProgram, createPrelude, LIBRARY_PATH } from '../support/processes/program.js';
 
 /** Session TTL, in ms. It allows for a busy machine that delays a thread by half a second. */
-const TTL_MS = 3000;
+const SESSION_TTL_MS = 3000;
 
 describe('an application process that uses the library', () => {
   let cluster: TestCluster;
@@ -19,14 +19,15 @@ describe('an application process that uses the library', () => {
   });
   after(() => cluster?.close());
 
-  const connectOptions = () => `{ nodes: ${JSON.stringify(cluster.addresses)}, ttl_ms: ${TTL_MS}, timeout_ms: 30_000 }`;
+  const connectOptions = () =>
+    `{ nodes: ${JSON.stringify(cluster.addresses)}, ttl_ms: ${SESSION_TTL_MS}, timeout_ms: 30_000 }`;
 
   it('keeps its locks while its event loop is blocked, also when it is bundled into one file', async () => {
     const sourceFor = (lock: string) => `
       (async () => {
         const cluster = await connect(${connectOptions()});
         const lock = await cluster.lock('${lock}').acquire();
-        compute(${2 * TTL_MS});
+        compute(${2 * SESSION_TTL_MS});
         console.log(lock.signal.aborted, lock.state);
         await lock.release();
         await cluster.close();
@@ -85,7 +86,7 @@ describe('an application process that uses the library', () => {
     await jobs.enqueue('first');
     const busy = ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
       console.log('got', (await cluster.queue('dequeued').dequeue()).body);
-      compute(${2 * TTL_MS});
+      compute(${2 * SESSION_TTL_MS});
       await cluster.close();`);
     await busy.waitForOutput('got first');
     const paused = ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
@@ -109,9 +110,9 @@ describe('an application process that uses the library', () => {
     const workers = [1, 2].map(() =>
       ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
         const stop = new AbortController();
-        setTimeout(() => stop.abort(), ${3 * TTL_MS});
+        setTimeout(() => stop.abort(), ${3 * SESSION_TTL_MS});
         console.log('ready');
-        await cluster.queue('long').work(() => { compute(${2 * TTL_MS}); console.log('done'); }, { signal: stop.signal });
+        await cluster.queue('long').work(() => { compute(${2 * SESSION_TTL_MS}); console.log('done'); }, { signal: stop.signal });
         await cluster.close();`),
     );
     await client.queue('short').produceMany(Array.from({ length: 600 }, (_, i) => i));

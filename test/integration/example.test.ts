@@ -9,9 +9,11 @@ import { projectRoot } from '../mutations/project-files.js';
 import { readCodeColumns } from '../support/docs/doc-pages.js';
 import { ChildProgram } from '../support/processes/program.js';
 
-const [EXAMPLE, CLI_PROGRAM, DRILLS] = ['protocol/client/example.mjs', 'dist/tui/main.js', 'configs/drills'].map(
-  (path) => join(projectRoot(), path),
-) as [string, string, string];
+const [EXAMPLE_PROGRAM, CLI_PROGRAM, DRILL_DIRECTORY] = [
+  'protocol/client/example.mjs',
+  'dist/tui/main.js',
+  'configs/drills',
+].map((path) => join(projectRoot(), path)) as [string, string, string];
 /** Interval between two uploads, in ms. */
 const UPLOAD_INTERVAL_MS = 300;
 
@@ -27,7 +29,7 @@ describe('client library examples', function () {
 
   /** Starts the example service. Resolves, once it listens, to its process and to helpers for HTTP requests. */
   async function startService() {
-    const program = new ChildProgram(EXAMPLE, cluster.addresses.join(), '0');
+    const program = new ChildProgram(EXAMPLE_PROGRAM, cluster.addresses.join(), '0');
     await program.waitForOutput('http://');
     const [address = ''] = program.lines;
     const request = async (method: string, path: string, body?: Buffer) => {
@@ -72,7 +74,7 @@ describe('client library examples', function () {
   it('loses no upload to the example service during a leader failure, a rolling restart and a killed worker @long', async () => {
     const [first, second] = [await startService(), await startService()];
     const picture = (i: number) => Buffer.alloc(50_000, i + 1);
-    const files = ['leader-killed', 'rolling-restart'].map((name) => join(DRILLS, `${name}.yaml`));
+    const files = ['leader-killed', 'rolling-restart'].map((name) => join(DRILL_DIRECTORY, `${name}.yaml`));
     const junitFile = join(cluster.folder, 'drills.xml');
     const drill = new ChildProgram(
       CLI_PROGRAM,
@@ -101,8 +103,8 @@ describe('client library examples', function () {
     expect(killed.outages[0].ms).to.be.above(100);
     expect(readFileSync(junitFile, 'utf8')).to.include('<testsuite name="rolling-restart"');
     const recording = decodeRecording(readFileSync(join(cluster.folder, 'leader-killed.recording')), 'leader-killed');
-    const told = recording.stateAt(recording.endTime).feed.map((event) => event.text);
-    expect(told.join('\n')).to.match(/drill started\n(?:.*\n)*.*drill step: kill n\d/);
+    const eventTexts = recording.stateAt(recording.endTime).feed.map((event) => event.text);
+    expect(eventTexts.join('\n')).to.match(/drill started\n(?:.*\n)*.*drill step: kill n\d/);
     expect(recording.opensAt).to.be.within(recording.startTime, recording.endTime);
     expect(jobs.length).to.be.above(10);
     for (const [i, job] of jobs.entries()) {

@@ -44,14 +44,14 @@ function startCli(...args: string[]): {
 }
 
 /** Runs `concord` with the given stdin until it exits. */
-function concord(input: string, ...args: string[]): Promise<CliResult> {
+function runCli(input: string, ...args: string[]): Promise<CliResult> {
   const { child, ended } = startCli(...args);
   child.stdin?.end(input);
   return ended;
 }
 
 /** Runs a shell command line in which `"$0" "$1"` invokes `concord`. */
-function shell(line: string): Promise<CliResult> {
+function runShell(line: string): Promise<CliResult> {
   return new Promise((resolve) => {
     const child = execFile('sh', ['-c', line, process.execPath, CLI_PROGRAM], (_, out, err) =>
       resolve({ code: child.exitCode, out, err }),
@@ -77,19 +77,19 @@ async function unusedAddress(): Promise<string> {
 
 describe('line mode without a cluster', () => {
   it('prints help and the version, and exits with code 2 on misuse', async () => {
-    expect(await concord('', 'help', 'enqueue')).to.deep.include({ code: 0, err: '' });
-    expect(await concord('', 'exec', 'help log', 'help size')).to.include({ code: 0 });
-    const unknown = await concord('', 'nonsense', '--json');
+    expect(await runCli('', 'help', 'enqueue')).to.deep.include({ code: 0, err: '' });
+    expect(await runCli('', 'exec', 'help log', 'help size')).to.include({ code: 0 });
+    const unknown = await runCli('', 'nonsense', '--json');
     expect(unknown).to.include({ code: 2, err: '' });
     expect(parseReplies(unknown.out)[0]?.error?.code).to.equal('UNKNOWN_WORD');
-    const misuse = await concord('', '--nonsense');
+    const misuse = await runCli('', '--nonsense');
     expect(misuse).to.include({ code: 2, out: '' });
     expect(misuse.err).to.contain("unknown option '--nonsense'");
-    expect((await concord('', '--version')).out).to.match(/^\d+\.\d+\.\d+\n$/);
+    expect((await runCli('', '--version')).out).to.match(/^\d+\.\d+\.\d+\n$/);
   });
 
   it('exits with code 3 if the cluster is unreachable', async () => {
-    const { code, out } = await concord('', 'size', '--json', '--timeout', '300ms', '--connect', await unusedAddress());
+    const { code, out } = await runCli('', 'size', '--json', '--timeout', '300ms', '--connect', await unusedAddress());
     expect(code).to.equal(3);
     expect(parseReplies(out)[0]?.error).to.include({ code: 'UNREACHABLE', definite: true });
   });
@@ -104,7 +104,7 @@ describe('line mode without a cluster', () => {
     const directory = mkdtempSync(join(tmpdir(), 'output-test-'));
     try {
       const file = join(directory, 'out');
-      const { code, err } = await shell(`ulimit -f 1; "$0" "$1" help > '${file}'`);
+      const { code, err } = await runShell(`ulimit -f 1; "$0" "$1" help > '${file}'`);
       const written = readFileSync(file, 'utf8');
       expect(code).to.equal(1);
       expect(err)
@@ -118,7 +118,7 @@ describe('line mode without a cluster', () => {
 
   it('rejects an argument that is not valid UTF-8', async function () {
     if (process.platform !== 'linux') this.skip();
-    const { code, err } = await shell(`"$0" "$1" help "$(printf 'caf\\351')"`);
+    const { code, err } = await runShell(`"$0" "$1" help "$(printf 'caf\\351')"`);
     expect(code).to.equal(2);
     expect(err).to.contain('not valid UTF-8');
   });
@@ -141,7 +141,7 @@ describe('line mode without a cluster', () => {
 
 describe('line mode with a cluster', () => {
   it('prints one JSON object per command and exits with code 0', async () => {
-    const { code, out, err } = await concord('enqueue(5)\nenqueue(7)\ndequeue\n', '--temp', '--json');
+    const { code, out, err } = await runCli('enqueue(5)\nenqueue(7)\ndequeue\n', '--temp', '--json');
     expect({ code, err }).to.deep.equal({ code: 0, err: '' });
     const [first, second, third, ...more] = parseReplies(out);
     expect(more).to.be.empty;
@@ -168,7 +168,7 @@ describe('line mode with a cluster', () => {
       'size',
     ];
     await using cluster = await startTestCluster({ nodes: 1 });
-    const { code, out } = await concord(input.join('\n'), '--connect', cluster.addresses.join(), '--json');
+    const { code, out } = await runCli(input.join('\n'), '--connect', cluster.addresses.join(), '--json');
     const results = parseReplies(out).slice(values.length);
     expect(results.map((reply) => reply.result)).to.deep.equal([
       { $bytes: 'AP8=' },
@@ -201,7 +201,7 @@ describe('line mode with a cluster', () => {
   });
 
   it('reports a killed node and keeps serving commands', async () => {
-    const { code, out } = await concord(
+    const { code, out } = await runCli(
       'enqueue(5)\nkill n2\nhealth\nnode n2\nstart n2\ndequeue --timeout 20s\n',
       '--temp',
       '--json',

@@ -2,7 +2,7 @@
  * Tests locks with real client processes while the leader is killed and a client is paused for longer than its lease.
  */
 import { expect } from 'chai';
-import { runLockSoak, TTL_MS } from '../soak/locks.js';
+import { runLockSoak, SESSION_TTL_MS } from '../soak/locks.js';
 import { runStuckHolders } from '../soak/stuck-holders.js';
 
 describe('locks on real processes', function () {
@@ -12,10 +12,10 @@ describe('locks on real processes', function () {
     const run = await runLockSoak(1, async (nemesis, cluster) => {
       const leader = await cluster.leader('c');
       await Promise.all([
-        nemesis.inject({ kind: 'pause clients', place: 0 }, 1.5 * TTL_MS),
-        nemesis.inject({ kind: 'kill', nodes: [leader] }, TTL_MS / 2),
+        nemesis.inject({ kind: 'pause clients', place: 0 }, 1.5 * SESSION_TTL_MS),
+        nemesis.inject({ kind: 'kill', nodes: [leader] }, SESSION_TTL_MS / 2),
       ]);
-      await nemesis.inject({ kind: 'kill clients', place: 1 }, TTL_MS / 2);
+      await nemesis.inject({ kind: 'kill clients', place: 1 }, SESSION_TTL_MS / 2);
     });
     expect(run.violations).to.deep.equal([]);
     expect(run.fenced.lostUpdates).to.equal(0);

@@ -13,17 +13,17 @@ const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
 describe('a node that has lost its data', () => {
-  const running = new Map<string, ChildProgram>();
+  const programByNode = new Map<string, ChildProgram>();
   let directory = '';
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'concord-lost-'));
   });
   afterEach(async () => {
-    await Promise.all([...running.keys()].map(kill));
+    await Promise.all([...programByNode.keys()].map(killNode));
     rmSync(directory, { recursive: true });
   });
 
-  function start(id: string, listen: string, ...flags: string[]): ChildProgram {
+  function startNode(id: string, listen: string, ...flags: string[]): ChildProgram {
     const program = new ChildProgram(
       NODE_PROGRAM,
       '--id',
@@ -34,17 +34,17 @@ describe('a node that has lost its data', () => {
       join(directory, id),
       ...flags,
     );
-    running.set(id, program);
+    programByNode.set(id, program);
     return program;
   }
 
-  async function kill(id: string): Promise<void> {
-    running.get(id)?.process.kill('SIGKILL');
-    await running.get(id)?.ended;
+  async function killNode(id: string): Promise<void> {
+    programByNode.get(id)?.process.kill('SIGKILL');
+    await programByNode.get(id)?.ended;
   }
 
-  async function wipe(id: string): Promise<void> {
-    await kill(id);
+  async function wipeNode(id: string): Promise<void> {
+    await killNode(id);
     rmSync(join(directory, id), { recursive: true });
   }
 
@@ -61,13 +61,13 @@ describe('a node that has lost its data', () => {
 
   it('stops permanently if it has bootstrapped alone and a member of its original cluster connects @long', async () => {
     const [first = '', second = ''] = await findFreeAddresses(2);
-    const startFirst = () => start('n1', first, '--peers', `n1=${first}`);
+    const startFirst = () => startNode('n1', first, '--peers', `n1=${first}`);
     startFirst();
-    start('n2', second, '--join', first);
+    startNode('n2', second, '--join', first);
     expect(await membersAt(second)).to.deep.equal(['n1', 'n2']);
-    await wipe('n1');
+    await wipeNode('n1');
     await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
-    await kill('n2');
+    await killNode('n2');
     await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
   });
 
@@ -76,10 +76,10 @@ describe('a node that has lost its data', () => {
     const addresses = await findFreeAddresses(3);
     const [first = '', second = ''] = addresses;
     const peers = addresses.map((address, i) => `pod-${i}=${address}`).join(',');
-    const startPod = (i: number) => start(`pod-${i}`, addresses[i] ?? '', '--peers', peers, '--rejoin');
+    const startPod = (i: number) => startNode(`pod-${i}`, addresses[i] ?? '', '--peers', peers, '--rejoin');
     for (const i of [0, 1, 2]) startPod(i);
     for (const address of addresses) await membersAt(address);
-    await wipe('pod-0');
+    await wipeNode('pod-0');
     await membersAt(second);
     await expectStartFailure(startPod(0), 'concord remove pod-0 --force --yes');
     const removal = new ChildProgram(CLI_PROGRAM, '--connect', second, 'remove', 'pod-0', '--force', '--yes');
@@ -87,7 +87,7 @@ describe('a node that has lost its data', () => {
     for (let starts = 0; starts < 2; starts++) {
       startPod(0);
       expect(await membersAt(first)).to.deep.equal(['pod-0-r2', 'pod-1', 'pod-2']);
-      await kill('pod-0');
+      await killNode('pod-0');
     }
   });
 });

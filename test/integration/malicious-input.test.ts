@@ -10,7 +10,7 @@ import { encode } from '../../protocol/encoding/codec.js';
 import { type TestCluster, useClusters } from '../support/processes/cluster.js';
 import {
   BOMB_KINDS,
-  createBomb,
+  createDecodeBomb,
   frameBytes,
   frameMessage,
   helloFrame,
@@ -19,15 +19,15 @@ import {
 } from '../support/processes/raw-client.js';
 
 const FLOOD_PROGRAM = fileURLToPath(new URL('../support/processes/hostile-load.js', import.meta.url));
-const WELCOME = 2;
-const REFUSED = 3;
-const FAILURE = 22;
+const WELCOME_KIND = 2;
+const REFUSED_KIND = 3;
+const FAILURE_KIND = 22;
 
 /** Number of flood phases. Each follows a quiet phase, so that other load on the machine affects both equally. */
-const PHASES = 6;
+const FLOOD_PHASES = 6;
 const PHASE_MS = 1000;
 /** Maximum memory that the flood may cost a node, in bytes. 64 connections with one frame each take at most 64 MiB. */
-const MEMORY_BYTES_MAX = 200e6;
+const MEMORY_GROWTH_BYTES_MAX = 200e6;
 
 describe('a node that receives malicious input', () => {
   const createCluster = useClusters();
@@ -54,7 +54,7 @@ describe('a node that receives malicious input', () => {
     const { cluster, client, address } = await startCluster();
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
     for (const kind of BOMB_KINDS) {
-      const payload = createBomb(kind);
+      const payload = createDecodeBomb(kind);
       const command = frameMessage({ kind: 'command', correlation: 7, envelope: payload });
       const inEnvelope = encode([1, 's0', 2, 1, 0, 5000, '', '', '', 16, payload]);
       const inBody = frameMessage({ kind: 'command', correlation: 7, envelope: inEnvelope });
@@ -62,15 +62,15 @@ describe('a node that receives malicious input', () => {
       const inRead = frameMessage({ ...read, operation: 18, body: payload });
 
       const first = await sendUntilClosed(address, frameBytes(payload));
-      expect(first.map(([kind, code]) => [kind, code])).to.deep.equal([[REFUSED, 'BAD_FRAME']]);
+      expect(first.map(([kind, code]) => [kind, code])).to.deep.equal([[REFUSED_KIND, 'BAD_FRAME']]);
       const later = await sendUntilClosed(address, helloFrame(), frameBytes(payload));
-      expect(later[0]?.[0]).to.equal(WELCOME);
-      expect(later.at(-1)?.slice(0, 2)).to.deep.equal([REFUSED, 'BAD_MESSAGE']);
+      expect(later[0]?.[0]).to.equal(WELCOME_KIND);
+      expect(later.at(-1)?.slice(0, 2)).to.deep.equal([REFUSED_KIND, 'BAD_MESSAGE']);
       for (const bytes of [command, inBody, inRead]) {
         const response = await sendAndAwait(
           address,
           [helloFrame(), bytes],
-          ([kind]) => kind === FAILURE || kind === 21,
+          ([kind]) => kind === FAILURE_KIND || kind === 21,
         );
         expect(response[1]).to.equal(7);
       }
@@ -83,7 +83,7 @@ describe('a node that receives malicious input', () => {
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
     expect(await client.queue().dequeue()).to.deep.equal({ id: 1, body: 'first' });
     for (const [nth, kind] of BOMB_KINDS.entries()) {
-      const body = createBomb(kind);
+      const body = createDecodeBomb(kind);
       const { value: id } = await client.command('queue.enqueue', [body]);
       expect(id).to.equal(2 + nth);
       // The body cannot be decoded into a JavaScript value, so it arrives as raw bytes.
@@ -101,14 +101,14 @@ describe('a node that receives malicious input', () => {
     for (let size = 1; size <= 1 << 16; size *= 4) {
       await sendUntilClosed(address, randomBytes(size), Buffer.from([0xff, 0xff, 0xff, 0xff]));
       const responses = await sendUntilClosed(address, helloFrame(), frameBytes(randomBytes(size)));
-      expect(responses.at(-1)?.[0]).to.equal(REFUSED);
+      expect(responses.at(-1)?.[0]).to.equal(REFUSED_KIND);
     }
     const peer = await sendUntilClosed(
       address,
       helloFrame(),
       frameMessage({ kind: 'timeout_now', group: 's0', term: 1 }),
     );
-    expect(peer.at(-1)?.slice(0, 2)).to.deep.equal([REFUSED, 'NOT_ALLOWED']);
+    expect(peer.at(-1)?.slice(0, 2)).to.deep.equal([REFUSED_KIND, 'NOT_ALLOWED']);
     expect(await sendUntilClosed(address, Buffer.from('GET / HTTP/1.1\r\n\r\n'))).to.have.length(1);
     await expectUnharmed(cluster, client, pids);
   });
@@ -126,20 +126,20 @@ describe('a node that receives malicious input', () => {
       // Warm up the processes before measuring.
       await measureLatencies(client);
       const before_bytes = cluster.node(leader).memory_bytes;
-      for (let phase = 0; phase < PHASES; phase++) {
+      for (let phase = 0; phase < FLOOD_PHASES; phase++) {
         quiet.push(...(await measureLatencies(client)));
         flood.send('on');
         flooded.push(...(await measureLatencies(client)));
         memory_bytes = Math.max(memory_bytes, cluster.node(leader).memory_bytes);
         connectionCount += await stopFlood(flood);
       }
-      expect(quiet.length, 'too little traffic').to.be.above(20 * PHASES);
-      expect(flooded.length, 'too little traffic').to.be.above(20 * PHASES);
+      expect(quiet.length, 'too little traffic').to.be.above(20 * FLOOD_PHASES);
+      expect(flooded.length, 'too little traffic').to.be.above(20 * FLOOD_PHASES);
       // The flood opens 64 connections every 100 ms. Less than half of that would mean that the flood itself was
       // throttled.
-      expect(connectionCount, 'too few flood connections').to.be.above(PHASES * 320);
+      expect(connectionCount, 'too few flood connections').to.be.above(FLOOD_PHASES * 320);
       expect(median(flooded) / median(quiet), 'median latency').to.be.below(3);
-      expect(memory_bytes - before_bytes).to.be.below(MEMORY_BYTES_MAX);
+      expect(memory_bytes - before_bytes).to.be.below(MEMORY_GROWTH_BYTES_MAX);
       expect(await cluster.leader('s0')).to.equal(leader);
       expect((await cluster.replica('s0', leader)).term, 'no election').to.equal(before.term);
       await expectUnharmed(cluster, client, pids);

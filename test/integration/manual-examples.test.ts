@@ -13,19 +13,19 @@ import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 import { ChildProgram } from '../support/processes/program.js';
 import { until } from '../support/until.js';
 
-const GUIDES = 'protocol/client/docs';
+const GUIDE_DIRECTORY = 'protocol/client/docs';
 /** example.test.ts runs the migration guide, and the API reference has signatures instead of programs. */
-const EXCLUDED = ['migrating.md', 'api.md'];
-const PAGES = [
+const EXCLUDED_GUIDES = ['migrating.md', 'api.md'];
+const MANUAL_PAGES = [
   'README.md',
   'protocol/client/README.md',
-  ...readdirSync(join(projectRoot(), GUIDES))
-    .filter((name) => !EXCLUDED.includes(name))
-    .map((name) => join(GUIDES, name)),
+  ...readdirSync(join(projectRoot(), GUIDE_DIRECTORY))
+    .filter((name) => !EXCLUDED_GUIDES.includes(name))
+    .map((name) => join(GUIDE_DIRECTORY, name)),
 ];
 const SECRET_FILE = '/run/secrets/concord';
-const IMPORT = /^import .*\n/gm;
-const FINISHED = 'all examples have finished';
+const IMPORT_LINE = /^import .*\n/gm;
+const FINISHED_MARKER = 'all examples have finished';
 
 function extractPrograms(page: string): string[] {
   const text = readFileSync(join(projectRoot(), page), 'utf8');
@@ -38,13 +38,13 @@ function extractPrograms(page: string): string[] {
 /** Nests each fragment in the scope of the previous one, so that it can use or redeclare earlier names. */
 function joinFragments(fragments: readonly string[]): string {
   return [
-    ...new Set(fragments.join('').match(IMPORT)),
+    ...new Set(fragments.join('').match(IMPORT_LINE)),
     "import { connect } from 'concord';",
     "const cluster = await connect({ nodes: ['127.0.0.1:7101'], timeout_ms: 30_000 });",
     "process.once('SIGTERM', () => cluster.close());",
-    ...fragments.map((code) => `{\n${code.replace(IMPORT, '')}`),
+    ...fragments.map((code) => `{\n${code.replace(IMPORT_LINE, '')}`),
     '}'.repeat(fragments.length),
-    `console.log('${FINISHED}'); // Prints: ${FINISHED}`,
+    `console.log('${FINISHED_MARKER}'); // Prints: ${FINISHED_MARKER}`,
   ].join('\n');
 }
 
@@ -65,14 +65,14 @@ describe('the JavaScript examples of the manual @long', function () {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  async function run(code: string, addresses: readonly string[]): Promise<void> {
+  async function runExample(code: string, addresses: readonly string[]): Promise<void> {
     const file = join(directory, 'example.mjs');
     const withAddresses = code.replace(/127\.0\.0\.1:710(\d)/g, (_, n) => addresses[(n - 1) % addresses.length] ?? '');
     writeFileSync(file, `process.chdir(${JSON.stringify(directory)});\n${withAddresses}`);
     const expected = [...code.matchAll(/\/\/ Prints: (.*)/g)].map(([, line = '']) => line);
     const program = new ChildProgram(file);
     try {
-      if (code.includes(FINISHED) || code.includes('.work(')) {
+      if (code.includes(FINISHED_MARKER) || code.includes('.work(')) {
         const hasPrinted = () => program.stdout !== '' && expected.every((line) => program.lines.includes(line));
         const output = () => program.stdout + program.stderr;
         await until('the expected output', () => hasPrinted() || program.process.exitCode !== null, output);
@@ -89,15 +89,15 @@ describe('the JavaScript examples of the manual @long', function () {
     const certified = await CertifiedCluster.make({ nodes: 1, election_ms: null });
     try {
       const file = join(directory, 'secret');
-      writeFileSync(file, await certified.user('ada', 'operate'));
-      await run(code.replace(SECRET_FILE, file), certified.cluster.addresses);
+      writeFileSync(file, await certified.createUser('ada', 'operate'));
+      await runExample(code.replace(SECRET_FILE, file), certified.cluster.addresses);
     } finally {
       await certified[Symbol.asyncDispose]();
     }
   }
 
-  for (const page of PAGES)
+  for (const page of MANUAL_PAGES)
     for (const [i, code] of extractPrograms(page).entries())
       it(`runs program ${i + 1} of ${page} with the stated output and no warnings`, () =>
-        code.includes(SECRET_FILE) ? runWithSecret(code) : run(code, cluster.addresses));
+        code.includes(SECRET_FILE) ? runWithSecret(code) : runExample(code, cluster.addresses));
 });

@@ -10,9 +10,9 @@ import { TestCluster } from '../support/processes/cluster.js';
 const BUDGET_BYTES = 16 * MIB;
 /** A node needs about 100 MB in addition to its budget, and 100 MB more while it writes or replays its log. */
 const OVERHEAD_BYTES = 220 * MIB;
-const QUEUES = Array.from({ length: 32 }, (_, i) => `q${i}`);
-const RESULT = encode(Buffer.alloc(60_000, 1));
-const BODY = encode(Buffer.alloc(900_000, 2));
+const QUEUE_NAMES = Array.from({ length: 32 }, (_, i) => `q${i}`);
+const JOB_RESULT = encode(Buffer.alloc(60_000, 1));
+const SCHEDULE_BODY = encode(Buffer.alloc(900_000, 2));
 const HOUR_MS = 3_600_000;
 
 /** Stores 6 MB of results, 10,000 grouped messages and 3.6 MB of schedule bodies. */
@@ -23,11 +23,11 @@ async function fillQueue(client: Cluster, queue: string): Promise<void> {
   const { value } = await client.command('queue.consume', [100, 0, HOUR_MS, false], { queue });
   const deliveries = value as ResultOf<'queue.consume'>;
   await Promise.all(
-    deliveries.map(([id, , delivery]) => client.command('queue.finish', [id, delivery, RESULT], { queue })),
+    deliveries.map(([id, , delivery]) => client.command('queue.finish', [id, delivery, JOB_RESULT], { queue })),
   );
   for (let i = 0; i < 10; i++) await client.command('queue.line', [`${i}`.repeat(200), newMessages(1000)], { queue });
   for (let i = 0; i < 4; i++)
-    await client.command('queue.schedule', [`s${i}`, BODY, 4, '', '', HOUR_MS, false], { queue });
+    await client.command('queue.schedule', [`s${i}`, SCHEDULE_BODY, 4, '', '', HOUR_MS, false], { queue });
 }
 
 describe('memory_budget', function () {
@@ -39,15 +39,15 @@ describe('memory_budget', function () {
     using memory = PeakUsage.ofMemory(cluster);
     await cluster.start();
     const client = await cluster.client({ timeout_ms: 60_000 });
-    for (const queue of QUEUES) await fillQueue(client, queue);
+    for (const queue of QUEUE_NAMES) await fillQueue(client, queue);
     expect(memory.max, `${memory}`).to.be.below(BUDGET_BYTES + OVERHEAD_BYTES);
 
     await cluster.stop('n1');
     memory.clear();
     await cluster.start();
-    for (const queue of QUEUES) {
+    for (const queue of QUEUE_NAMES) {
       const { value } = await client.command('queue.listen', [0, 1000, 0], { queue });
-      expect((value as ResultOf<'queue.listen'>)[2][0]?.[3]).to.deep.equal(RESULT);
+      expect((value as ResultOf<'queue.listen'>)[2][0]?.[3]).to.deep.equal(JOB_RESULT);
     }
     expect(memory.max, `${memory}`).to.be.below(BUDGET_BYTES + OVERHEAD_BYTES);
   });

@@ -14,10 +14,10 @@ describe('a local cluster that moves to other machines', () => {
     const directory = mkdtempSync(join(tmpdir(), 'concord-moved-'));
     const cluster = await createCluster({ election_ms: null });
     await cluster.start();
-    const before = await cluster.client();
-    await before.queue('jobs').produce('from home');
-    await before.files.put('notes.txt', Buffer.from('text'));
-    await before.close();
+    const clientBeforeMove = await cluster.client();
+    await clientBeforeMove.queue('jobs').produce('from home');
+    await clientBeforeMove.files.put('notes.txt', Buffer.from('text'));
+    await clientBeforeMove.close();
     for (const id of cluster.nodes.keys()) await cluster.stop(id);
 
     const ids = [...cluster.nodes.keys()];
@@ -31,10 +31,10 @@ describe('a local cluster that moves to other machines', () => {
       }),
     );
     await Promise.all(starting);
-    const after = await cluster.client({ nodes: addresses, env: createNodeCertificateEnv() });
-    expect((await after.queue('jobs').dequeue())?.body).to.equal('from home');
-    expect((await after.files.stat('notes.txt'))?.size).to.equal(4);
-    expect(after.members.map(({ address }) => address).sort()).to.deep.equal([...addresses].sort());
+    const movedClient = await cluster.client({ nodes: addresses, env: createNodeCertificateEnv() });
+    expect((await movedClient.queue('jobs').dequeue())?.body).to.equal('from home');
+    expect((await movedClient.files.stat('notes.txt'))?.size).to.equal(4);
+    expect(movedClient.members.map(({ address }) => address).sort()).to.deep.equal([...addresses].sort());
     rmSync(directory, { recursive: true });
   });
 });

@@ -7,7 +7,7 @@ import { expect } from 'chai';
 import { projectRoot } from '../mutations/project-files.js';
 
 const ROOT = projectRoot();
-const DIRECTORIES = ['.github', 'configs', 'node', 'protocol', 'test', 'tui'];
+const DOC_DIRECTORIES = ['.github', 'configs', 'node', 'protocol', 'test', 'tui'];
 
 const listFiles = (directory: string) => readdirSync(directory, { recursive: true, encoding: 'utf8' });
 
@@ -40,7 +40,7 @@ describe('documentation links in installed packages', () => {
   it('all resolve in the concord package', () => {
     // Pack a copy with only the pages and their link targets, because `npm pack` in the repository would rebuild dist/.
     const { scripts: _, ...manifest } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
-    const pages = DIRECTORIES.filter((name) => existsSync(join(ROOT, name)))
+    const pages = DOC_DIRECTORIES.filter((name) => existsSync(join(ROOT, name)))
       .flatMap((name) => listFiles(join(ROOT, name)).map((path) => join(name, path)))
       .filter((path) => path.endsWith('.md'));
     const linked = new Set(['README.md', ...pages]);

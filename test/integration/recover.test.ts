@@ -76,12 +76,12 @@ describe('recovery from a lost majority @long', function () {
     expect([code, out], err).to.deep.equal([0, '']);
     expect(err).to.match(/from n3 .*: c s0 s1\n.*may be missing.*may appear.*setup --from/s);
     expect((await runBash(directory, `${checksum}; chmod -R u+w n3`)).out).to.equal(before.out);
-    await withRestoredNode(directory, 'r.backup', async (after) => {
-      expect(await peekBodies(after, 'jobs')).to.deep.equal(['kept']);
-      expect(await after.cache().get('key')).to.equal('value');
-      expect((await buffer(after.files.get('large'))).equals(large)).to.equal(true);
-      await expectRejection(after.queue('jobs').enqueue('stale', { fence: later.fence }), 'FENCED');
-      expect((await after.lock('leader').acquire()).token).to.be.above(later.token);
+    await withRestoredNode(directory, 'r.backup', async (restored) => {
+      expect(await peekBodies(restored, 'jobs')).to.deep.equal(['kept']);
+      expect(await restored.cache().get('key')).to.equal('value');
+      expect((await buffer(restored.files.get('large'))).equals(large)).to.equal(true);
+      await expectRejection(restored.queue('jobs').enqueue('stale', { fence: later.fence }), 'FENCED');
+      expect((await restored.lock('leader').acquire()).token).to.be.above(later.token);
     });
   });
 
@@ -183,12 +183,14 @@ describe('recovery from a lost majority @long', function () {
     );
     const missing = /will be empty: (.*)/.exec(allowed.out)?.[1]?.split(' ') ?? [];
     expect(missing).to.include.members(lost);
-    await withRestoredNode(directory, 'r.backup', async (after) => {
+    await withRestoredNode(directory, 'r.backup', async (restored) => {
       for (const [shard, queue] of queues) {
-        expect(await peekBodies(after, queue), shard).to.deep.equal(missing.includes(shard) ? [] : ['before the move']);
-        await expectRejection(after.queue(queue).enqueue('stale', { fence }), 'FENCED');
-        await after.queue(queue).enqueue('new');
-        expect((await after.queue(queue).peek({ n: 2 })).at(-1)?.id).to.be.above(2 ** 40);
+        expect(await peekBodies(restored, queue), shard).to.deep.equal(
+          missing.includes(shard) ? [] : ['before the move'],
+        );
+        await expectRejection(restored.queue(queue).enqueue('stale', { fence }), 'FENCED');
+        await restored.queue(queue).enqueue('new');
+        expect((await restored.queue(queue).peek({ n: 2 })).at(-1)?.id).to.be.above(2 ** 40);
       }
     });
     const all = await runBash(
@@ -221,8 +223,8 @@ describe('recovery from a lost majority @long', function () {
     await cluster.kill();
     const { code, err } = await runBash(cluster.directory, 'concord-node recover --output r.backup n1');
     expect(code, err).to.equal(0);
-    await withRestoredNode(cluster.directory, 'r.backup', async (after) => {
-      expect(await peekBodies(after, 'default')).to.deep.equal(['first']);
+    await withRestoredNode(cluster.directory, 'r.backup', async (restored) => {
+      expect(await peekBodies(restored, 'default')).to.deep.equal(['first']);
     });
   });
 
@@ -235,11 +237,11 @@ describe('recovery from a lost majority @long', function () {
     await cluster.kill();
     const { code, err } = await runBash(cluster.directory, 'rm -r n1/base; concord-node recover --output r.backup n1');
     expect(code, err).to.equal(0);
-    await withRestoredNode(cluster.directory, 'r.backup', async (after) => {
+    await withRestoredNode(cluster.directory, 'r.backup', async (restored) => {
       // The last dequeue may be unconfirmed, in which case its message is redelivered.
       const remaining: number[] = [];
       while (remaining.length < 60) {
-        const body = (await after.queue<Buffer>().dequeue())?.body ?? Buffer.of(0);
+        const body = (await restored.queue<Buffer>().dequeue())?.body ?? Buffer.of(0);
         if (body[0] !== 39) remaining.push(body.length === 500_000 ? (body.at(-1) as number) : -1);
       }
       expect(remaining).to.deep.equal(Array.from({ length: 60 }, (_, i) => 40 + i));

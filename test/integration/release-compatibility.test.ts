@@ -21,13 +21,13 @@ import { runBash } from '../support/processes/shell.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 /** The members of the local clusters whose data directories are archived. Two of the three nodes are a majority. */
-const MEMBERS = new Map([
+const ARCHIVED_ADDRESS_BY_NODE = new Map([
   ['n1', '127.0.0.1:7101'],
   ['n2', '127.0.0.1:7102'],
   ['n3', '127.0.0.1:7103'],
 ]);
 const STARTED_MEMBERS = ['n1', 'n2'];
-const [LEFT, CTRL_D] = ['\u001b[D', '\u0004'];
+const [LEFT_ARROW, CTRL_D] = ['\u001b[D', '\u0004'];
 
 describe('the data directories of commit b0681a1', () => {
   const released = useArchivedCluster('b0681a1');
@@ -127,7 +127,7 @@ describe('the recording of release 0.2.0', () => {
     try {
       for (const part of ['n1 ●', 'n2 ●', 'n3 ★', 'read city @n2', 'Tromsø', 'size orders'])
         await terminal.waitForText(part);
-      terminal.sendKeys(LEFT.repeat(30));
+      terminal.sendKeys(LEFT_ARROW.repeat(30));
       await terminal.until('a moment before `size orders`', (screen) => !screen.text().includes('size orders'));
       terminal.sendKeys(CTRL_D);
       expect(await terminal.exited).to.equal(0);
@@ -206,7 +206,7 @@ function fixturePath(name: string): string {
 
 /** Registers hooks that run two nodes on a release's archived data directories for the enclosing suite. */
 function useArchivedCluster(release: string): { readonly cluster: Cluster } {
-  return clusterFixture(MEMBERS, STARTED_MEMBERS, async (directory) => {
+  return useReleasedCluster(ARCHIVED_ADDRESS_BY_NODE, STARTED_MEMBERS, async (directory) => {
     execFileSync('tar', [
       'xzf',
       fixturePath(`${release}-data.tar.gz`),
@@ -220,7 +220,7 @@ function useArchivedCluster(release: string): { readonly cluster: Cluster } {
 /** Registers hooks that run a single node, restored from a release's backup, for the enclosing suite. */
 function useRestoredCluster(release: string): { readonly cluster: Cluster } {
   const [id, advertisedAddress] = ['n1', '127.0.0.1:7101'];
-  return clusterFixture(new Map([[id, advertisedAddress]]), [id], async (directory, env) => {
+  return useReleasedCluster(new Map([[id, advertisedAddress]]), [id], async (directory, env) => {
     const data = join(directory, 'local', id);
     mkdirSync(data, { recursive: true });
     await restoreBackup(env, { id, cluster: 'local', advertisedAddress, data, from: fixturePath(`${release}.backup`) });
@@ -232,7 +232,7 @@ function useRestoredCluster(release: string): { readonly cluster: Cluster } {
  */
 function useRecoveredCluster(release: string): { readonly cluster: Cluster } {
   const [id, advertisedAddress] = ['n1', '127.0.0.1:7101'];
-  return clusterFixture(new Map([[id, advertisedAddress]]), [id], async (directory, env) => {
+  return useReleasedCluster(new Map([[id, advertisedAddress]]), [id], async (directory, env) => {
     execFileSync('tar', ['xzf', fixturePath(`${release}-data.tar.gz`), '-C', directory, 'local/n2']);
     const { code, err } = await runBash(directory, 'concord-node recover --output recovered local/n2');
     expect(code, err).to.equal(0);
@@ -243,7 +243,7 @@ function useRecoveredCluster(release: string): { readonly cluster: Cluster } {
 }
 
 /** Runs the `started` members on free ports. `fill` creates their data directories as `<directory>/local/<id>`. */
-function clusterFixture(
+function useReleasedCluster(
   members: ReadonlyMap<string, string>,
   started: readonly string[],
   fill: (directory: string, env: Environment) => Promise<void>,

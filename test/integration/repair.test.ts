@@ -13,11 +13,11 @@ import { until } from '../support/until.js';
 
 /** Flags for small log and memory budgets, so that checkpoints and log compaction happen early. */
 const SMALL_BUDGET_FLAGS = ['--segment-bytes', '262144', '--log-budget', '1048576', '--memory-budget', '1048576'];
-const BODY = 'x'.repeat(10_000);
+const MESSAGE_BODY = 'x'.repeat(10_000);
 /** Enough messages to exceed the log budget. */
 const MESSAGE_COUNT = 200;
 
-interface LogRow {
+interface LogListingRow {
   readonly index: number;
   readonly kind: string;
   readonly command: string;
@@ -27,7 +27,7 @@ interface LogRow {
 async function fillQueue(client: Cluster): Promise<void> {
   const queue = client.queue();
   for (let i = 0; i < MESSAGE_COUNT; i += 20)
-    await Promise.all(Array.from({ length: 20 }, (_, nth) => queue.enqueue(`${i + nth} ${BODY}`)));
+    await Promise.all(Array.from({ length: 20 }, (_, nth) => queue.enqueue(`${i + nth} ${MESSAGE_BODY}`)));
 }
 
 describe('repair of a real node with corrupt data', () => {
@@ -164,7 +164,7 @@ describe('a single node with corrupt data', () => {
     const cluster = await createCluster({ nodes: 1, flags: SMALL_BUDGET_FLAGS });
     await cluster.start();
     const client = await cluster.client();
-    const enqueued = Array.from({ length: 50 }, () => client.queue().enqueue(BODY));
+    const enqueued = Array.from({ length: 50 }, () => client.queue().enqueue(MESSAGE_BODY));
     await Promise.all(enqueued);
     const replica = async () => cluster.replica('s0', 'n1');
     await until('there is a checkpoint', async () => (await replica()).checkpoint > 0);
@@ -236,7 +236,8 @@ describe('a member whose missing log entries were compacted', () => {
     await cluster.kill(laggingNode);
     await fillQueue(client);
     await until('the leader has compacted its log', async () => (await state(sender)).first > 1);
-    const rows = (await client.admin('log', { group: 's0', count: 5, from: 1 }, { node: sender })).value as LogRow[];
+    const rows = (await client.admin('log', { group: 's0', count: 5, from: 1 }, { node: sender }))
+      .value as LogListingRow[];
     // This may be the only row, because a checkpoint of the newest entry leaves no entries after it.
     expect(rows[0]?.kind).to.equal('released');
     expect(rows[0]?.command).to.match(
@@ -246,7 +247,7 @@ describe('a member whose missing log entries were compacted', () => {
     await until(`${laggingNode} has a snapshot`, async () => (await state(laggingNode)).installed != null);
     const { installed, installing } = await state(laggingNode);
     expect(installing).to.equal(false);
-    expect(installed?.bytes).to.be.above((MESSAGE_COUNT * BODY.length) / 2);
+    expect(installed?.bytes).to.be.above((MESSAGE_COUNT * MESSAGE_BODY.length) / 2);
     const sent = () =>
       cluster
         .node(sender)

@@ -14,7 +14,7 @@ describe('a cluster with restricted users @long', () => {
   let adminSecret: string;
 
   /** Runs commands in one CLI process with the given secret, and returns their JSON replies. */
-  function run(
+  function runAs(
     secret: string,
     ...lines: string[]
   ): Promise<{ ok: boolean; result: never; error?: { code: string } }[]> {
@@ -39,8 +39,11 @@ describe('a cluster with restricted users @long', () => {
   before(async () => {
     tlsCluster = await CertifiedCluster.make({ election_ms: null });
     const { operator } = tlsCluster;
-    teamSecret = await tlsCluster.user('team', 'write key=own* queue=own* file=own* lock=own* sem=own* key=caf\u00e9');
-    adminSecret = await tlsCluster.user('admin', 'operate');
+    teamSecret = await tlsCluster.createUser(
+      'team',
+      'write key=own* queue=own* file=own* lock=own* sem=own* key=caf\u00e9',
+    );
+    adminSecret = await tlsCluster.createUser('admin', 'operate');
     await operator.cache().set('foreign', 1);
     await operator.queue('foreign').enqueue(1);
     await operator.files.put('foreign', Buffer.from('1'));
@@ -69,7 +72,7 @@ describe('a cluster with restricted users @long', () => {
       ...['size own', 'peek own', 'dead own', 'queue own', 'consume own', 'redrive own', 'schedules own'],
       ...['stat own', 'cat own', 'versions own', 'mv own own2', 'trace read own', 'del own', 'queue own delete --yes'],
     ];
-    const replies = await run(teamSecret, ...commands);
+    const replies = await runAs(teamSecret, ...commands);
     expect(
       commands.filter((_, i) => replies[i]?.ok !== true),
       JSON.stringify(replies.filter(({ ok }) => !ok)),
@@ -80,7 +83,7 @@ describe('a cluster with restricted users @long', () => {
   });
 
   it('fails the status command with FORBIDDEN, not UNREACHABLE, if the user lacks the permission', async () => {
-    expect((await run(teamSecret, 'status'))[0]?.error?.code).to.equal('FORBIDDEN');
+    expect((await runAs(teamSecret, 'status'))[0]?.error?.code).to.equal('FORBIDDEN');
   });
 
   it('lists permitted keys through a near cache', async () => {
@@ -92,7 +95,7 @@ describe('a cluster with restricted users @long', () => {
   });
 
   it('shows the user and address of a session that has just been opened', async () => {
-    const [, sessions] = await run(adminSecret, 'acquire k', 'sessions');
+    const [, sessions] = await runAs(adminSecret, 'acquire k', 'sessions');
     const rows: { user: string; address: string }[] = sessions?.result ?? [];
     expect(rows.find(({ user }) => user === 'admin')?.address).to.match(/^127\.0\.0\.1:\d+$/);
   });
@@ -105,11 +108,15 @@ describe('a cluster with restricted users @long', () => {
   });
 
   it('lets a user with the backup permission take and record a backup, and nothing else', async () => {
-    const [granted] = await run(adminSecret, 'user nightly backup');
+    const [granted] = await runAs(adminSecret, 'user nightly backup');
     const { may, secret } = (granted?.result ?? {}) as { may: string; secret: string };
     expect(may).to.equal('backup');
     const others = ['read foreign', 'ls', 'users', 'transfer c n2', 'cache capacity 1'];
-    const [backup, ...otherReplies] = await run(secret, `backup ${tlsCluster.cluster.directory}/all.backup`, ...others);
+    const [backup, ...otherReplies] = await runAs(
+      secret,
+      `backup ${tlsCluster.cluster.directory}/all.backup`,
+      ...others,
+    );
     expect(backup).to.include({ ok: true });
     expect(otherReplies.filter(({ ok, result }) => ok && JSON.stringify(result) !== '[]')).to.deep.equal([]);
     const isRecorded = ({ user, action, outcome }: Record<string, unknown>) =>
@@ -118,8 +125,8 @@ describe('a cluster with restricted users @long', () => {
   });
 
   it('logs operator actions, forbidden actions and failed logins once each', async () => {
-    await run(adminSecret, 'revoke foreign --yes', 'user team remove --yes');
-    await run(await tlsCluster.user('guest', 'read all'), 'purge foreign --yes');
+    await runAs(adminSecret, 'revoke foreign --yes', 'user team remove --yes');
+    await runAs(await tlsCluster.createUser('guest', 'read all'), 'purge foreign --yes');
     await expectRejection(tlsCluster.cluster.client({ secret: teamSecret }), 'LOGIN_FAILED');
     const count = (...values: string[]) =>
       auditLines().filter((line) =>

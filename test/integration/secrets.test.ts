@@ -23,11 +23,11 @@ describe('secrets with a real node @long', () => {
 
   before(async () => {
     tlsCluster = await CertifiedCluster.make({ nodes: 1, election_ms: null });
-    secret = await tlsCluster.user('ann', 'operate');
+    secret = await tlsCluster.createUser('ann', 'operate');
   });
   after(() => tlsCluster[Symbol.asyncDispose]());
 
-  function start(args: readonly string[], secretVariable = secret, input = '') {
+  function startCli(args: readonly string[], secretVariable = secret, input = '') {
     const { directory, addresses } = tlsCluster.cluster;
     const env = { ...process.env, HOME: directory, CONCORD_SECRET: secretVariable };
     const child = spawn(process.execPath, [CLI_PROGRAM, '--connect', addresses.join(), ...args], {
@@ -40,8 +40,8 @@ describe('secrets with a real node @long', () => {
     child.stdin.on('error', () => {}).end(input);
     return run;
   }
-  async function run(...params: Parameters<typeof start>) {
-    const started = start(...params);
+  async function run(...params: Parameters<typeof startCli>) {
+    const started = startCli(...params);
     return { code: await started.ended, out: started.out.trim(), err: started.err.trim() };
   }
 
@@ -106,7 +106,7 @@ describe('secrets with a real node @long', () => {
   for (const signal of ['SIGKILL', 'SIGSTOP'] as const)
     it(`kills a program that ignores SIGTERM before its lock is granted to another client, if with-lock gets ${signal}`, async () => {
       const script = 'trap "" TERM; echo $$; exec sleep 50';
-      const holder = start(['with-lock', signal, '--kill-after', '1m', '--', 'sh', '-c', script]);
+      const holder = startCli(['with-lock', signal, '--kill-after', '1m', '--', 'sh', '-c', script]);
       await until('the program runs', () => holder.out.endsWith('\n'));
       holder.child.kill(signal);
       const lock = await tlsCluster.operator.lock(signal).acquire();

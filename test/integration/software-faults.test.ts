@@ -10,10 +10,10 @@ import { ChildProgram } from '../support/processes/program.js';
 import { alterLastByte, alterRow } from '../support/storage/stored-rows.js';
 import { until } from '../support/until.js';
 
-const CLI = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
-async function concord(cluster: TestCluster, ...args: readonly string[]): Promise<string> {
-  const program = new ChildProgram(CLI, '--connect', cluster.addresses.join(), ...args);
+async function runCli(cluster: TestCluster, ...args: readonly string[]): Promise<string> {
+  const program = new ChildProgram(CLI_PROGRAM, '--connect', cluster.addresses.join(), ...args);
   return `${await program.ended} ${program.stdout}${program.stderr}`.trim();
 }
 
@@ -28,7 +28,7 @@ describe('a real cluster with a software fault', () => {
     const group = client.groupOf('a');
     expect(client.groupOf('d')).not.to.equal(group);
     await jobs.enqueue('before');
-    await concord(cluster, 'throw', 'queue.produce');
+    await runCli(cluster, 'throw', 'queue.produce');
     const outcome = jobs.produce('poison').catch((error) => error);
     const stoppedStates = () =>
       Promise.all(['n1', 'n2', 'n3'].map(async (id) => (await cluster.replica(group, id)).stopped));
@@ -36,13 +36,13 @@ describe('a real cluster with a software fault', () => {
     const index = (await stoppedStates())[0]?.index;
 
     await other.enqueue('served');
-    expect(await concord(cluster, 'health')).to.contain(
+    expect(await runCli(cluster, 'health')).to.contain(
       `${group} is stopped on n1, n2 and n3: entry ${index} (queue.produce) threw "injected exception in queue.produce"`,
     );
-    expect(await concord(cluster, 'compare')).to.match(/^0 .*unknown.*replicas are equal in 2 of 3 groups$/s);
-    expect(await concord(cluster, 'skip', 'a', `${index}`, '--yes')).to.contain('there is no Raft group a');
-    expect(await concord(cluster, 'skip', group, '1', '--yes')).to.contain(`the group is stopped at entry ${index}`);
-    expect(await concord(cluster, 'skip', group, `${index}`, '--yes')).to.match(/^0 .*resumed n1,n2,n3$/);
+    expect(await runCli(cluster, 'compare')).to.match(/^0 .*unknown.*replicas are equal in 2 of 3 groups$/s);
+    expect(await runCli(cluster, 'skip', 'a', `${index}`, '--yes')).to.contain('there is no Raft group a');
+    expect(await runCli(cluster, 'skip', group, '1', '--yes')).to.contain(`the group is stopped at entry ${index}`);
+    expect(await runCli(cluster, 'skip', group, `${index}`, '--yes')).to.match(/^0 .*resumed n1,n2,n3$/);
     expect(await outcome).to.include({ code: 'INTERNAL', definite: true });
 
     // After a restart the entry no longer throws, so only the durable record keeps it skipped.
@@ -56,7 +56,7 @@ describe('a real cluster with a software fault', () => {
     await cluster.start();
     const client = await cluster.client({ timeout_ms: 50_000 });
     await client.queue().enqueue(20);
-    expect(await concord(cluster, 'compare')).to.equal('0 replicas are equal in 2 of 2 groups');
+    expect(await runCli(cluster, 'compare')).to.equal('0 replicas are equal in 2 of 2 groups');
     const node = (await cluster.leader('s0')) === 'n3' ? 'n2' : 'n3';
     const { data } = cluster.node(node).plan;
     await cluster.stop(node);

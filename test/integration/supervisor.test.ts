@@ -20,7 +20,7 @@ import {
 } from '../support/processes/local-cluster.js';
 
 /** Sends text to a local socket. Resolves to the response lines once the other side has closed. */
-function exchange(path: string, request: string): Promise<string[]> {
+function sendToSocket(path: string, request: string): Promise<string[]> {
   return new Promise((resolve) => {
     let received = '';
     const socket = connect(path, () => socket.write(request));
@@ -186,12 +186,12 @@ describe('local cluster supervisor', () => {
         ['no JSON', 'BAD_MESSAGE'],
         ['x'.repeat(200_000), 'BAD_MESSAGE'],
       ] as const) {
-        const [response, ...more] = (await exchange(path, `${request}\n`)).map((line) => JSON.parse(line));
+        const [response, ...more] = (await sendToSocket(path, `${request}\n`)).map((line) => JSON.parse(line));
         expect(response).to.include({ type: 'refused' });
         expect(response.error).to.include({ code });
         expect(more).to.deep.equal([]);
       }
-      const [version] = await exchange(path, `${JSON.stringify({ ...hello, version: IPC_VERSION + 1 })}\n`);
+      const [version] = await sendToSocket(path, `${JSON.stringify({ ...hello, version: IPC_VERSION + 1 })}\n`);
       expect(version).to.contain('concord down');
       expect(supervisor.nodes.map((node) => node.state)).to.deep.equal(['running', 'running', 'running']);
     });

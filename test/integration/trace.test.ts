@@ -6,7 +6,7 @@ import type { CallOptions, Cluster, NodeState } from '../../protocol/client/inde
 import { useSharedCluster } from '../support/processes/cluster.js';
 
 /** The injected delay, in ms. Far longer than any other step, even on a busy machine. */
-const SLOW_MS = 400;
+const INJECTED_DELAY_MS = 400;
 
 type TracedCall = (client: Cluster, options: CallOptions) => Promise<unknown>;
 
@@ -51,7 +51,7 @@ describe('request traces on real nodes', function () {
   async function whileSlow(node: string, disk: boolean, act: () => Promise<void>): Promise<void> {
     const sendFault = (command: string, argument: object) =>
       shared().client.admin(command, { peers: null, ...argument }, { node });
-    await sendFault('slow', { ms: SLOW_MS, disk });
+    await sendFault('slow', { ms: INJECTED_DELAY_MS, disk });
     try {
       await act();
     } finally {
@@ -76,7 +76,7 @@ describe('request traces on real nodes', function () {
   it('identifies the holder of a contended lock', async () => {
     const ada = await shared().cluster.client({ clientId: 'ada' });
     const lock = await ada.lock('build').acquire();
-    setTimeout(() => void lock.release(), 3 * SLOW_MS);
+    setTimeout(() => void lock.release(), 3 * INJECTED_DELAY_MS);
     expect(await runTraced((caller, options) => caller.lock('build').acquire(options))).to.match(
       /for ada \(release build\)$/,
     );
@@ -84,7 +84,7 @@ describe('request traces on real nodes', function () {
     const timedOutAcquire: TracedCall = (caller, options) =>
       caller
         .lock('ship')
-        .acquire({ ...options, wait_ms: 3 * SLOW_MS })
+        .acquire({ ...options, wait_ms: 3 * INJECTED_DELAY_MS })
         .catch(() => {});
     expect(await runTraced(timedOutAcquire)).to.match(/for ada$/);
   });
@@ -107,7 +107,7 @@ describe('request traces on real nodes', function () {
     const states = await Promise.all(
       ['n1', 'n2'].map(async (node) => (await shared().client.admin('status', {}, { node })).value as NodeState),
     );
-    const slow = states.flatMap(({ slowest = [] }) => slowest).filter(({ ms }) => ms > SLOW_MS);
+    const slow = states.flatMap(({ slowest = [] }) => slowest).filter(({ ms }) => ms > INJECTED_DELAY_MS);
     expect(slow.some(({ waits: [wait] }) => wait?.what === 'disk' && wait.where === 'n2')).to.equal(true);
   });
 });

@@ -19,8 +19,8 @@ import { isUnknownCommand } from '../../protocol/errors.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { projectRoot } from '../mutations/project-files.js';
 
-const FIXTURES = join(projectRoot(), 'test/unstartable');
-const CLUSTER = 'fixture';
+const FIXTURE_DIRECTORY = join(projectRoot(), 'test/unstartable');
+const CLUSTER_NAME = 'fixture';
 
 describe('data on which release 0.2.0 could not start', () => {
   let directory: string;
@@ -33,12 +33,12 @@ describe('data on which release 0.2.0 could not start', () => {
   });
 
   afterEach(async () => {
-    await stop();
+    await stopNodes();
     rmSync(directory, { recursive: true });
   });
 
-  function unpack(name: string): void {
-    execFileSync('tar', ['xzf', join(FIXTURES, `${name}.tar.gz`), '-C', directory]);
+  function unpackFixture(name: string): void {
+    execFileSync('tar', ['xzf', join(FIXTURE_DIRECTORY, `${name}.tar.gz`), '-C', directory]);
   }
 
   function identityOf(id: string): { readonly addresses: Record<string, string>; readonly starts: string[] } {
@@ -46,7 +46,7 @@ describe('data on which release 0.2.0 could not start', () => {
   }
 
   /** Starts the nodes in this process, with their stored addresses mapped to free ports. */
-  async function start(members = new Map(Object.entries(identityOf('n1').addresses))): Promise<Cluster> {
+  async function startNodes(members = new Map(Object.entries(identityOf('n1').addresses))): Promise<Cluster> {
     const free = await findFreeAddresses(members.size);
     const stored = [...members.values()];
     const mapped = (address: string) => free[stored.indexOf(address)] as string;
@@ -66,7 +66,7 @@ describe('data on which release 0.2.0 could not start', () => {
     };
     nodes = [...members].map(([id, listen]) => {
       const options = {
-        ...{ id, listen, members, cluster: CLUSTER, data: join(directory, id), version: 'test', pid: process.pid },
+        ...{ id, listen, members, cluster: CLUSTER_NAME, data: join(directory, id), version: 'test', pid: process.pid },
         ...{ shards: 2, copies: 3, replace_ms: 300_000, segment_bytes: 1 << 20 },
         raft: { ...DEFAULT_RAFT_SETTINGS, election_ms: 200, heartbeat_ms: 30 },
         budgets: { memory_budget: 256 << 20, log_budget: 512 << 20 },
@@ -78,7 +78,7 @@ describe('data on which release 0.2.0 could not start', () => {
     return client;
   }
 
-  async function stop(): Promise<void> {
+  async function stopNodes(): Promise<void> {
     await client?.close();
     client = undefined;
     await Promise.all(nodes.splice(0).map((node) => new Promise<void>((resolve) => node.stop(resolve))));
@@ -107,7 +107,7 @@ describe('data on which release 0.2.0 could not start', () => {
       }
   }
 
-  async function expectUnreadableRows(cluster: Cluster): Promise<void> {
+  async function expectRecoveredRows(cluster: Cluster): Promise<void> {
     // The message with priority 10 becomes deliverable when the rules switch, which requires all members to have
     // connected.
     let job = await cluster.queue('jobs').dequeue();
@@ -126,8 +126,8 @@ describe('data on which release 0.2.0 could not start', () => {
   const BOTH_MESSAGES = ['precious', 'after the checkpoint'];
 
   it('opens a log with a queue.listen command that crashed every node', async () => {
-    unpack('listen');
-    const cluster = await start();
+    unpackFixture('listen');
+    const cluster = await startNodes();
     await expectOrdinaryData(cluster, ['precious']);
     const [last] = (await cluster.command('queue.listen', [null, 0, 0], { queue: 'jobs' })).value as [number];
     expect(last).to.equal(14_000);
@@ -139,43 +139,43 @@ describe('data on which release 0.2.0 could not start', () => {
     ['log-quarantined', 'the data of nodes that have all quarantined their state stores and logs'],
   ] as const)
     it(`opens ${state}`, async () => {
-      unpack(fixture);
-      const cluster = await start();
+      unpackFixture(fixture);
+      const cluster = await startNodes();
       await expectOrdinaryData(cluster, BOTH_MESSAGES);
-      await expectUnreadableRows(cluster);
+      await expectRecoveredRows(cluster);
       for (const id of ['n1', 'n2', 'n3'])
         expect(readdirSync(join(directory, id)).join(), id).not.to.include('damaged');
     });
 
   it('restores a backup with undecodable rows', async () => {
-    const [from, advertisedAddress] = [join(FIXTURES, 'rows.backup'), '127.0.0.1:7101'];
+    const [from, advertisedAddress] = [join(FIXTURE_DIRECTORY, 'rows.backup'), '127.0.0.1:7101'];
     await restoreBackup(createRealEnvironment(), {
       id: 'n1',
-      cluster: CLUSTER,
+      cluster: CLUSTER_NAME,
       advertisedAddress,
       data: join(directory, 'n1'),
       from,
     });
-    const cluster = await start(new Map([['n1', advertisedAddress]]));
+    const cluster = await startNodes(new Map([['n1', advertisedAddress]]));
     await expectOrdinaryData(cluster, ['precious']);
-    await expectUnreadableRows(cluster);
+    await expectRecoveredRows(cluster);
   });
 
   describe("undoing the quarantine of a node's log and state store", () => {
     const path = (name: string) => join(directory, 'n1', name);
     const listStorageDirectories = () => readdirSync(path('')).filter((name) => /^(base|log)/.test(name));
 
-    async function tryReinstate(): Promise<boolean> {
+    async function tryUndoQuarantine(): Promise<boolean> {
       const [env, data] = [createRealEnvironment(), path('')];
       const identity = await fromCallback<LoadedIdentity | null>((done) =>
-        loadIdentity(env, { id: 'n1', cluster: CLUSTER, data }, done),
+        loadIdentity(env, { id: 'n1', cluster: CLUSTER_NAME, data }, done),
       );
       return fromCallback<boolean>((done) => undoQuarantine(env, data, identity as LoadedIdentity, done));
     }
 
     async function expectRejected(): Promise<void> {
       const before = listStorageDirectories();
-      expect(await tryReinstate()).to.equal(false);
+      expect(await tryUndoQuarantine()).to.equal(false);
       expect(listStorageDirectories()).to.eql(before);
     }
 
@@ -184,7 +184,7 @@ describe('data on which release 0.2.0 could not start', () => {
       writeFileSync(file, bytes.fill(0x55, from));
     }
 
-    beforeEach(() => unpack('log-quarantined'));
+    beforeEach(() => unpackFixture('log-quarantined'));
 
     it('is rejected if the quarantined state store is corrupt', async () => {
       overwrite(path('base.damaged-1/data.mdb'), 8192);
@@ -203,7 +203,7 @@ describe('data on which release 0.2.0 could not start', () => {
 
     it('is rejected if the node has stored log entries since the quarantine', async () => {
       rmSync(path('log'), { recursive: true });
-      execFileSync('tar', ['xzf', join(FIXTURES, 'rows.tar.gz'), '-C', directory, './n1/log']);
+      execFileSync('tar', ['xzf', join(FIXTURE_DIRECTORY, 'rows.tar.gz'), '-C', directory, './n1/log']);
       await expectRejected();
     });
 
@@ -222,9 +222,9 @@ describe('data on which release 0.2.0 could not start', () => {
       ] as const;
       for (let done = 1; done <= steps.length; done++) {
         rmSync(path(''), { recursive: true });
-        unpack('log-quarantined');
+        unpackFixture('log-quarantined');
         for (const [from, to] of steps.slice(0, done)) renameSync(path(from), path(to));
-        expect(await tryReinstate()).to.equal(true);
+        expect(await tryUndoQuarantine()).to.equal(true);
         expect(listStorageDirectories()).to.eql(['base', `base${unused}`, 'log', `log${unused}`]);
       }
     });

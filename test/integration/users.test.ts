@@ -15,7 +15,7 @@ import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 import type { TestCluster } from '../support/processes/cluster.js';
 import { expectRejection } from '../support/processes/local-cluster.js';
 import { blockEventLoop } from '../support/processes/program.js';
-import { networkKnowing } from '../support/protocol/trusting-network.js';
+import { createTrustingNetwork } from '../support/protocol/trusting-network.js';
 import { until } from '../support/until.js';
 
 /** Builds a client's hello message with the given secret. */
@@ -45,7 +45,7 @@ describe('user authentication and permissions', () => {
   let tlsCluster: CertifiedCluster;
   let cluster: TestCluster;
   let operator: Cluster;
-  const createUser = (name: string, permissions: string) => tlsCluster.user(name, permissions);
+  const createUser = (name: string, permissions: string) => tlsCluster.createUser(name, permissions);
 
   before(async () => {
     tlsCluster = await CertifiedCluster.make({ election_ms: null });
@@ -126,7 +126,7 @@ describe('user authentication and permissions', () => {
 
   it('proxies a user to another node only after a successful login', async () => {
     const secret = await createUser('far', 'read all');
-    const env = { ...realEnv(), network: networkKnowing({ name: 'concord', ca: tlsCluster.ca }) };
+    const env = { ...realEnv(), network: createTrustingNetwork({ name: 'concord', ca: tlsCluster.ca }) };
     const [n1 = ''] = cluster.addresses;
     expect(await sendHello(env, n1, { ...createHello(secret), to: 'n2' })).to.equal('welcome by n2');
     expect(await sendHello(env, n1, { ...createHello(`${secret.slice(0, -1)}-`), to: 'n2' })).to.match(/^LOGIN_FAILED/);
@@ -144,7 +144,7 @@ describe('user authentication and permissions', () => {
     await new Promise<void>((resolve) => recordingProxy.listen(0, '127.0.0.1', resolve));
     const { port } = recordingProxy.address() as net.AddressInfo;
     const secret = await createUser('recorded', 'write all');
-    const env = { ...realEnv(), network: networkKnowing({ name: 'concord', ca: tlsCluster.ca }) };
+    const env = { ...realEnv(), network: createTrustingNetwork({ name: 'concord', ca: tlsCluster.ca }) };
     expect(await sendHello(env, `127.0.0.1:${port}`, createHello(secret))).to.equal('welcome');
     const recording = Buffer.concat(recordedChunks);
     expect(recording.includes(secret), 'the secret is not on the wire').to.equal(false);

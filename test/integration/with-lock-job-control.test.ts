@@ -9,7 +9,7 @@ import { expect } from 'chai';
 import { SIGNAL_DEBOUNCE_MS } from '../../protocol/platform/signal-debounce.js';
 import { until } from '../support/until.js';
 
-const WITH_LOCK = fileURLToPath(new URL('../support/processes/stub-with-lock.js', import.meta.url));
+const WITH_LOCK_STUB = fileURLToPath(new URL('../support/processes/stub-with-lock.js', import.meta.url));
 
 /** Script that prints a line for each SIGINT, and exits after it has read and printed one input line. */
 const READER_SCRIPT = 'trap "echo caught INT" INT; echo ready; while ! read x; do :; done; echo "read: $x"';
@@ -54,7 +54,7 @@ describe('with-lock in an interactive shell', () => {
     return until('the shell prompt is back', isAtPrompt, () => output);
   };
   const startProgram = async () => {
-    shell.write(`'${process.execPath}' '${WITH_LOCK}' sh -c '${READER_SCRIPT}'\r`);
+    shell.write(`'${process.execPath}' '${WITH_LOCK_STUB}' sh -c '${READER_SCRIPT}'\r`);
     // Match the start of a line, because the shell also echoes the command.
     await waitForOutput('\nready');
     return Number(/with-lock (\d+)/.exec(output)?.[1]);
@@ -89,7 +89,7 @@ describe('with-lock in an interactive shell', () => {
     const directory = mkdtempSync(join(tmpdir(), 'concord-nohup-'));
     const exists = (name: string) => existsSync(join(directory, name));
     const script = 'touch begun; while [ ! -e closed ]; do sleep 0.02; done; sleep 0.3; touch finished';
-    shell.write(`cd '${directory}' && nohup '${process.execPath}' '${WITH_LOCK}' sh -c '${script}'\r`);
+    shell.write(`cd '${directory}' && nohup '${process.execPath}' '${WITH_LOCK_STUB}' sh -c '${script}'\r`);
     await until(
       'the program runs',
       () => exists('begun'),

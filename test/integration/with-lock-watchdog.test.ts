@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { readProcFile } from '../../tui/platform/procfs.js';
 import { until } from '../support/until.js';
 
-const STUB = fileURLToPath(new URL('../support/processes/stub-with-lock.js', import.meta.url));
+const WITH_LOCK_STUB = fileURLToPath(new URL('../support/processes/stub-with-lock.js', import.meta.url));
 /**
  * Script that prints its process IDs and starts two hard-to-kill descendants: one ignores SIGTERM and has an empty
  * environment, the other is orphaned in another session.
@@ -34,9 +34,9 @@ const STUBBORN_SCRIPT = [
    * Runs a script under the stub, whose `--kill-after` is 5 s. `safeFor_ms` is how long the stub claims that its lock
    * cannot expire.
    */
-  async function start(script: string, safeFor_ms: number): Promise<void> {
+  async function startScript(script: string, safeFor_ms: number): Promise<void> {
     const env = { ...process.env, SAFE_FOR_MS: `${safeFor_ms}` };
-    child = spawn(process.execPath, [STUB, 'sh', '-c', script], { env, detached: true });
+    child = spawn(process.execPath, [WITH_LOCK_STUB, 'sh', '-c', script], { env, detached: true });
     output = '';
     child.stdout?.on('data', (text) => (output += text));
     await until('the program runs', () => /pids .*\./.test(output));
@@ -49,7 +49,7 @@ const STUBBORN_SCRIPT = [
   });
 
   it('kills the program and its descendants if with-lock gets SIGKILL, and leaves no stream open', async () => {
-    await start(STUBBORN_SCRIPT, 300);
+    await startScript(STUBBORN_SCRIPT, 300);
     const closed = once(child, 'close');
     child.kill('SIGKILL');
     await waitUntilAllExited();
@@ -57,7 +57,7 @@ const STUBBORN_SCRIPT = [
   });
 
   it('sends SIGTERM first if the lock is not about to expire @long', async () => {
-    await start('trap "echo cleaned; exit" TERM; echo "pids $$."; sleep 100 & wait', 60_000);
+    await startScript('trap "echo cleaned; exit" TERM; echo "pids $$."; sleep 100 & wait', 60_000);
     const closed = once(child, 'close');
     child.kill('SIGKILL');
     await closed;
@@ -65,18 +65,18 @@ const STUBBORN_SCRIPT = [
   });
 
   it('kills a program that kills with-lock as its first action @long', async () => {
-    await start('kill -KILL $PPID; echo "pids $$."; exec sleep 100', 300);
+    await startScript('kill -KILL $PPID; echo "pids $$."; exec sleep 100', 300);
     await waitUntilAllExited();
   });
 
   it('kills descendants in another session if the process group is killed @long', async () => {
-    await start(STUBBORN_SCRIPT, 300);
+    await startScript(STUBBORN_SCRIPT, 300);
     process.kill(-Number(child.pid), 'SIGKILL');
     await waitUntilAllExited();
   });
 
   it('is restarted if it is killed @long', async () => {
-    await start(STUBBORN_SCRIPT, 60_000);
+    await startScript(STUBBORN_SCRIPT, 60_000);
     await until('the watchdog runs', () => findWatchdogs().length === 1);
     const [first = Number.NaN] = findWatchdogs();
     process.kill(first, 'SIGKILL');
@@ -87,7 +87,7 @@ const STUBBORN_SCRIPT = [
   });
 
   it('kills the program if with-lock is stopped until its lock may expire @long', async () => {
-    await start(STUBBORN_SCRIPT, 1500);
+    await startScript(STUBBORN_SCRIPT, 1500);
     child.kill('SIGSTOP');
     await waitUntilAllExited();
     child.kill('SIGCONT');

@@ -48,7 +48,7 @@ describe('concord with-lock', () => {
     return { child, ended };
   }
 
-  const run = (...cliArgs: string[]) => startWithLock(...cliArgs).ended;
+  const runWithLock = (...cliArgs: string[]) => startWithLock(...cliArgs).ended;
   const file = (name: string) => join(home, name);
   const exists = (name: string) => existsSync(file(name));
   /** Builds a script that creates a marker file and then runs until it is signalled, or for 30 s. */
@@ -61,28 +61,28 @@ describe('concord with-lock', () => {
 
   it('runs the program with the fencing token in its environment, and passes on its output and exit code', async () => {
     const script = 'echo "$CONCORD_FENCE $CONCORD_LOCK $CONCORD_TOKEN $NODE_ENV"; echo said >&2; exit 3';
-    const { code, out, err } = await run('build', '--note', 'nightly', '--', 'sh', '-c', script);
+    const { code, out, err } = await runWithLock('build', '--note', 'nightly', '--', 'sh', '-c', script);
     const [, token, mode] = /^build:(\d+) build \1 (.*)\n$/.exec(out) ?? [];
     expect(mode, 'NODE_ENV is unchanged, because npm depends on it').to.equal(process.env['NODE_ENV'] ?? '');
     expect([code, err]).to.deep.equal([3, 'said\n']);
-    const next = await run('build', '--', 'sh', '-c', 'echo $CONCORD_TOKEN');
+    const next = await runWithLock('build', '--', 'sh', '-c', 'echo $CONCORD_TOKEN');
     expect(Number(next.out)).to.be.above(Number(token));
-    expect(await run('build', '--', 'sh', '-c', 'kill -TERM $$')).to.include({ code: 143 });
-    expect(await run('build', '--', file('none'))).to.include({ code: 127 });
+    expect(await runWithLock('build', '--', 'sh', '-c', 'kill -TERM $$')).to.include({ code: 143 });
+    expect(await runWithLock('build', '--', file('none'))).to.include({ code: 127 });
   });
 
   it('passes flags after -- to the program', async () => {
-    const { out } = await run('build', '--wait', '5s', '--', 'echo', '--wait', '--', '-x');
+    const { out } = await runWithLock('build', '--wait', '5s', '--', 'echo', '--wait', '--', '-x');
     expect(out).to.equal('--wait -- -x\n');
   });
 
   it('holds the lock while the program runs, so that a second invocation waits or fails without starting its program', async () => {
     const first = startWithLock('one', '--', 'sh', '-c', longRunningScript('first'));
     await until('the first runs', () => exists('first'));
-    const rejected = await run('one', '--wait', '0', '--', 'touch', file('never'));
+    const rejected = await runWithLock('one', '--wait', '0', '--', 'touch', file('never'));
     expect(rejected).to.include({ code: 1, out: '' });
     expect(rejected.err).to.match(/^error WOULD_BLOCK: /);
-    expect((await run('one', '--wait', '100ms', '--json', '--', 'touch', file('never'))).err).to.contain(
+    expect((await runWithLock('one', '--wait', '100ms', '--json', '--', 'touch', file('never'))).err).to.contain(
       '"code":"LOCK_TIMEOUT"',
     );
     expect(exists('never')).to.equal(false);
@@ -139,7 +139,7 @@ describe('concord with-lock', () => {
   });
 
   it('terminates the program when the --hold limit expires', async () => {
-    const { code, err } = await run('five', '--hold', '300ms', '--', 'sh', '-c', longRunningScript('held'));
+    const { code, err } = await runWithLock('five', '--hold', '300ms', '--', 'sh', '-c', longRunningScript('held'));
     expect(code).to.equal(1);
     expect(err).to.match(/^error LOCK_LOST: /);
   });
@@ -158,12 +158,21 @@ describe('concord with-lock', () => {
 
   it('exits with code 3 without a cluster and 2 on misuse, and does not start the program', async () => {
     // No process can listen on port 0.
-    const unreachable = await run('--connect', '127.0.0.1:0', '--timeout', '300ms', 'k', '--', 'touch', file('never'));
+    const unreachable = await runWithLock(
+      '--connect',
+      '127.0.0.1:0',
+      '--timeout',
+      '300ms',
+      'k',
+      '--',
+      'touch',
+      file('never'),
+    );
     expect(unreachable).to.include({ code: 3, out: '' });
     expect(unreachable.err).to.contain('UNREACHABLE');
-    expect((await run('k')).code).to.equal(2);
-    expect((await run('k', '--mode', 'y', '--', 'true')).code).to.equal(2);
-    expect((await run('k', '--readonly', '--', 'touch', file('never'))).code).to.equal(1);
+    expect((await runWithLock('k')).code).to.equal(2);
+    expect((await runWithLock('k', '--mode', 'y', '--', 'true')).code).to.equal(2);
+    expect((await runWithLock('k', '--readonly', '--', 'touch', file('never'))).code).to.equal(1);
     expect(exists('never')).to.equal(false);
   });
 });

@@ -12,17 +12,17 @@ const PROBE_INTERVAL_MS = 500;
 const CALL_OPTIONS = { timeout_ms: 5000 } as const;
 
 /** Repeats one durable call with an increasing number until the audit starts. */
-class Probe {
+class WriteProbe {
   /** The calls with numbers 1 to `acknowledged` have all been acknowledged. */
   acknowledged = 0;
   longestStall_ms = 0;
   readonly finished: Promise<void>;
 
   constructor(call: (number: number) => Promise<unknown>) {
-    this.finished = this.#run(call);
+    this.finished = this.#repeatUntilAudit(call);
   }
 
-  async #run(call: (number: number) => Promise<unknown>): Promise<void> {
+  async #repeatUntilAudit(call: (number: number) => Promise<unknown>): Promise<void> {
     while (!isAuditing) {
       const start = performance.now();
       while (!(await succeeds(() => call(this.acknowledged + 1)))) await sleep(50);
@@ -35,7 +35,7 @@ class Probe {
 
 let cluster: Cluster;
 let isAuditing = false;
-let probes: { queues: Probe[]; key: Probe; file: Probe; lock: Probe } | undefined;
+let probes: { queues: WriteProbe[]; key: WriteProbe; file: WriteProbe; lock: WriteProbe } | undefined;
 let highestToken = 0;
 let reusedTokens = 0;
 
@@ -56,14 +56,14 @@ function startProbes() {
   const produce = (queue: number) => (number: number) =>
     cluster.queue(`check${queue}`).produce(number, { dedup: `${number}`, ...CALL_OPTIONS });
   return {
-    queues: Array.from({ length: QUEUE_COUNT }, (_, queue) => new Probe(produce(queue))),
-    key: new Probe((number) => cluster.cache().set('check', number, { durability: 'quorum', ...CALL_OPTIONS })),
-    file: new Probe((number) => cluster.files.put('check', Buffer.from(`${number}`), CALL_OPTIONS)),
-    lock: new Probe(acquireAndRelease),
+    queues: Array.from({ length: QUEUE_COUNT }, (_, queue) => new WriteProbe(produce(queue))),
+    key: new WriteProbe((number) => cluster.cache().set('check', number, { durability: 'quorum', ...CALL_OPTIONS })),
+    file: new WriteProbe((number) => cluster.files.put('check', Buffer.from(`${number}`), CALL_OPTIONS)),
+    lock: new WriteProbe(acquireAndRelease),
   };
 }
 
-function allProbes(): Probe[] {
+function allProbes(): WriteProbe[] {
   return Object.values(probes ?? {}).flat();
 }
 
@@ -84,7 +84,7 @@ async function consumeAllBodies(queue: string): Promise<number[]> {
   }
 }
 
-async function audit(): Promise<AuditResult> {
+async function auditWrites(): Promise<AuditResult> {
   if (probes === undefined) throw new Error('the checker has not connected');
   isAuditing = true;
   await Promise.all(allProbes().map((probe) => probe.finished));
@@ -104,7 +104,7 @@ async function audit(): Promise<AuditResult> {
 }
 
 async function handleRequest(request: CheckerRequest): Promise<unknown> {
-  if (request.kind === 'audit') return audit();
+  if (request.kind === 'audit') return auditWrites();
   if (request.kind === 'connect') {
     const previous = probes === undefined ? undefined : cluster;
     cluster = await connect({ nodes: request.nodes, secret: request.secret, timeout_ms: 30_000 });

@@ -6,12 +6,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { type AuditResult, CheckingClient } from './checking-client.js';
 import type { SimulatedMachine } from './machine.js';
-import { addNode, awaitOutput, NODE_SCRIPT, print, runConcord, type TestSite, verify } from './site.js';
+import { addNode, awaitOutput, NODE_SCRIPT, print, runConcord, type SimulatedSite, verify } from './site.js';
 
 const DATA_DIRECTORY = '/var/lib/concord';
 const PARTITION_MS = 60_000;
 /** How long the load runs before and after each failure. */
-const LOAD_MS = 3000;
+const LOAD_DURATION_MS = 3000;
 
 const addressOf = (machine: SimulatedMachine) => `${machine.address}:7101`;
 const formatSeconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`;
@@ -20,7 +20,7 @@ const startNode = (machine: SimulatedMachine) =>
 
 /** Sets up a cluster with one machine for each list of `setup` flags, in order. */
 async function setUpCluster(
-  site: TestSite,
+  site: SimulatedSite,
   flagsPerMachine: readonly string[][],
 ): Promise<[SimulatedMachine, ...SimulatedMachine[]]> {
   const first = site.addMachine();
@@ -35,7 +35,7 @@ async function setUpCluster(
   return [first, ...others];
 }
 
-const setUpThreeNodes = (site: TestSite) =>
+const setUpThreeNodes = (site: SimulatedSite) =>
   setUpCluster(site, [[], [], []]) as Promise<[SimulatedMachine, SimulatedMachine, SimulatedMachine]>;
 
 async function issueSecret(machine: SimulatedMachine, ...args: string[]): Promise<string> {
@@ -53,19 +53,19 @@ function publishHostNames(client: CheckingClient, machines: readonly SimulatedMa
 }
 
 async function startClient(
-  site: TestSite,
+  site: SimulatedSite,
   machines: readonly [SimulatedMachine, ...SimulatedMachine[]],
 ): Promise<CheckingClient> {
   const client = new CheckingClient(site.addMachine());
   const all = [...machines, client.machine];
   for (const machine of all) for (const other of all) if (machine !== other) machine.pinArpEntry(other);
   await client.connect(publishHostNames(client, machines), await issueSecret(machines[0], 'write', 'all'));
-  await sleep(LOAD_MS);
+  await sleep(LOAD_DURATION_MS);
   return client;
 }
 
 async function runAudit(client: CheckingClient): Promise<AuditResult> {
-  await sleep(LOAD_MS);
+  await sleep(LOAD_DURATION_MS);
   const audit = await client.audit();
   verify(audit.duplicated === 0, 'no retried message was stored twice');
   verify(audit.reusedTokens === 0, 'every fencing token was higher than the previous token');
@@ -91,7 +91,7 @@ function replaceAddresses(machine: SimulatedMachine, changes: ReadonlyMap<string
   );
 }
 
-async function partitionAllNodes(site: TestSite): Promise<string> {
+async function partitionAllNodes(site: SimulatedSite): Promise<string> {
   const machines = await setUpThreeNodes(site);
   const client = await startClient(site, machines);
   for (const machine of machines) machine.setIsolated(true);
@@ -102,7 +102,7 @@ async function partitionAllNodes(site: TestSite): Promise<string> {
   return `${await runLosslessAudit(client)}; service resumed ${formatSeconds(resumed_ms)} after the partition healed`;
 }
 
-async function changeAllAddresses(site: TestSite): Promise<string> {
+async function changeAllAddresses(site: SimulatedSite): Promise<string> {
   const machines = await setUpThreeNodes(site);
   const client = await startClient(site, machines);
   const changes = new Map<string, string>();
@@ -124,7 +124,7 @@ async function changeAllAddresses(site: TestSite): Promise<string> {
 }
 
 /** This scenario can lose acknowledged messages, because the surviving node may lag behind the majority. */
-async function loseTwoOfThreeNodes(site: TestSite): Promise<string> {
+async function loseTwoOfThreeNodes(site: SimulatedSite): Promise<string> {
   const [m1, m2, m3] = await setUpThreeNodes(site);
   const client = await startClient(site, [m1, m2, m3]);
   await Promise.all([m1.destroy(), m2.destroy()]);
@@ -143,7 +143,7 @@ async function loseTwoOfThreeNodes(site: TestSite): Promise<string> {
   return formatAudit(await runAudit(client));
 }
 
-async function loseTwoOfFiveNodes(site: TestSite): Promise<string> {
+async function loseTwoOfFiveNodes(site: SimulatedSite): Promise<string> {
   const machines = await setUpCluster(site, [['--replicas', '5'], [], [], [], []]);
   await awaitOutput(machines[0], ['status'], /survives.* 2 node.*/);
   const client = await startClient(site, machines);
@@ -152,7 +152,7 @@ async function loseTwoOfFiveNodes(site: TestSite): Promise<string> {
   return runLosslessAudit(client);
 }
 
-async function loseZone(site: TestSite): Promise<string> {
+async function loseZone(site: SimulatedSite): Promise<string> {
   const zones = ['a', 'a', 'b', 'b', 'c', 'c'];
   const machines = await setUpCluster(
     site,
@@ -165,7 +165,7 @@ async function loseZone(site: TestSite): Promise<string> {
   return runLosslessAudit(client);
 }
 
-async function wipeFirstNode(site: TestSite): Promise<string> {
+async function wipeFirstNode(site: SimulatedSite): Promise<string> {
   const [m1, m2, m3] = await setUpThreeNodes(site);
   const client = await startClient(site, [m1, m2, m3]);
   await m1.stop('SIGKILL');

@@ -11,7 +11,7 @@ export const DIST_DIRECTORY = fileURLToPath(new URL('../..', import.meta.url));
 const SWITCH_NAMESPACE = `cc${process.pid}sw`;
 /** A network that RFC 5737 reserves for documentation, so no real host uses it. */
 const NETWORK_PREFIX = '192.0.2';
-const MOUNTS = [
+const PRIVATE_MOUNTS = [
   ['etc', '/etc'],
   ['lib', '/var/lib'],
   ['home', '/root'],
@@ -33,7 +33,7 @@ export class SimulatedMachine {
   readonly #namespace: string;
   readonly #switchPort: string;
   readonly #directory: string;
-  readonly #running = new Set<ChildProcess>();
+  readonly #runningProcesses = new Set<ChildProcess>();
 
   /** `directory` is the parent directory that all machines share. */
   constructor(number: number, directory: string) {
@@ -70,22 +70,22 @@ export class SimulatedMachine {
 
   /** Maps a path below this machine's /etc, /var/lib or /root to its location on the host. */
   hostPathOf(path: string): string {
-    for (const [subdirectory, mountPoint] of MOUNTS)
+    for (const [subdirectory, mountPoint] of PRIVATE_MOUNTS)
       if (path.startsWith(mountPoint)) return join(this.#directory, subdirectory, path.slice(mountPoint.length));
     throw new Error(`${path} is not in a private directory of ${this.name}`);
   }
 
   /** Starts Node.js with `args` on this machine, and writes `input` to its standard input. */
   start(args: readonly string[], input: string | null, env: NodeJS.ProcessEnv = {}): ChildProcess {
-    const binds = MOUNTS.map(([, mountPoint]) => `mount --bind "${this.hostPathOf(mountPoint)}" ${mountPoint}`);
+    const binds = PRIVATE_MOUNTS.map(([, mountPoint]) => `mount --bind "${this.hostPathOf(mountPoint)}" ${mountPoint}`);
     const script = [...binds, 'exec "$@"'].join(' && ');
     const child = spawn(
       'ip',
       ['netns', 'exec', this.#namespace, 'unshare', '--mount', 'sh', '-c', script, 'sh', process.execPath, ...args],
       { stdio: ['pipe', 'pipe', 'pipe', 'ipc'], env: { PATH: process.env['PATH'], HOME: '/root', ...env } },
     );
-    this.#running.add(child);
-    child.once('exit', () => this.#running.delete(child));
+    this.#runningProcesses.add(child);
+    child.once('exit', () => this.#runningProcesses.delete(child));
     // A process can exit without reading its input.
     child.stdin?.on('error', () => {}).end(input ?? '');
     return child;
@@ -158,8 +158,8 @@ export class SimulatedMachine {
 
   /** Sends a signal to all processes on this machine, and waits until they have exited. */
   async stop(signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
-    for (const child of this.#running) child.kill(signal);
-    while (this.#running.size > 0) await new Promise((resolve) => setTimeout(resolve, 20));
+    for (const child of this.#runningProcesses) child.kill(signal);
+    while (this.#runningProcesses.size > 0) await new Promise((resolve) => setTimeout(resolve, 20));
   }
 
   /** Simulates a power failure: kills this machine's processes without closing their connections. */

@@ -4,17 +4,17 @@
  */
 import { DISASTERS } from './disasters.js';
 import { runRoutineOperations } from './routine.js';
-import { print, TestSite } from './site.js';
+import { print, SimulatedSite } from './site.js';
 
 /** A scenario can return a line for the final report. */
-const SCENARIOS: Readonly<Record<string, (site: TestSite) => Promise<unknown>>> = {
+const SCENARIOS: Readonly<Record<string, (site: SimulatedSite) => Promise<unknown>>> = {
   routine: runRoutineOperations,
   ...DISASTERS,
 };
 
 const names = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(SCENARIOS);
 const report: string[] = [];
-let site: TestSite | undefined;
+let site: SimulatedSite | undefined;
 for (const signal of ['SIGTERM', 'SIGINT'] as const)
   process.once(signal, () => void (site?.remove() ?? Promise.resolve()).then(() => process.exit(1)));
 
@@ -22,7 +22,7 @@ for (const name of names) {
   const runScenario = SCENARIOS[name];
   if (runScenario === undefined) throw new Error(`unknown scenario ${name}: use ${Object.keys(SCENARIOS).join(', ')}`);
   print(`\n== ${name}`);
-  site = new TestSite();
+  site = new SimulatedSite();
   try {
     report.push(`${name.padEnd(14)}${(await runScenario(site)) ?? 'passed'}`);
   } finally {

@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DIST_DIRECTORY } from './machine.js';
-import { CLI_SCRIPT, NODE_SCRIPT, parseInvitation, print, type TestSite, verify } from './site.js';
+import { CLI_SCRIPT, NODE_SCRIPT, parseInvitation, print, type SimulatedSite, verify } from './site.js';
 
 const WORKER_SCRIPT = join(DIST_DIRECTORY, 'test/machines/worker.js');
 const CROWD_SCRIPT = join(DIST_DIRECTORY, 'test/machines/crowd.js');
@@ -17,7 +17,7 @@ async function fetchGroups(concord: (...args: string[]) => Promise<string>) {
   return result;
 }
 
-export async function runRoutineOperations(site: TestSite): Promise<void> {
+export async function runRoutineOperations(site: SimulatedSite): Promise<void> {
   const addMachine = () => site.addMachine();
   const [m1, m2, m3, m4, m5] = [addMachine(), addMachine(), addMachine(), addMachine(), addMachine()];
   const setupOutput = await m1.startAndAwaitOutput([NODE_SCRIPT, 'setup'], /open the TUI/);

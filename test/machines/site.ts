@@ -50,7 +50,7 @@ export async function awaitOutput(machine: SimulatedMachine, args: readonly stri
   }
 }
 
-export class TestSite {
+export class SimulatedSite {
   readonly #directory = mkdtempSync(join(tmpdir(), 'concord-machines-'));
   readonly #removeSwitch = createSwitch();
   readonly #machines: SimulatedMachine[] = [];

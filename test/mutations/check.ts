@@ -56,7 +56,7 @@ function typeCheck(root: string, mutants: ReadonlyMap<string, ReadonlyMap<string
   mkdirSync(join(root, '.build'), { recursive: true });
   const directory = mkdtempSync(join(root, '.build', 'mutants-'));
   try {
-    for (const [name, texts] of mutants) writeCopies(root, join(directory, name), texts);
+    for (const [name, texts] of mutants) writeMutatedFiles(root, join(directory, name), texts);
     return compile(root, directory).map(({ name, file, message }) => `${name}: does not compile: ${file}: ${message}`);
   } finally {
     rmSync(directory, { recursive: true, force: true });
@@ -66,7 +66,7 @@ function typeCheck(root: string, mutants: ReadonlyMap<string, ReadonlyMap<string
 /**
  * Writes the mutated files, with imports rewritten so that they import each other, and all other modules from dist/.
  */
-function writeCopies(root: string, directory: string, texts: ReadonlyMap<string, string>): void {
+function writeMutatedFiles(root: string, directory: string, texts: ReadonlyMap<string, string>): void {
   for (const [file, text] of texts) {
     const path = join(directory, file);
     const redirect = (specifier: string) => {

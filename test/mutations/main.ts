@@ -126,7 +126,7 @@ async function runMutation(
 }
 
 /** Runs all mutations, `options.jobs` at a time. Returns the results in the order of `mutations`. */
-async function runAll(
+async function runMutations(
   mutations: readonly Mutation[],
   options: MutationOptions,
   seed_ms: number,
@@ -155,7 +155,7 @@ async function main(): Promise<void> {
     `${mutations.length} mutations, at most ${options.seedsMax} seeds each; ${Math.round(seed_ms)} ms per unmutated seed`,
   );
   print(formatHeader(width));
-  const rows = await runAll(mutations, options, seed_ms, (row) => print(formatResultRow(row, width)));
+  const rows = await runMutations(mutations, options, seed_ms, (row) => print(formatResultRow(row, width)));
   print(formatSummary(rows));
   if (options.json) console.log(JSON.stringify(rows));
   process.exitCode = rows.every(({ caught }) => caught !== '') ? 0 : 1;

@@ -24,16 +24,16 @@ interface FileRead {
 }
 
 export class AppendChecker {
-  readonly #pieces: AppendedPiece[] = [];
+  readonly #appendedPieces: AppendedPiece[] = [];
   readonly #reads: FileRead[] = [];
   /** The longest content that any client has read. */
   #longestContent: Buffer = Buffer.alloc(0);
 
   /** Registers a new append. Returns its data, and callbacks that record its success or its rejection. */
-  append(bytes: number, calledAt: number) {
-    const text = `${this.#pieces.length}`.padEnd(bytes - 1, '.');
+  beginAppend(bytes: number, calledAt: number) {
+    const text = `${this.#appendedPieces.length}`.padEnd(bytes - 1, '.');
     const piece: AppendedPiece = { text: `${text}\n`, calledAt, response: null, isRejected: false };
-    this.#pieces.push(piece);
+    this.#appendedPieces.push(piece);
     return {
       data: Buffer.from(piece.text),
       done: (at: number, { size, sha256 }: { readonly size: number; readonly sha256: string }) => {
@@ -68,7 +68,7 @@ export class AppendChecker {
   #findPieceEnds(content: Buffer): Map<AppendedPiece, number> {
     const ends = new Map<AppendedPiece, number>();
     for (let at = 0; at < content.length; ) {
-      const piece = this.#pieces[Number.parseInt(content.toString('latin1', at, at + 10), 10)];
+      const piece = this.#appendedPieces[Number.parseInt(content.toString('latin1', at, at + 10), 10)];
       if (piece === undefined || !content.subarray(at, at + piece.text.length).equals(Buffer.from(piece.text)))
         throw new InvariantViolation(`the file contains data at offset ${at} that no client appended`);
       if (ends.has(piece) || piece.isRejected)
@@ -78,7 +78,7 @@ export class AppendChecker {
       at += piece.text.length;
       ends.set(piece, at);
     }
-    for (const piece of this.#pieces) {
+    for (const piece of this.#appendedPieces) {
       const { response } = piece;
       if (response === null) continue;
       const end = ends.get(piece);

@@ -28,7 +28,7 @@ describe('a blocking dequeue', () => {
     await cluster.result(producer.queue().size());
   });
 
-  const hasWaiters = () => {
+  const hasWaitingDequeue = () => {
     const leader = cluster.leaders('s0')[0];
     // In these tests, only a waiting command gives the state machine a deadline.
     return leader !== undefined && Number.isFinite(cluster.replica(leader, 's0')?.machine.deadline() ?? Infinity);
@@ -43,7 +43,7 @@ describe('a blocking dequeue', () => {
       .dequeue({ wait_ms: WAIT_MS, ...options })
       .then((message) => message?.body);
     call.catch(() => {});
-    await cluster.until(hasWaiters, STEP_TIMEOUT_MS);
+    await cluster.until(hasWaitingDequeue, STEP_TIMEOUT_MS);
     return { call };
   }
 
@@ -135,7 +135,7 @@ describe('a blocking dequeue', () => {
     const { call } = await startWaiting({ signal: stop.signal });
     stop.abort();
     expect(await expectFailure(cluster, call)).to.include({ code: 'CANCELLED', definite: false });
-    await cluster.until(() => !hasWaiters(), STEP_TIMEOUT_MS);
+    await cluster.until(() => !hasWaitingDequeue(), STEP_TIMEOUT_MS);
     await enqueue('kept');
     expect(await size()).to.equal(1);
     expect((await cluster.result(consumer.queue().dequeue()))?.body).to.equal('kept');
@@ -151,7 +151,7 @@ describe('a blocking dequeue', () => {
     expect(await expectFailure(cluster, call)).to.include({ code: 'CANCELLED', definite: false });
     cluster.start('n1', 'n2');
     await waitForLeader(cluster);
-    await cluster.until(() => !hasWaiters(), STEP_TIMEOUT_MS);
+    await cluster.until(() => !hasWaitingDequeue(), STEP_TIMEOUT_MS);
     await enqueue('kept');
     expect(await size()).to.equal(1);
   });
@@ -161,7 +161,7 @@ describe('a blocking dequeue', () => {
     consumer = await cluster.result(cluster.client('brief', { ttl_ms: 1000 }));
     const { call } = await startWaiting();
     cluster.processOf('brief').pause();
-    await cluster.until(() => !hasWaiters(), STEP_TIMEOUT_MS);
+    await cluster.until(() => !hasWaitingDequeue(), STEP_TIMEOUT_MS);
     await enqueue('kept');
     expect(await size()).to.equal(1);
     cluster.processOf('brief').resume();

@@ -3,14 +3,14 @@ import { expect } from 'chai';
 import { SimulatedCluster } from './cluster.js';
 import { expectFailure, STEP_TIMEOUT_MS, waitForLeader } from './scenario-helpers.js';
 
-const STEPS = 14;
+const FAULT_STEPS = 14;
 
 describe('cluster bootstrap', () => {
   /** Injects random faults while three nodes bootstrap. Returns the node that lost its disk, or '' if none did. */
   async function injectFaults(cluster: SimulatedCluster, canLoseDisk: boolean): Promise<string> {
     let lost = '';
     const randomNode = () => cluster.ids[cluster.randomBelow(3)] ?? 'n1';
-    for (let step = 0; step < STEPS; step++) {
+    for (let step = 0; step < FAULT_STEPS; step++) {
       const id = randomNode();
       switch (cluster.randomBelow(canLoseDisk ? 8 : 7)) {
         case 0:

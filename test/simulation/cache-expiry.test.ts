@@ -1,7 +1,7 @@
 /** Tests that a cached key expires at the same time for every reader, whichever node owns its cache line. */
 import { expect } from 'chai';
 import type { Cache, Cluster } from '../../protocol/client/types.js';
-import { collectKeys, passUntil, startCaches } from './cache-fixture.js';
+import { advanceTo, collectKeys, startCacheCluster } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
 import { makeLeader } from './scenario-helpers.js';
 
@@ -14,7 +14,7 @@ describe('cache expiry', () => {
   let cache: Cache<number>;
 
   beforeEach(async () => {
-    ({ cluster, client } = await startCaches());
+    ({ cluster, client } = await startCacheCluster());
     cache = client.cache<number>();
   });
 
@@ -52,9 +52,9 @@ describe('cache expiry', () => {
         const results = await cluster.result(Promise.all(calls));
         return names.filter((_, i) => results[i]);
       };
-      await passUntil(cluster, started_ms + expire_ms - 3 * MARGIN_MS);
+      await advanceTo(cluster, started_ms + expire_ms - 3 * MARGIN_MS);
       expect(await findLiveKeys('early')).to.deep.equal(names);
-      await passUntil(cluster, written_ms + expire_ms + MARGIN_MS);
+      await advanceTo(cluster, written_ms + expire_ms + MARGIN_MS);
       expect(client.nearCache().peek('early near.')).to.equal(undefined);
       expect(await findLiveKeys('late')).to.deep.equal([]);
     });
@@ -66,9 +66,9 @@ describe('cache expiry', () => {
       const written_ms = cluster.time.now();
       for (let i = 0; i < 40; i++)
         await cluster.result(cache.update<number>('n', (n = 0) => n + 1, { node: `n${(i % 3) + 1}`, durability }));
-      await passUntil(cluster, started_ms + 5000 - MARGIN_MS);
+      await advanceTo(cluster, started_ms + 5000 - MARGIN_MS);
       expect(await cluster.result(cache.get('n', { node: 'n1' }))).to.equal(40);
-      await passUntil(cluster, written_ms + 5000 + MARGIN_MS);
+      await advanceTo(cluster, written_ms + 5000 + MARGIN_MS);
       expect(await cluster.result(cache.get('n', { node: 'n1' }))).to.equal(undefined);
     });
 
@@ -97,7 +97,7 @@ describe('cache expiry', () => {
     cluster.network.drawDelay = () => 100;
     expect((await cluster.result(cache.entry('n', { node: 'n2' })))?.state).to.equal('E');
     cluster.network.drawDelay = () => 1;
-    await passUntil(cluster, written_ms + 1500 + MARGIN_MS);
+    await advanceTo(cluster, written_ms + 1500 + MARGIN_MS);
     expect(await cluster.result(probes['cas']?.('n', 0) ?? Promise.resolve(true))).to.equal(false);
   });
 
@@ -107,9 +107,9 @@ describe('cache expiry', () => {
     const written_ms = cluster.time.now();
     await cluster.advance(950);
     cluster.pause('n3');
-    await passUntil(cluster, written_ms + 5000);
+    await advanceTo(cluster, written_ms + 5000);
     expect(await cluster.result(cache.get('n', { node: 'n2' }))).to.equal(1);
-    await passUntil(cluster, written_ms + 6000 + MARGIN_MS);
+    await advanceTo(cluster, written_ms + 6000 + MARGIN_MS);
     expect(await cluster.result(cache.get('n', { node: 'n2' }))).to.equal(undefined);
   });
 
@@ -120,9 +120,9 @@ describe('cache expiry', () => {
     cluster.kill('n2');
     await cluster.advance(200);
     expect(await cluster.result(cache.get('short', { node: 'n1' }))).to.equal(undefined);
-    await passUntil(cluster, written_ms + 6000 - 2 * MARGIN_MS);
+    await advanceTo(cluster, written_ms + 6000 - 2 * MARGIN_MS);
     expect(await cluster.result(cache.get('long', { node: 'n1' }))).to.equal(1);
-    await passUntil(cluster, written_ms + 6000 + MARGIN_MS);
+    await advanceTo(cluster, written_ms + 6000 + MARGIN_MS);
     expect(await cluster.result(cache.get('long', { node: 'n1' }))).to.equal(undefined);
   });
 });

@@ -4,7 +4,7 @@ import { blockLinks, type FaultInjector, linksBetween, noCleanup, pickCacheOwner
 /**
  * Approximate time after which a cache suspects an unresponsive backup replica, in ms. The link is restored about then.
  */
-const SUSPICION_MS = { min: 200, max: 400 };
+const BACKUP_SUSPICION_MS = { min: 200, max: 400 };
 
 export const CACHE_FAULTS = {
   // The owner's session expires while its writes are still in flight to the backup replica, which by then has taken
@@ -38,7 +38,7 @@ export const CACHE_FAULTS = {
       return noCleanup;
     }
     const unblockBackup = blockLinks(cluster, [[owner, [backup]]]);
-    after(dice.between(SUSPICION_MS.min, SUSPICION_MS.max), () => {
+    after(dice.between(BACKUP_SUSPICION_MS.min, BACKUP_SUSPICION_MS.max), () => {
       unblockBackup();
       after(50 * dice.fraction(), killOwner);
     });

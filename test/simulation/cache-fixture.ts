@@ -9,7 +9,7 @@ export interface CacheFixture {
 }
 
 /** Starts a cluster with one shard, led by n1, and waits until every node's cache has a backup replica. */
-export async function startCaches(): Promise<CacheFixture> {
+export async function startCacheCluster(): Promise<CacheFixture> {
   const cluster = await startCluster({ shards: 1 });
   const client = await cluster.result(cluster.client('a'));
   await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
@@ -18,7 +18,7 @@ export async function startCaches(): Promise<CacheFixture> {
 }
 
 /** Advances virtual time to `time_ms`. */
-export async function passUntil(cluster: SimulatedCluster, time_ms: number): Promise<void> {
+export async function advanceTo(cluster: SimulatedCluster, time_ms: number): Promise<void> {
   let isDue = false;
   cluster.time.schedule(Math.max(0, time_ms - cluster.time.now()), () => (isDue = true), cluster.testProcess);
   await cluster.until(() => isDue, time_ms + STEP_TIMEOUT_MS);

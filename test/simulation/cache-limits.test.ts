@@ -6,7 +6,7 @@ import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { ArgumentOf } from '../../protocol/schema/operations.js';
 import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
-import { collectKeys, startCaches } from './cache-fixture.js';
+import { collectKeys, startCacheCluster } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
 import { expectFailure, RawClient } from './scenario-helpers.js';
 
@@ -15,7 +15,7 @@ describe('cache limits', () => {
   let client: Cluster;
 
   beforeEach(async () => {
-    ({ cluster, client } = await startCaches());
+    ({ cluster, client } = await startCacheCluster());
   });
 
   it('lists keys without moving their cache lines or sending their values', async () => {

@@ -13,7 +13,7 @@ import { InvariantViolation } from './invariant-violation.js';
 export class CacheSessionChecker {
   readonly #sessions: SessionService;
   /** The client name of every session so far, by session ID. */
-  readonly #clientNames = new Map<number, string>();
+  readonly #clientNameBySession = new Map<number, string>();
 
   constructor(sessions: SessionService) {
     this.#sessions = sessions;
@@ -22,14 +22,14 @@ export class CacheSessionChecker {
   /** Checks the sessions that an applied entry has ended. @throws InvariantViolation */
   onApplied({ index }: LogPosition, { session: sender, ended }: ApplyResult): void {
     const opened = this.#sessions.find(index);
-    if (opened !== undefined) this.#clientNames.set(index, opened.client);
+    if (opened !== undefined) this.#clientNameBySession.set(index, opened.client);
     // The entry is not a client command, so any session that it ended has expired.
     if (sender === 0) return;
     for (const session of ended) {
-      const client = this.#clientNames.get(session) ?? '';
-      if (isCacheClient(client) && client !== this.#clientNames.get(sender))
+      const client = this.#clientNameBySession.get(session) ?? '';
+      if (isCacheClient(client) && client !== this.#clientNameBySession.get(sender))
         throw new InvariantViolation(
-          `session ${session} of ${client} was closed by ${this.#clientNames.get(sender)} although the cache may be alive`,
+          `session ${session} of ${client} was closed by ${this.#clientNameBySession.get(sender)} although the cache may be alive`,
         );
     }
   }

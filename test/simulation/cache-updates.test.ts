@@ -1,7 +1,7 @@
 /** Tests concurrent `cache.update` calls: the work is linear, and one caller's failure does not affect the others. */
 import { expect } from 'chai';
 import type { Cache, Cluster } from '../../protocol/client/types.js';
-import { startCaches } from './cache-fixture.js';
+import { startCacheCluster } from './cache-fixture.js';
 import type { SimulatedCluster } from './cluster.js';
 import { expectFailure } from './scenario-helpers.js';
 
@@ -12,7 +12,7 @@ describe('cache.update', () => {
   let attempts: number;
 
   beforeEach(async () => {
-    ({ cluster, client } = await startCaches());
+    ({ cluster, client } = await startCacheCluster());
     cache = client.cache<number>();
     attempts = 0;
   });

@@ -39,7 +39,7 @@ const POLL_INTERVAL_MS = 100;
  */
 const ALLOWED_CACHE_ERRORS: ReadonlySet<string> = new Set(['UNKNOWN_NODE', 'UNKNOWN_COMMAND']);
 
-const ABSENT: VersionedValue = { value: null, version: 0 };
+const ABSENT_KEY: VersionedValue = { value: null, version: 0 };
 
 interface CacheCallSettings {
   readonly timeout_ms: number;
@@ -54,20 +54,20 @@ export class CacheWorkload implements ClientWorkload {
   readonly #dice: Dice;
   readonly #recorder = new HistoryRecorder<VersionedKeyInput, VersionedValue>();
   /** The last value and version that any client received, by key. */
-  readonly #lastVersions = new Map<string, VersionedValue>();
+  readonly #lastVersionByKey = new Map<string, VersionedValue>();
   #writeCount = 0;
   #actionCount = 0;
   /** Writes that were acknowledged from memory, before they reached the Raft log. */
   readonly #memoryWrites: { readonly key: string; readonly version: number; readonly calledAt: HistoryPoint }[] = [];
   /** IDs of the open cache sessions. `#sessionEnds` records when each closed session was seen to end. */
   #openSessions: ReadonlySet<number> = new Set();
-  readonly #sessionEnds = new Map<number, HistoryPoint>();
+  readonly #endTimeBySession = new Map<number, HistoryPoint>();
   #checkedIndex = 0;
   /**
    * Number of cache data losses that each node had counted at the last check. For each new loss, `#losses` records the
    * node's applied index in every Raft group.
    */
-  readonly #lossCounts = new WeakMap<Node, number>();
+  readonly #lossCountByNode = new WeakMap<Node, number>();
   readonly #losses: { readonly moment: HistoryPoint; readonly applied: ReadonlyMap<string, number> }[] = [];
 
   constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice) {
@@ -84,8 +84,9 @@ export class CacheWorkload implements ClientWorkload {
     const key = dice.pick(this.#config.caches.keys);
     if (++this.#actionCount % ACTIONS_PER_IGNORED_RECALL === 0) this.#takeLineAndIgnoreRecalls(client, key);
     if (dice.happens(ADMIN_ACTION_SHARE)) return this.#runAdminAction(client, key);
-    if (dice.happens(this.#config.caches.writeShare)) return this.#write(client, key, { timeout_ms, mustSucceed });
-    return this.#read(client, key, { timeout_ms, mustSucceed });
+    if (dice.happens(this.#config.caches.writeShare))
+      return this.#writeToCacheOrLog(client, key, { timeout_ms, mustSucceed });
+    return this.#readFromRandomCache(client, key, { timeout_ms, mustSucceed });
   }
 
   // When the paused client resumes, its near cache holds values that other clients may have overwritten.
@@ -117,11 +118,11 @@ export class CacheWorkload implements ClientWorkload {
     if (coordination.applied > this.#checkedIndex) {
       this.#checkedIndex = coordination.applied;
       const open = new Set([...sessions.all()].filter(({ client }) => client.startsWith('cache:')).map(({ id }) => id));
-      for (const id of this.#openSessions) if (!open.has(id)) this.#sessionEnds.set(id, now());
+      for (const id of this.#openSessions) if (!open.has(id)) this.#endTimeBySession.set(id, now());
       this.#openSessions = open;
     }
-    if (counts.lines.losses === (this.#lossCounts.get(node) ?? 0)) return;
-    this.#lossCounts.set(node, counts.lines.losses);
+    if (counts.lines.losses === (this.#lossCountByNode.get(node) ?? 0)) return;
+    this.#lossCountByNode.set(node, counts.lines.losses);
     this.#losses.push({
       moment: now(),
       applied: new Map([...node.groups.replicas()].map(({ raft, applied }) => [raft.id, applied])),
@@ -148,7 +149,7 @@ export class CacheWorkload implements ClientWorkload {
     group: string,
     { key, index, value, version, owner, backup }: CacheLoss,
   ): HistoryOperation<VersionedKeyInput, VersionedValue> {
-    const end = this.#sessionEnds.get(backup)?.position ?? Number.POSITIVE_INFINITY;
+    const end = this.#endTimeBySession.get(backup)?.position ?? Number.POSITIVE_INFINITY;
     const lostWrites = this.#memoryWrites.filter(
       (write) => write.key === key && write.version > version && write.version < version + LOST_VERSIONS,
     );
@@ -186,7 +187,7 @@ export class CacheWorkload implements ClientWorkload {
     client.command('line.take', [mode, 0], { key }).catch(() => {});
   }
 
-  #read(client: Cluster, key: string, settings: CacheCallSettings): Promise<string> {
+  #readFromRandomCache(client: Cluster, key: string, settings: CacheCallSettings): Promise<string> {
     const dice = this.#dice;
     if (dice.happens(0.4)) return this.#readFromNearCache(client, key, settings);
     return this.#readFromNode(client, key, settings.mustSucceed ? '' : dice.pick(['', ...this.#cluster.ids]), settings);
@@ -194,21 +195,21 @@ export class CacheWorkload implements ClientWorkload {
 
   #readFromNode(client: Cluster, key: string, node: string, settings: CacheCallSettings): Promise<string> {
     const cache = client.cache<string>();
-    return this.#call(client, key, { op: 'read' }, settings, node, async (options) => {
-      return this.#recordVersion(key, (await cache.entry(key, options)) ?? ABSENT);
+    return this.#runCheckedCall(client, key, { op: 'read' }, settings, node, async (options) => {
+      return this.#recordVersion(key, (await cache.entry(key, options)) ?? ABSENT_KEY);
     });
   }
 
   #readFromNearCache(client: Cluster, key: string, settings: CacheCallSettings): Promise<string> {
     const near = client.nearCache<string>({ lines: this.#config.caches.near_lines });
-    return this.#call(client, key, { op: 'read' }, settings, 'itself', async (options) => {
+    return this.#runCheckedCall(client, key, { op: 'read' }, settings, 'itself', async (options) => {
       const value = near.peek(key);
       if (value !== undefined) return { value, version: 0 };
-      return this.#recordVersion(key, (await near.entry(key, options)) ?? ABSENT);
+      return this.#recordVersion(key, (await near.entry(key, options)) ?? ABSENT_KEY);
     });
   }
 
-  #write(client: Cluster, key: string, settings: CacheCallSettings): Promise<unknown> {
+  #writeToCacheOrLog(client: Cluster, key: string, settings: CacheCallSettings): Promise<unknown> {
     const dice = this.#dice;
     // Only the node that received an in-memory write knows its outcome. If that node dies, even a long timeout does not
     // help, so calls that must succeed use the Raft log.
@@ -216,16 +217,16 @@ export class CacheWorkload implements ClientWorkload {
     const node = dice.pick(['', ...this.#cluster.ids]);
     // Two back-to-back writes can be reordered on their way to the backup replica.
     const writes = Array.from({ length: dice.happens(DOUBLE_WRITE_SHARE) ? 2 : 1 }, () =>
-      this.#mutate(client, key, settings, node, {}),
+      this.#writeRandomChange(client, key, settings, node, {}),
     );
     return Promise.all(writes);
   }
 
   #writeToLog(client: Cluster, key: string, settings: CacheCallSettings): Promise<string> {
-    return this.#mutate(client, key, settings, '', { durability: 'quorum' });
+    return this.#writeRandomChange(client, key, settings, '', { durability: 'quorum' });
   }
 
-  #mutate(
+  #writeRandomChange(
     client: Cluster,
     key: string,
     settings: CacheCallSettings,
@@ -236,7 +237,7 @@ export class CacheWorkload implements ClientWorkload {
     const cache = client.cache<string>();
     const value = dice.happens(0.15) ? null : `v${++this.#writeCount}`;
     const roll = dice.fraction();
-    const { value: expected, version: at } = this.#lastVersions.get(key) ?? ABSENT;
+    const { value: expected, version: at } = this.#lastVersionByKey.get(key) ?? ABSENT_KEY;
     const write = (callOptions: CallOptions) => {
       const all = { ...callOptions, ...options };
       if (roll < 0.2 && value !== null) return cache.cas(key, expected ?? undefined, value, all);
@@ -252,7 +253,7 @@ export class CacheWorkload implements ClientWorkload {
     if (roll < 0.4)
       input = { op: 'cas', expected, value, ...((roll >= 0.2 || value === null) && expected !== null && { at }) };
     const calledAt = this.#recorder.moment(this.#cluster.time.now());
-    return this.#call(client, key, input, settings, node, async (callOptions) => {
+    return this.#runCheckedCall(client, key, input, settings, node, async (callOptions) => {
       try {
         const { version, durability } = await write(callOptions);
         if (durability === 'memory') this.#memoryWrites.push({ key, version, calledAt });
@@ -265,7 +266,7 @@ export class CacheWorkload implements ClientWorkload {
     });
   }
 
-  #call(
+  #runCheckedCall(
     client: Cluster,
     key: string,
     input: VersionedKeyInput,
@@ -294,7 +295,7 @@ export class CacheWorkload implements ClientWorkload {
   /** Records the value and version that a client received, for use as the condition of later writes. */
   #recordVersion(key: string, { value, version }: VersionedValue): VersionedValue {
     const known = { value, version };
-    this.#lastVersions.set(key, known);
+    this.#lastVersionByKey.set(key, known);
     return known;
   }
 

@@ -43,7 +43,7 @@ export class CallChecker {
   succeeded = 0;
   readonly #cluster: SimulatedCluster;
   /** The highest log index seen in any response, by Raft group. */
-  readonly #highestIndexes = new Map<string, number>();
+  readonly #highestIndexByGroup = new Map<string, number>();
 
   constructor(cluster: SimulatedCluster) {
     this.#cluster = cluster;
@@ -62,7 +62,7 @@ export class CallChecker {
     const process = this.#cluster.processOf(name);
     const pausesBefore = process.pauseCount;
     const session = client.session.id;
-    const indexesBefore = new Map(this.#highestIndexes);
+    const indexesBefore = new Map(this.#highestIndexByGroup);
     const callNumber = this.attempted++;
     const started = time.now();
     this.#cluster.note(`${name} ${callNumber} ${description}`);
@@ -86,7 +86,7 @@ export class CallChecker {
       throw new InvariantViolation(
         `${name} ${description} failed with ${code} although its timeout outlasts all faults`,
       );
-    if (code === 'SESSION_EXPIRED' && session > 0 && !this.#hasExpired(session))
+    if (code === 'SESSION_EXPIRED' && session > 0 && !this.#hasSessionExpired(session))
       throw new InvariantViolation(
         `${name} received SESSION_EXPIRED, but no committed entry expired session ${session}`,
       );
@@ -110,11 +110,11 @@ export class CallChecker {
       throw new InvariantViolation(
         `stale response: ${description} was served at index ${index}, after an earlier response at index ${index_min}`,
       );
-    this.#highestIndexes.set(group, Math.max(this.#highestIndexes.get(group) ?? 0, index));
+    this.#highestIndexByGroup.set(group, Math.max(this.#highestIndexByGroup.get(group) ?? 0, index));
   }
 
   /** True if a committed entry expires the session. */
-  #hasExpired(session: number): boolean {
+  #hasSessionExpired(session: number): boolean {
     return this.#cluster.raftChecker.entries('c').some(({ entry }) => {
       const decoded = decodeEntry(entry);
       return decoded?.kind === 'expire' && decoded.sessions.includes(session);

@@ -15,13 +15,13 @@ import {
 } from './scenario-helpers.js';
 
 /** Limits low enough that most of the Raft log is only on disk. */
-const SETTINGS = { log_cache_bytes_max: 4096, append_bytes_in_flight_max: 16_384, append_bytes_max: 8192 };
+const SMALL_LOG_CACHE = { log_cache_bytes_max: 4096, append_bytes_in_flight_max: 16_384, append_bytes_max: 8192 };
 
 /**
  * Maximum bytes of log in memory: appended and re-read entry batches, each one batch over its limit. The log is three
  * times as large.
  */
-const MEMORY_MAX = SETTINGS.log_cache_bytes_max + 9 * SETTINGS.append_bytes_max;
+const LOG_MEMORY_BYTES_MAX = SMALL_LOG_CACHE.log_cache_bytes_max + 9 * SMALL_LOG_CACHE.append_bytes_max;
 
 describe('follower catch-up after downtime', () => {
   let cluster: SimulatedCluster;
@@ -29,7 +29,7 @@ describe('follower catch-up after downtime', () => {
   let load: EnqueueLoad;
 
   beforeEach(async () => {
-    cluster = await startCluster({ raft: SETTINGS, segment_bytes: 64 << 10 });
+    cluster = await startCluster({ raft: SMALL_LOG_CACHE, segment_bytes: 64 << 10 });
     client = await cluster.result(cluster.client('a'));
     load = new EnqueueLoad(cluster, client, { depth: 16, pause_ms: 0 });
     await load.waitForAcks(10);
@@ -53,7 +53,7 @@ describe('follower catch-up after downtime', () => {
     await load.stop();
     expect(await waitForConvergence(cluster)).to.equal(true);
     for (const id of ['n1', 'n3'])
-      expect(log(id)?.cachedBytes, `bytes of log cached on ${id}`).to.be.at.most(MEMORY_MAX);
+      expect(log(id)?.cachedBytes, `bytes of log cached on ${id}`).to.be.at.most(LOG_MEMORY_BYTES_MAX);
     expect(load.failures).to.deep.equal([]);
   });
 

@@ -15,7 +15,7 @@ import { StorageError } from '../../node/storage/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { InvariantViolation } from './invariant-violation.js';
 import type { CommittedEntry } from './log-replay.js';
-import { type StoreContent, unsealValue } from './store-content.js';
+import { readVerifiedValue, type StoreContent } from './store-content.js';
 
 /** Log entries with a lower kind byte belong to the Raft core, not to the state machine. */
 const FIRST_APPLICATION_KIND = 16;
@@ -32,10 +32,10 @@ interface ReferenceMachine {
 
 export class CheckpointChecker {
   /** Number of checkpoints that were compared. */
-  compared = 0;
-  readonly #entries: (group: string, from: number, to: number) => readonly CommittedEntry[];
+  comparedCount = 0;
+  readonly #committedEntries: (group: string, from: number, to: number) => readonly CommittedEntry[];
   readonly #limits: MachineLimits;
-  readonly #references = new Map<string, ReferenceMachine>();
+  readonly #referenceByGroup = new Map<string, ReferenceMachine>();
 
   /**
    * `entries` returns a Raft group's committed entries after `from`, up to `to`. `limits` must match the nodes' limits.
@@ -45,40 +45,40 @@ export class CheckpointChecker {
     entries: (group: string, from: number, to: number) => readonly CommittedEntry[],
     limits: MachineLimits = {},
   ) {
-    this.#entries = entries;
+    this.#committedEntries = entries;
     this.#limits = limits;
     for (const group of groups)
-      this.#references.set(group, { machine: createMachine(group, limits), applied: 0, rowBudget: 0 });
+      this.#referenceByGroup.set(group, { machine: createMachine(group, limits), applied: 0, rowBudget: 0 });
   }
 
   /** Checks a checkpoint once its metadata and rows are on the disk of node `id`. @throws InvariantViolation */
   onCheckpointWritten(id: string, { group, bytes }: StoredMetadata, { spaces }: StoreContent): void {
-    const reference = this.#references.get(group);
+    const reference = this.#referenceByGroup.get(group);
     const metadata = decodeCheckpointMetadata(bytes);
     // Replicas write checkpoints independently. The reference state machine cannot rewind, so skip a checkpoint that is
     // older than its state.
     if (reference === undefined || metadata.index < reference.applied) return;
     const rows = spaces.get(metadata.space) ?? [];
-    const entries = this.#entries(group, reference.applied, metadata.index);
+    const entries = this.#committedEntries(group, reference.applied, metadata.index);
     if (reference.rowBudget + ROWS_PER_ENTRY * entries.length < rows.length) return;
-    this.#advance(reference, entries, metadata.index);
+    this.#advanceReference(reference, entries, metadata.index);
     reference.rowBudget -= rows.length;
     const machine = createMachine(group, this.#limits);
     try {
-      for (const row of rows) machine.loadRow(row.key, unsealValue(metadata.space, row, id));
+      for (const row of rows) machine.loadRow(row.key, readVerifiedValue(metadata.space, row, id));
     } catch (error) {
       if (error instanceof StorageError) return;
       throw error;
     }
     machine.onRestored(metadata.time);
-    this.compared++;
+    this.comparedCount++;
     if (machine.fingerprint() !== reference.machine.fingerprint())
       throw new InvariantViolation(
         `${id} ${group}: the checkpoint's rows do not match the state at entry ${metadata.index}`,
       );
   }
 
-  #advance(reference: ReferenceMachine, entries: readonly CommittedEntry[], index: number): void {
+  #advanceReference(reference: ReferenceMachine, entries: readonly CommittedEntry[], index: number): void {
     for (const { entry, at } of entries)
       if ((entry[0] ?? 0) >= FIRST_APPLICATION_KIND) reference.machine.applyEntry(entry, at);
     reference.rowBudget += ROWS_PER_ENTRY * entries.length;

@@ -5,10 +5,10 @@ import type { SimulatedCluster } from './cluster.js';
 import { LockCalls, type LockOwner, type LockRequestSettings } from './lock-calls.js';
 import { STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
-const LOCK = 'lock';
-const LONG_WAIT: LockRequestSettings = { timeout_ms: STEP_TIMEOUT_MS, wait_ms: STEP_TIMEOUT_MS };
+const LOCK_NAME = 'lock';
+const LONG_WAIT_SETTINGS: LockRequestSettings = { timeout_ms: STEP_TIMEOUT_MS, wait_ms: STEP_TIMEOUT_MS };
 /** Hold limit and revocation delay in these tests, in ms. Long enough for the lock owner to send a command first. */
-const SHORT_MS = 300;
+const LOSS_DELAY_MS = 300;
 
 describe('tracking of the locks that a simulated client assumes it holds', () => {
   let cluster: SimulatedCluster;
@@ -26,9 +26,10 @@ describe('tracking of the locks that a simulated client assumes it holds', () =>
   });
 
   const acquire = (overrides: Partial<LockRequestSettings> = {}) =>
-    calls.acquire(owner, [[LOCK, 'x']], { ...LONG_WAIT, ...overrides });
-  const acquireByOther = () => cluster.result(calls.acquire(calls.createOwner(other, null), [[LOCK, 'x']], LONG_WAIT));
-  const revoke = (after_ms: number) => cluster.result(calls.revoke(other, LOCK, after_ms, STEP_TIMEOUT_MS));
+    calls.acquire(owner, [[LOCK_NAME, 'x']], { ...LONG_WAIT_SETTINGS, ...overrides });
+  const acquireByOther = () =>
+    cluster.result(calls.acquire(calls.createOwner(other, null), [[LOCK_NAME, 'x']], LONG_WAIT_SETTINGS));
+  const revoke = (after_ms: number) => cluster.result(calls.revoke(other, LOCK_NAME, after_ms, STEP_TIMEOUT_MS));
 
   /** Blocks all traffic to client `a`. The messages that the client sends still arrive. */
   const blockInbound = () => {
@@ -44,7 +45,7 @@ describe('tracking of the locks that a simulated client assumes it holds', () =>
     await cluster.result(acquire());
     blockInbound();
     // This revocation bypasses the checker, so it looks as if the cluster had lost the hold.
-    await cluster.result(other.command('lock.revoke', [LOCK, 0]));
+    await cluster.result(other.command('lock.revoke', [LOCK_NAME, 0]));
     let violation = '';
     await acquireByOther().catch((error: Error) => {
       violation = error.message;
@@ -54,7 +55,7 @@ describe('tracking of the locks that a simulated client assumes it holds', () =>
 
   it('allows another client to acquire a revoked lock, even if the owner re-entered it after the revocation', async () => {
     await cluster.result(acquire());
-    await revoke(SHORT_MS);
+    await revoke(LOSS_DELAY_MS);
     await cluster.advance(1);
     expect(await cluster.result(acquire())).to.equal('ok');
     const tokens = owner.holds.map(({ handle }) => 'token' in handle && handle.token);
@@ -69,7 +70,7 @@ describe('tracking of the locks that a simulated client assumes it holds', () =>
   });
 
   it('allows another client to acquire an expired lock, even if a re-entrant grant reaches the owner with the expiry event', async () => {
-    await cluster.result(acquire({ hold_ms: SHORT_MS }));
+    await cluster.result(acquire({ hold_ms: LOSS_DELAY_MS }));
     blockInbound();
     const reacquired = acquire();
     expect(await acquireByOther()).to.equal('ok');

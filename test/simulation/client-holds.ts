@@ -55,37 +55,37 @@ export class ClientHold {
 
 export class ClientHolds {
   readonly #cluster: SimulatedCluster;
-  readonly #byLock = new Map<string, Set<ClientHold>>();
-  readonly #byClient = new Map<string, Set<ClientHold>>();
+  readonly #holdsByLock = new Map<string, Set<ClientHold>>();
+  readonly #holdsByClient = new Map<string, Set<ClientHold>>();
   /**
    * By lock name: the number of revokes in flight, and the simulated time at which the last one ended. A hold may have
    * been revoked if a revoke is in flight, or if it was requested before that time.
    */
-  readonly #revokes = new Map<string, { inFlight: number; endedAt: number }>();
+  readonly #revokesByLock = new Map<string, { inFlight: number; endedAt: number }>();
 
-  readonly #permits: number;
+  readonly #permitLimit: number;
 
   /** `permits` is the permit limit of each semaphore. */
   constructor(cluster: SimulatedCluster, permits: number) {
     this.#cluster = cluster;
-    this.#permits = permits;
+    this.#permitLimit = permits;
   }
 
   /** Returns the holds that a client believes it has. */
   holdsOf(client: string): readonly ClientHold[] {
-    return [...(this.#byClient.get(client) ?? [])];
+    return [...(this.#holdsByClient.get(client) ?? [])];
   }
 
   add(hold: ClientHold): void {
-    getOrCreateSet(this.#byLock, hold.handle.name).add(hold);
-    getOrCreateSet(this.#byClient, hold.client.clientId).add(hold);
-    this.check(hold);
+    getOrCreateSet(this.#holdsByLock, hold.handle.name).add(hold);
+    getOrCreateSet(this.#holdsByClient, hold.client.clientId).add(hold);
+    this.checkExclusion(hold);
   }
 
   /** Stops tracking a hold that the client has lost or is releasing. */
   remove(hold: ClientHold): void {
-    this.#byLock.get(hold.handle.name)?.delete(hold);
-    this.#byClient.get(hold.client.clientId)?.delete(hold);
+    this.#holdsByLock.get(hold.handle.name)?.delete(hold);
+    this.#holdsByClient.get(hold.client.clientId)?.delete(hold);
   }
 
   /**
@@ -93,8 +93,8 @@ export class ClientHolds {
    * once the outcome is certain.
    */
   beginRevoke(lock: string): () => void {
-    const revokes = this.#revokes.get(lock) ?? { inFlight: 0, endedAt: Number.NEGATIVE_INFINITY };
-    this.#revokes.set(lock, revokes);
+    const revokes = this.#revokesByLock.get(lock) ?? { inFlight: 0, endedAt: Number.NEGATIVE_INFINITY };
+    this.#revokesByLock.set(lock, revokes);
     revokes.inFlight++;
     return () => {
       revokes.inFlight--;
@@ -104,7 +104,7 @@ export class ClientHolds {
 
   /** True if the cluster may have revoked or expired the hold without the client knowing yet. */
   mayBeRevoked({ hasTimeLimit, handle, heldSince }: ClientHold): boolean {
-    const revokes = this.#revokes.get(handle.name);
+    const revokes = this.#revokesByLock.get(handle.name);
     return hasTimeLimit || (revokes !== undefined && (revokes.inFlight > 0 || heldSince.time <= revokes.endedAt));
   }
 
@@ -120,10 +120,10 @@ export class ClientHolds {
   }
 
   /** Checks that no other client believes it has a conflicting hold. @throws InvariantViolation */
-  check(hold: ClientHold): void {
+  checkExclusion(hold: ClientHold): void {
     if (!this.isHeld(hold)) return;
     const { handle, owner } = hold;
-    const others = [...(this.#byLock.get(handle.name) ?? [])].filter(
+    const others = [...(this.#holdsByLock.get(handle.name) ?? [])].filter(
       (other) => other.owner !== owner && this.isHeld(other),
     );
     if ('permits' in handle) {
@@ -131,7 +131,7 @@ export class ClientHolds {
         (sum, other) => sum + ('permits' in other.handle ? other.handle.permits : 0),
         0,
       );
-      if (total > this.#permits)
+      if (total > this.#permitLimit)
         throw new InvariantViolation(
           `Exclusion: ${total} permits of ${handle.name} are held: ${[hold, ...others].map(describeHold)}`,
         );
@@ -146,7 +146,7 @@ export class ClientHolds {
 
   /** Checks that a client's holds do not conflict, and that it was notified of any loss. @throws InvariantViolation */
   checkClient(client: Cluster): void {
-    const holds = this.#byClient.get(client.clientId);
+    const holds = this.#holdsByClient.get(client.clientId);
     if (holds === undefined || holds.size === 0) return;
     const { id, state } = client.session;
     const now = this.#cluster.time.now();
@@ -154,7 +154,7 @@ export class ClientHolds {
     for (const hold of holds) {
       if (state === 'open' && id === hold.session) {
         hold.lostAt = 0;
-        this.check(hold);
+        this.checkExclusion(hold);
       } else if (!hold.isLossNotified && !hold.isReleasing) {
         if (hold.lostAt > 0 && now > Math.max(hold.lostAt, resumedAt) + LOSS_NOTIFICATION_MS_MAX)
           throw new InvariantViolation(

@@ -258,7 +258,7 @@ const BASE_FAULTS = {
     const bit = 8 * from + dice.below(Math.max(1, 8 * (to - from)));
     cluster.note(`${corruptibleNode} ${path}: bit ${bit} is flipped`);
     cluster.machine(corruptibleNode).recordCorruption();
-    disk.flip(path, bit);
+    disk.flipBit(path, bit);
     return noCleanup;
   },
 
@@ -267,7 +267,7 @@ const BASE_FAULTS = {
     const disk = cluster.disk(corruptibleNode);
     const path = disk
       .paths()
-      .findLast((candidate) => candidate.endsWith('.log') && hasBatches(disk.contents(candidate)));
+      .findLast((candidate) => candidate.endsWith('.log') && hasWriteBatches(disk.contents(candidate)));
     if (path === undefined) return noCleanup;
     const shift_bytes = 512 * (1 + dice.below(8)) * (dice.happens(0.5) ? 1 : -1);
     cluster.note(`${corruptibleNode} ${path}: the next write will be misdirected by ${shift_bytes} bytes`);
@@ -318,7 +318,7 @@ export const ADDED_FAULT_NAMES: ReadonlySet<FaultName> = new Set([
 ] as FaultName[]);
 
 // A log segment starts with a header of one sector, and is initially filled with zeros.
-function hasBatches(segment: Buffer): boolean {
+function hasWriteBatches(segment: Buffer): boolean {
   return segment.subarray(512, 1024).some((byte) => byte !== 0);
 }
 

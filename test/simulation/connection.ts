@@ -13,12 +13,12 @@ const HIGH_WATER_BYTES = 64 << 10;
 /** Maximum extra delay of a reordered frame, in ms. */
 const REORDER_DELAY_MS_MAX = 30;
 /** Probability that a duplicated frame arrives much later, up to `STALE_DUPLICATE_MS_MAX`. */
-const STALE_DUPLICATE_SHARE = 0.05;
+const STALE_DUPLICATE_PROBABILITY = 0.05;
 const STALE_DUPLICATE_MS_MAX = 4000;
 /** On a throttled link, bytes arrive in pieces of this size, which is that of a TLS record. */
 const THROTTLED_PIECE_BYTES = 16 << 10;
 /** Size of the length prefix of each frame. */
-const PREFIX_BYTES = 4;
+const LENGTH_PREFIX_BYTES = 4;
 
 /** Data in flight, or a signal that the sender has ended, closed or reset the connection. */
 interface Packet {
@@ -85,7 +85,7 @@ export class Connection {
   }
 
   removeIfClosed(): void {
-    if (this.initiator.isClosed && this.acceptor.isClosed) this.#network.forget(this);
+    if (this.initiator.isClosed && this.acceptor.isClosed) this.#network.removeConnection(this);
   }
 }
 
@@ -299,7 +299,7 @@ class SimulatedSocket implements Socket {
     const { onFrameInFlight } = this.#network;
     if (onFrameInFlight === null) return;
     const [from, to] = [this.process?.name ?? '', this.peer?.process?.name ?? ''];
-    onFrameInFlight(from, to, frame.subarray(PREFIX_BYTES), this.#network.isBlocked(from, to) ? null : ms);
+    onFrameInFlight(from, to, frame.subarray(LENGTH_PREFIX_BYTES), this.#network.isBlocked(from, to) ? null : ms);
   }
 
   // A write between members consists of whole frames. Splits it, and passes each frame to the network's tap.
@@ -307,8 +307,8 @@ class SimulatedSocket implements Socket {
     const { tap } = this.#network;
     const frames: Buffer[] = [];
     for (let at = 0; at < data.length; ) {
-      const end = at + PREFIX_BYTES + data.readUInt32BE(at);
-      tap?.(this.process?.name ?? '', this.peer?.process?.name ?? '', data.subarray(at + PREFIX_BYTES, end));
+      const end = at + LENGTH_PREFIX_BYTES + data.readUInt32BE(at);
+      tap?.(this.process?.name ?? '', this.peer?.process?.name ?? '', data.subarray(at + LENGTH_PREFIX_BYTES, end));
       frames.push(data.subarray(at, end));
       at = end;
     }
@@ -330,7 +330,7 @@ class SimulatedSocket implements Socket {
     this.#send(
       frame,
       network.randomFraction() *
-        (network.randomFraction() < STALE_DUPLICATE_SHARE ? STALE_DUPLICATE_MS_MAX : REORDER_DELAY_MS_MAX),
+        (network.randomFraction() < STALE_DUPLICATE_PROBABILITY ? STALE_DUPLICATE_MS_MAX : REORDER_DELAY_MS_MAX),
     );
   }
 
@@ -369,7 +369,7 @@ class SimulatedSocket implements Socket {
 
 /** True if the first frame of a connection is a hello in the client role. */
 function isClientHello(data: Buffer): boolean {
-  const message = decodeMessage(data.subarray(PREFIX_BYTES, PREFIX_BYTES + data.readUInt32BE(0)));
+  const message = decodeMessage(data.subarray(LENGTH_PREFIX_BYTES, LENGTH_PREFIX_BYTES + data.readUInt32BE(0)));
   return message.kind === 'hello' && message.role === 'client';
 }
 

@@ -13,41 +13,41 @@ export type DirectoryChange = readonly (readonly [name: string, entry: Directory
 
 export class SimulatedDirectory {
   /** The directory's current entries, including unsynced changes. */
-  readonly names = new Map<string, DirectoryEntry>();
-  readonly #durable = new Map<string, DirectoryEntry>();
-  #pending: DirectoryChange[] = [];
+  readonly entries = new Map<string, DirectoryEntry>();
+  readonly #durableEntries = new Map<string, DirectoryEntry>();
+  #pendingChanges: DirectoryChange[] = [];
 
   change(...names: DirectoryChange): void {
-    this.#pending.push(names);
-    applyChange(this.names, names);
+    this.#pendingChanges.push(names);
+    applyChange(this.entries, names);
   }
 
   /** Returns the changes that a sync must make durable if it starts now. */
   unsyncedChanges(): readonly DirectoryChange[] {
-    return [...this.#pending];
+    return [...this.#pendingChanges];
   }
 
   /** Makes the changes of a successful sync durable. Skips those that a concurrent sync has already made durable. */
   markSynced(covered: readonly DirectoryChange[]): void {
-    for (const names of covered) if (this.#pending.includes(names)) applyChange(this.#durable, names);
-    this.#pending = this.#pending.filter((names) => !covered.includes(names));
+    for (const names of covered) if (this.#pendingChanges.includes(names)) applyChange(this.#durableEntries, names);
+    this.#pendingChanges = this.#pendingChanges.filter((names) => !covered.includes(names));
   }
 
   /** Removes an entry immediately and durably. */
   erase(name: string): void {
-    this.names.delete(name);
-    this.#durable.delete(name);
-    this.#pending = this.#pending.map((change) => change.filter(([other]) => other !== name));
+    this.entries.delete(name);
+    this.#durableEntries.delete(name);
+    this.#pendingChanges = this.#pendingChanges.map((change) => change.filter(([other]) => other !== name));
   }
 
   /** Simulates a power failure: only a prefix of the unsynced changes survives, as in a journaling file system. */
   crash(random: Random, fate: CrashOutcome | undefined): void {
-    const pendingCount = this.#pending.length;
+    const pendingCount = this.#pendingChanges.length;
     const keptCount = fate === 'lost' ? 0 : fate === 'kept' ? pendingCount : random.uint32() % (pendingCount + 1);
-    this.markSynced(this.#pending.slice(0, keptCount));
-    this.#pending = [];
-    this.names.clear();
-    applyChange(this.names, [...this.#durable]);
+    this.markSynced(this.#pendingChanges.slice(0, keptCount));
+    this.#pendingChanges = [];
+    this.entries.clear();
+    applyChange(this.entries, [...this.#durableEntries]);
   }
 }
 

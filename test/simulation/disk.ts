@@ -14,7 +14,7 @@ import { type CrashOutcome, Inode } from './inode.js';
 type DeliverCallback = (task: () => void) => void;
 
 /** A process that has mounted the simulated disk. */
-interface DiskUser {
+interface MountingProcess {
   readonly generation: number;
   readonly deliver: DeliverCallback;
 }
@@ -58,9 +58,9 @@ export class SimulatedDisk {
     this.kill();
     const { random, fate } = options;
     const draw = (): CrashOutcome => {
-      const visited = fate ?? (['lost', 'kept', 'torn'] as const)[random.uint32() % 3] ?? 'lost';
-      if (visited !== 'kept') this.faults.onFault(`un-synced write ${visited}`);
-      return visited;
+      const outcome = fate ?? (['lost', 'kept', 'torn'] as const)[random.uint32() % 3] ?? 'lost';
+      if (outcome !== 'kept') this.faults.onFault(`un-synced write ${outcome}`);
+      return outcome;
     };
     const visited = new Set<DirectoryEntry>();
     const visit = (entry: DirectoryEntry): void => {
@@ -70,7 +70,7 @@ export class SimulatedDisk {
         entry.crash(random, draw);
       } else {
         entry.crash(random, fate);
-        for (const child of entry.names.values()) visit(child);
+        for (const child of entry.entries.values()) visit(child);
       }
     };
     visit(this.#root);
@@ -80,7 +80,7 @@ export class SimulatedDisk {
   paths(): string[] {
     const paths: string[] = [];
     const visit = (directory: SimulatedDirectory, path: string): void => {
-      for (const [name, entry] of directory.names)
+      for (const [name, entry] of directory.entries)
         if (entry instanceof SimulatedDirectory) visit(entry, `${path}/${name}`);
         else paths.push(`${path}/${name}`);
     };
@@ -89,8 +89,8 @@ export class SimulatedDisk {
   }
 
   /** Flips one bit of a file. `bit` is the bit offset from the start of the file. */
-  flip(path: string, bit: number): void {
-    this.getInode(path).flip(bit);
+  flipBit(path: string, bit: number): void {
+    this.getInode(path).flipBit(bit);
   }
 
   /** Deletes a file or a directory tree, immediately and durably. Does nothing if the path does not exist. */
@@ -106,7 +106,7 @@ export class SimulatedDisk {
   snapshot(): () => void {
     const files = this.paths().map((path) => [path, this.contents(path)] as const);
     return () => {
-      for (const name of [...this.#root.names.keys()]) this.erase(`/${name}`);
+      for (const name of [...this.#root.entries.keys()]) this.erase(`/${name}`);
       for (const [path, bytes] of files) this.#createDurableFile(path, bytes);
     };
   }
@@ -126,7 +126,7 @@ export class SimulatedDisk {
     let directory = this.#root;
     const names = splitPath(path);
     for (const [i, name] of names.entries()) {
-      const found = directory.names.get(name);
+      const found = directory.entries.get(name);
       const entry =
         i === names.length - 1 ? inode : found instanceof SimulatedDirectory ? found : new SimulatedDirectory();
       if (entry !== found) {
@@ -143,7 +143,7 @@ export class SimulatedDisk {
    * Performs a file system call for a process: runs `work` now, and delivers the result after the simulated latency.
    */
   perform<T>(
-    owner: DiskUser,
+    owner: MountingProcess,
     call: DiskCall,
     done: Callback<T>,
     work: () => () => T,
@@ -182,7 +182,7 @@ export class SimulatedDisk {
   getDirectory(path: string): SimulatedDirectory {
     let directory = this.#root;
     for (const name of splitPath(path)) {
-      const next = directory.names.get(name);
+      const next = directory.entries.get(name);
       if (next === undefined) throw new SimulatedFileError('ENOENT', path);
       if (next instanceof Inode) throw new SimulatedFileError('ENOTDIR', path);
       directory = next;
@@ -198,7 +198,7 @@ export class SimulatedDisk {
     const slash = path.lastIndexOf('/');
     const directory = this.getDirectory(path.slice(0, slash));
     const name = path.slice(slash + 1);
-    return { directory, name, found: directory.names.get(name) };
+    return { directory, name, found: directory.entries.get(name) };
   }
 
   /** Returns the inode of the file at `path`. @throws SimulatedFileError ENOENT, EISDIR */
@@ -217,9 +217,9 @@ export class SimulatedDisk {
 
 class MountedFiles implements FileSystem {
   readonly #disk: SimulatedDisk;
-  readonly #owner: DiskUser;
+  readonly #owner: MountingProcess;
 
-  constructor(disk: SimulatedDisk, owner: DiskUser) {
+  constructor(disk: SimulatedDisk, owner: MountingProcess) {
     this.#disk = disk;
     this.#owner = owner;
   }
@@ -228,7 +228,7 @@ class MountedFiles implements FileSystem {
     this.#perform('makeFolder', path, done, () => {
       let directory = this.#disk.getDirectory('/');
       for (const name of splitPath(path)) {
-        const found = directory.names.get(name);
+        const found = directory.entries.get(name);
         if (found instanceof Inode) throw new SimulatedFileError('EEXIST', path);
         const next = found ?? new SimulatedDirectory();
         if (found === undefined) directory.change([name, next]);
@@ -240,7 +240,7 @@ class MountedFiles implements FileSystem {
 
   list(path: string, done: Callback<string[]>): void {
     this.#perform('list', path, done, () => {
-      const names = [...this.#disk.getDirectory(path).names.keys()].sort();
+      const names = [...this.#disk.getDirectory(path).entries.keys()].sort();
       return () => names;
     });
   }
@@ -305,13 +305,13 @@ class MountedFiles implements FileSystem {
 
 class OpenFile implements File {
   readonly #disk: SimulatedDisk;
-  readonly #owner: DiskUser;
+  readonly #owner: MountingProcess;
   readonly #inode: Inode;
   readonly #durable: boolean;
   #isOpen = true;
   #callsInFlight = 0;
 
-  constructor(disk: SimulatedDisk, owner: DiskUser, inode: Inode, durable: boolean) {
+  constructor(disk: SimulatedDisk, owner: MountingProcess, inode: Inode, durable: boolean) {
     this.#disk = disk;
     this.#owner = owner;
     this.#inode = inode;
@@ -397,7 +397,7 @@ class OpenFile implements File {
 function noop(): void {}
 
 function* walkInodes(directory: SimulatedDirectory): Generator<Inode> {
-  for (const entry of directory.names.values())
+  for (const entry of directory.entries.values())
     if (entry instanceof SimulatedDirectory) yield* walkInodes(entry);
     else yield entry;
 }

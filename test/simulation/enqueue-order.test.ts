@@ -6,7 +6,7 @@ import type { ConcordError } from '../../protocol/errors.js';
 import type { SimulatedCluster } from './cluster.js';
 import { startCluster } from './scenario-helpers.js';
 
-const CAPACITY = 1100;
+const QUEUE_CAPACITY = 1100;
 
 describe('synchronously issued calls to a nearly full queue', () => {
   const { messages_max } = QUEUE_LIMITS;
@@ -16,7 +16,7 @@ describe('synchronously issued calls to a nearly full queue', () => {
     cluster.result(Promise.all(calls.map((call) => call.catch(({ code }: ConcordError) => code))));
 
   beforeEach(async () => {
-    Object.assign(QUEUE_LIMITS, { messages_max: CAPACITY });
+    Object.assign(QUEUE_LIMITS, { messages_max: QUEUE_CAPACITY });
     cluster = await startCluster({ ids: ['n1'] });
     client = await cluster.result(cluster.client('a'));
   });
@@ -24,7 +24,7 @@ describe('synchronously issued calls to a nearly full queue', () => {
   afterEach(() => Object.assign(QUEUE_LIMITS, { messages_max }));
 
   const fillQueue = (freeSlots: number) =>
-    collectOutcomes(Array.from({ length: CAPACITY - freeSlots }, () => client.queue().enqueue(0)));
+    collectOutcomes(Array.from({ length: QUEUE_CAPACITY - freeSlots }, () => client.queue().enqueue(0)));
 
   it('accepts the earliest enqueues, even if they are split across several batch commands', async () => {
     await fillQueue(500);
@@ -36,7 +36,7 @@ describe('synchronously issued calls to a nearly full queue', () => {
     await fillQueue(2);
     const queue = client.queue();
     const calls = [queue.enqueue(1), queue.enqueue(2), queue.enqueue(3), queue.produce(4), queue.purge()];
-    expect(await collectOutcomes(calls)).to.deep.equal([1099, 1100, 'QUEUE_FULL', 'QUEUE_FULL', CAPACITY]);
+    expect(await collectOutcomes(calls)).to.deep.equal([1099, 1100, 'QUEUE_FULL', 'QUEUE_FULL', QUEUE_CAPACITY]);
   });
 
   it('runs an ack in call order between enqueues, even through another queue handle', async () => {

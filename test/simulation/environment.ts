@@ -50,7 +50,7 @@ export class SimulatedEnvironment {
    * deterministic.
    */
   async advance(ms: number): Promise<void> {
-    await this.#run(() => false, ms);
+    await this.#runUntil(() => false, ms);
   }
 
   /**
@@ -62,13 +62,13 @@ export class SimulatedEnvironment {
     limit_ms: number,
     description: string | (() => string) = `${condition}`,
   ): Promise<void> {
-    if (await this.#run(condition, limit_ms)) return;
+    if (await this.#runUntil(condition, limit_ms)) return;
     throw new InvariantViolation(
       `timed out after ${limit_ms} ms waiting until: ${typeof description === 'string' ? description : description()}`,
     );
   }
 
-  async #run(condition: () => boolean, limit_ms: number): Promise<boolean> {
+  async #runUntil(condition: () => boolean, limit_ms: number): Promise<boolean> {
     const end = this.time.now() + limit_ms;
     await flushPromises();
     while (!condition()) {

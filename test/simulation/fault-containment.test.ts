@@ -21,9 +21,9 @@ const ALL_NODES = ['n1', 'n2', 'n3'];
 describe('an exception while a log entry is applied', () => {
   let faults: SoftwareFaults;
   const queue = (group = 's0') => faults.client.queue(faults.queueIn(group));
-  const run = <T>(call: Promise<T>) => faults.cluster.result(call);
+  const resultOf = <T>(call: Promise<T>) => faults.cluster.result(call);
   /** Sends a command that throws during apply. Resolves to its error code, or to 'done' if it succeeds. */
-  const sendPoison = () =>
+  const sendThrowingCommand = () =>
     queue()
       .produce('poison', { timeout_ms: 60_000 })
       .then(
@@ -33,40 +33,40 @@ describe('an exception while a log entry is applied', () => {
 
   beforeEach(async () => {
     faults = await SoftwareFaults.start();
-    await run(queue().enqueue('in the checkpoint'));
-    await faults.compare('s0');
-    await run(queue().enqueue('in the log'));
+    await resultOf(queue().enqueue('in the checkpoint'));
+    await faults.compareReplicas('s0');
+    await resultOf(queue().enqueue('in the log'));
   });
 
   describe('on every replica', () => {
     let outcome: Promise<string>;
 
     beforeEach(async () => {
-      faults.throwIn('queue.produce', ...ALL_NODES);
-      outcome = sendPoison();
+      faults.makeOperationThrow('queue.produce', ...ALL_NODES);
+      outcome = sendThrowingCommand();
       await faults.waitUntilStopped('s0', ...ALL_NODES);
     });
 
     it("stops the entry's Raft group and reports the entry, while the other Raft groups keep serving", async () => {
       const { stopped, commit } = faults.status('n2', 's0') ?? {};
       expect(stopped).to.include({ cause: 'entry', index: commit, operation: 'queue.produce', error: 'a bug' });
-      await run(queue('s1').enqueue('elsewhere'));
-      await run(faults.client.lock('deploy').acquire());
+      await resultOf(queue('s1').enqueue('elsewhere'));
+      await resultOf(faults.client.lock('deploy').acquire());
       const error = await expectFailure(faults.cluster, queue().size({ timeout_ms: 2000 }));
       expect(error.message).to.contain(`s0 is stopped at entry ${commit} (queue.produce)`);
     });
 
     it('recovers when an operator skips the entry: the command has no effect and later commands of its session run', async () => {
       const later = queue().enqueue('later', { timeout_ms: 60_000 });
-      await faults.skip('s0', 'n2');
-      expect(await run(outcome)).to.equal('INTERNAL');
-      await run(later);
+      await faults.skipFailedEntry('s0', 'n2');
+      expect(await resultOf(outcome)).to.equal('INTERNAL');
+      await resultOf(later);
       expect(await waitForConvergence(faults.cluster)).to.equal(true);
       expect(await drainQueue(faults.cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log', 'later']);
     });
 
     it('keeps the entry skipped after a power cut, even if it no longer throws', async () => {
-      await faults.skip('s0', 'n1');
+      await faults.skipFailedEntry('s0', 'n1');
       await faults.waitUntilStopped('s0');
       faults.fixBug();
       for (const id of ALL_NODES) faults.cluster.cutPower(id);
@@ -81,24 +81,26 @@ describe('an exception while a log entry is applied', () => {
 
     it('requires force to skip the entry while a replica is down, and that replica skips it after restarting', async () => {
       faults.cluster.kill('n3');
-      const error = await expectFailure(faults.cluster, faults.skip('s0', 'n1'));
+      const error = await expectFailure(faults.cluster, faults.skipFailedEntry('s0', 'n1'));
       expect(error.message).to.contain('n3 may have applied it');
-      await faults.skip('s0', 'n1', true);
+      await faults.skipFailedEntry('s0', 'n1', true);
       await faults.waitUntilStopped('s0');
       faults.fixBug();
       faults.cluster.start('n3');
       await faults.cluster.advance(3000);
-      expect(await faults.compare('s0')).to.deep.include({ nodes: [], compared: ALL_NODES });
+      expect(await faults.compareReplicas('s0')).to.deep.include({ nodes: [], compared: ALL_NODES });
     });
 
     it('rejects a request to skip the entry if a majority of replicas is down, even with force', async () => {
       faults.cluster.kill('n2');
       faults.cluster.kill('n3');
-      expect((await expectFailure(faults.cluster, faults.skip('s0', 'n1', true))).message).to.contain('a majority');
+      expect((await expectFailure(faults.cluster, faults.skipFailedEntry('s0', 'n1', true))).message).to.contain(
+        'a majority',
+      );
     });
 
     it('records the skipped entry on a member that joins later', async () => {
-      await faults.skip('s0', 'n1');
+      await faults.skipFailedEntry('s0', 'n1');
       faults.fixBug();
       faults.cluster.join('n4');
       await faults.cluster.until(() => faults.cluster.machine('n4').identity()?.skipped?.length === 1, STEP_TIMEOUT_MS);
@@ -108,38 +110,40 @@ describe('an exception while a log entry is applied', () => {
   for (const ids of [['n2'], ['n1'], ['n1', 'n2']])
     it(`rebuilds ${ids.join(' and ')} from a replica that applied the entry without throwing`, async () => {
       const { cluster } = faults;
-      faults.throwIn('queue.produce', ...ids);
-      const outcome = sendPoison();
+      faults.makeOperationThrow('queue.produce', ...ids);
+      const outcome = sendThrowingCommand();
       await faults.waitUntilStopped('s0', ...ids);
       const { first = 0 } = faults.status(ids[0] ?? '', 's0') ?? {};
       await faults.waitUntilStopped('s0');
-      expect(await run(outcome)).to.equal('done');
+      expect(await resultOf(outcome)).to.equal('done');
       expect(await waitForConvergence(cluster)).to.equal(true);
       expect(faults.status(ids[0] ?? '', 's0')).to.include({ first, repairing: false });
       expect(await drainQueue(cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log', 'poison']);
     });
 
   it('rejects a request to skip the entry if any replica has applied it', async () => {
-    faults.throwIn('queue.produce', 'n2');
+    faults.makeOperationThrow('queue.produce', 'n2');
     // The rebuild cannot save its copy of the old state, so the replica stays stopped.
     faults.cluster.disk('n2').faults.setFreeSpace(0);
-    void sendPoison();
+    void sendThrowingCommand();
     await faults.waitUntilStopped('s0', 'n2');
-    expect((await expectFailure(faults.cluster, faults.skip('s0', 'n2', true))).message).to.contain('has applied it');
+    expect((await expectFailure(faults.cluster, faults.skipFailedEntry('s0', 'n2', true))).message).to.contain(
+      'has applied it',
+    );
   });
 
   it('keeps the shards serving known sessions, and expires no session, while the coordination group is stopped', async () => {
-    await run(queue('s1').enqueue('before'));
+    await resultOf(queue('s1').enqueue('before'));
     const { id } = faults.client.session;
-    faults.throwIn('sem.set', ...ALL_NODES);
+    faults.makeOperationThrow('sem.set', ...ALL_NODES);
     const outcome = faults.client.command('sem.set', ['pool', 3], { timeout_ms: 60_000 }).catch(({ code }) => code);
     await faults.waitUntilStopped('c', ...ALL_NODES);
-    await run(queue('s1').enqueue('meanwhile'));
+    await resultOf(queue('s1').enqueue('meanwhile'));
     await faults.cluster.advance(30_000);
-    await faults.skip('c', 'n3');
-    await run(outcome);
+    await faults.skipFailedEntry('c', 'n3');
+    await resultOf(outcome);
     await faults.waitUntilStopped('c');
-    await run(faults.client.lock('deploy').acquire());
+    await resultOf(faults.client.lock('deploy').acquire());
     expect(faults.cluster.node('n1').groups.sessions.isOpen(id)).to.equal(true);
     expect(await waitForConvergence(faults.cluster, 'c')).to.equal(true);
   });
@@ -153,14 +157,14 @@ describe('repeated exceptions on one node under load', () => {
     const load = new EnqueueLoad(cluster, client);
     for (const id of ['n3', 'n1', 'n1']) {
       await load.waitForAcks(100);
-      faults.throwIn('queue.enqueue', id);
+      faults.makeOperationThrow('queue.enqueue', id);
       await faults.waitUntilStopped(group, id);
       await load.waitForAcks(100);
       faults.fixBug();
       await faults.waitUntilStopped(group);
     }
     await load.stop();
-    expect(await faults.compare(group)).to.deep.include({ nodes: [], compared: ALL_NODES });
+    expect(await faults.compareReplicas(group)).to.deep.include({ nodes: [], compared: ALL_NODES });
     expect(load.failures).to.deep.equal([]);
     expect(await drainQueue(cluster, client.queue())).to.have.members(load.acknowledged);
   });
@@ -176,7 +180,7 @@ describe('an exception while a checkpoint is encoded', () => {
     cluster
       .replica('n3', 's0')
       ?.machine.rules.advance({ index: 1, term: 1, time: 0, version: { valueOf: () => 5 } as never });
-    await faults.compare('s0');
+    await faults.compareReplicas('s0');
     await cluster.until(() => cluster.node('n3').metrics.rows('replica_rebuilds_total')[0]?.[2] === 1, STEP_TIMEOUT_MS);
     expect(await waitForConvergence(cluster)).to.equal(true);
     expect(await drainQueue(cluster, queue)).to.deep.equal(['kept']);
@@ -197,7 +201,7 @@ describe('an exception in a status request', () => {
 describe('an exception in a read', () => {
   it('fails only that request, with INTERNAL', async () => {
     const faults = await SoftwareFaults.start();
-    faults.throwIn('queue.size', ...ALL_NODES);
+    faults.makeOperationThrow('queue.size', ...ALL_NODES);
     const error = await expectFailure(faults.cluster, faults.client.queue().size());
     expect(error).to.include({ code: 'INTERNAL', definite: true });
     expect(error.message).to.contain('queue.size failed');
@@ -208,18 +212,18 @@ describe('an exception in a read', () => {
 
 describe('a row with a valid checksum that does not decode', () => {
   let faults: SoftwareFaults;
-  const makeUnreadable = (ids: readonly string[]) =>
+  const makeRowUndecodable = (ids: readonly string[]) =>
     faults.restartWithAlteredRow(ids, 's0', 'queues.ids', () => encode('not a number'));
 
   beforeEach(async () => {
     faults = await SoftwareFaults.start();
     for (const group of ['s0', 's1'])
       await faults.cluster.result(faults.client.queue(faults.queueIn(group)).enqueue(group));
-    await faults.compare('s0');
+    await faults.compareReplicas('s0');
   });
 
   it("stops only the row's Raft group and discards no data if every replica has the undecodable row", async () => {
-    await makeUnreadable(ALL_NODES);
+    await makeRowUndecodable(ALL_NODES);
     for (const id of ALL_NODES) {
       expect(faults.status(id, 's0')?.stopped).to.include({ cause: 'rows' });
       expect(faults.cluster.machine(id).stores.directories()).to.deep.equal([`/${id}/base`]);
@@ -229,7 +233,7 @@ describe('a row with a valid checksum that does not decode', () => {
   });
 
   it('rebuilds the affected replicas from the one intact replica if two of three have the undecodable row', async () => {
-    await makeUnreadable(['n1', 'n2']);
+    await makeRowUndecodable(['n1', 'n2']);
     await faults.waitUntilStopped('s0');
     expect(await waitForConvergence(faults.cluster)).to.equal(true);
     expect(await drainQueue(faults.cluster, faults.client.queue(faults.queueIn('s0')))).to.deep.equal(['s0']);

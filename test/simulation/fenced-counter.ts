@@ -22,7 +22,7 @@ export class FencedCounter {
   readonly #time: SimulatedTime;
   readonly #dice: Dice;
   readonly #delay_ms_max: number;
-  readonly #fenced: boolean;
+  readonly #isFenced: boolean;
   #highestToken = 0;
 
   /** `delay_ms_max` is the maximum one-way delay between a client and the counter. */
@@ -30,11 +30,11 @@ export class FencedCounter {
     this.#time = time;
     this.#dice = dice;
     this.#delay_ms_max = delay_ms_max;
-    this.#fenced = fenced;
+    this.#isFenced = fenced;
   }
 
   /** Number of increments that were overwritten by a client that had not read them. */
-  get lost(): number {
+  get lostUpdates(): number {
     return this.updates - this.value;
   }
 
@@ -57,7 +57,7 @@ export class FencedCounter {
   #request<T>(process: SimulatedProcess, token: number, action: () => T): Promise<T | null> {
     return new Promise((resolve) => {
       const arrive = () => {
-        const isStale = this.#fenced && token < this.#highestToken;
+        const isStale = this.#isFenced && token < this.#highestToken;
         if (isStale) this.rejectedCount++;
         this.#highestToken = Math.max(this.#highestToken, token);
         const response = isStale ? null : action();

@@ -12,11 +12,11 @@ import type { LockCalls } from './lock-calls.js';
 import type { Dice } from './seed-config.js';
 
 /** The error code for a request with a stale fencing token. */
-export const FENCED: ReadonlySet<string> = new Set(['FENCED']);
+export const FENCED_ERRORS: ReadonlySet<string> = new Set(['FENCED']);
 /** Maximum time that a lock holder waits for its update of the counter, in ms. */
 const UPDATE_WAIT_MS = 300;
 /** Maximum number of recent fences that are kept for reuse after they have become stale. */
-const FENCES_MAX = 8;
+const RECENT_FENCES_MAX = 8;
 /** Number of locks in a flood of fencing tokens: more than a shard stores before it needs a low-water mark. */
 const FLOOD_LOCKS = 1100;
 const FLOOD_CONCURRENCY = 50;
@@ -28,43 +28,43 @@ export class FencedResources {
   readonly #cluster: SimulatedCluster;
   readonly #dice: Dice;
   readonly #locks: LockCalls;
-  readonly #timeout: () => number;
+  readonly #drawTimeout: () => number;
   readonly #counter: FencedCounter;
   /** Fencing tokens with a counter update in flight. A lock cannot serialize concurrent updates by the same holder. */
   readonly #updatingTokens = new Set<number>();
   readonly #recentFences: string[] = [];
   /** The first hold whose update the counter rejected although the client still held the lock. */
-  #wronglyRejected: ClientHold | undefined;
+  #wronglyRejectedHold: ClientHold | undefined;
 
   /** `delay_ms_max` is the maximum one-way delay to the counter. `timeout` returns a random call timeout, in ms. */
   constructor(cluster: SimulatedCluster, dice: Dice, locks: LockCalls, delay_ms_max: number, timeout: () => number) {
     this.#cluster = cluster;
     this.#dice = dice;
     this.#locks = locks;
-    this.#timeout = timeout;
+    this.#drawTimeout = timeout;
     this.#counter = new FencedCounter(cluster.time, dice, delay_ms_max);
   }
 
   /** Checks that the counter lost no update and rejected no current lock holder. @throws InvariantViolation */
   check(): void {
-    if (this.#counter.lost > 0)
-      throw new InvariantViolation(`Fencing: ${this.#counter.lost} updates of the counter were lost`);
-    if (this.#wronglyRejected !== undefined)
+    if (this.#counter.lostUpdates > 0)
+      throw new InvariantViolation(`Fencing: ${this.#counter.lostUpdates} updates of the counter were lost`);
+    if (this.#wronglyRejectedHold !== undefined)
       throw new InvariantViolation(
-        `Fencing: the counter rejected ${this.#wronglyRejected.owner}, which holds the lock`,
+        `Fencing: the counter rejected ${this.#wronglyRejectedHold.owner}, which holds the lock`,
       );
   }
 
   /** Records a fence, so that `readWithOldFence` can reuse it after it has become stale. */
   recordFence(fence: string): void {
-    if (this.#recentFences.push(fence) > FENCES_MAX) this.#recentFences.shift();
+    if (this.#recentFences.push(fence) > RECENT_FENCES_MAX) this.#recentFences.shift();
   }
 
   /** Sends a read with a recently used fence, which can be stale or belong to another kind of lock. */
   async readWithOldFence(client: Cluster): Promise<void> {
     const fence = this.#recentFences[this.#dice.below(Math.max(1, this.#recentFences.length))];
     if (fence === undefined) return;
-    const timeout_ms = this.#timeout();
+    const timeout_ms = this.#drawTimeout();
     const useShard = this.#dice.happens(0.5);
     const send = async (): Promise<CallResult<unknown>> => {
       const options = { timeout_ms, fence };
@@ -76,7 +76,7 @@ export class FencedResources {
     const description = `reads with old fence ${fence}`;
     await this.#locks.calls.call(
       client,
-      { description, time_ms: timeout_ms, mustSucceed: false, allowedErrors: FENCED },
+      { description, time_ms: timeout_ms, mustSucceed: false, allowedErrors: FENCED_ERRORS },
       send,
       IGNORE_OUTCOME,
     );
@@ -109,7 +109,7 @@ export class FencedResources {
     const update = this.#counter.increment(process, token).then((written) => {
       this.#updatingTokens.delete(token);
       this.#cluster.note(`${hold.owner} increments the counter with token ${token}: ${written}`);
-      if (!written && this.#locks.clientHolds.isHeld(hold)) this.#wronglyRejected ??= hold;
+      if (!written && this.#locks.clientHolds.isHeld(hold)) this.#wronglyRejectedHold ??= hold;
     });
     await Promise.race([update, this.#locks.sleep(client, UPDATE_WAIT_MS)]);
     this.check();
@@ -120,12 +120,12 @@ export class FencedResources {
     const { client, handle } = hold;
     if (!('fence' in handle)) return;
     const { fence } = handle;
-    const timeout_ms = this.#timeout();
+    const timeout_ms = this.#drawTimeout();
     const createSpec = (description: string) => ({
       description: `${description} with ${fence}`,
       time_ms: timeout_ms,
       mustSucceed: false,
-      allowedErrors: FENCED,
+      allowedErrors: FENCED_ERRORS,
     });
     const listener = {
       ...IGNORE_OUTCOME,

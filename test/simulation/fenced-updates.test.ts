@@ -50,8 +50,8 @@ async function runSeed(seed: number, fenced: boolean): Promise<UpdateCounts> {
   await cluster.until(() => done === CLIENT_COUNT, RUN_TIMEOUT_MS);
   const bodies = reader === undefined ? [] : await drainQueue(cluster, reader.queue());
   const misplaced = bodies.filter((body, position) => body !== position).length;
-  const { lost, updates } = counter;
-  return { lost, updates, misplaced, messages: bodies.length, refused: rejected + counter.rejectedCount };
+  const { lostUpdates, updates } = counter;
+  return { lost: lostUpdates, updates, misplaced, messages: bodies.length, refused: rejected + counter.rejectedCount };
 }
 
 /**

@@ -61,14 +61,14 @@ export class FileClient {
 
   /** Uploads a file through `node`, and returns its version. */
   async put(path: string, data: Buffer, node: string, wanted: 'quorum' | 'all' = 'quorum'): Promise<number> {
-    return this.commit(path, data, await this.stage(data, node, wanted));
+    return this.commit(path, data, await this.stageChunks(data, node, wanted));
   }
 
   /**
    * Uploads and replicates a file's chunks without committing it. Returns the nodes that have them, and the staging
    * time.
    */
-  async stage(data: Buffer, node: string, wanted: 'quorum' | 'all' = 'quorum'): Promise<[string[], number]> {
+  async stageChunks(data: Buffer, node: string, wanted: 'quorum' | 'all' = 'quorum'): Promise<[string[], number]> {
     const { chunks, root } = splitIntoChunks(data);
     for (const chunk of chunks)
       await this.requestValue(node, { kind: 'chunk_write', hash: sha256(chunk), data: chunk, spread: true });

@@ -27,7 +27,7 @@ describe('chunk verification of a new file version', () => {
       await errorCodeOf('file.describe', [putArgument(sha256(pseudoRandomBytes(10)), 10), ['text/plain', []]]),
     ).to.equal('RESTAGE');
     const index = pseudoRandomBytes(3 * 32);
-    await client.stage(index, 'n1');
+    await client.stageChunks(index, 'n1');
     expect(await errorCodeOf('file.put', putArgument(sha256(index), THREE_CHUNK_BYTES))).to.equal('RESTAGE');
     expect(await errorCodeOf('file.put', putArgument(sha256(index), 2 * THREE_CHUNK_BYTES))).to.equal('INVALID');
   });

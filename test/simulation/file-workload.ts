@@ -54,7 +54,7 @@ interface WrittenFile {
   readonly version: number;
 }
 
-const ABSENT: WrittenFile = { value: null, version: 0 };
+const ABSENT_FILE: WrittenFile = { value: null, version: 0 };
 
 export class FileWorkload implements ClientWorkload {
   readonly calls: CallChecker;
@@ -66,7 +66,7 @@ export class FileWorkload implements ClientWorkload {
   /** A version that each path has had, used as the condition of later writes. */
   readonly #knownVersions = new Map<string, WrittenFile>();
   /** The file size of each value that was put, in bytes. */
-  readonly #lengths = new Map<string, number>();
+  readonly #sizeByValue = new Map<string, number>();
   readonly #appendChecker = new AppendChecker();
   /** The highest file version that any client has received. */
   #highestVersion = 0;
@@ -161,7 +161,7 @@ export class FileWorkload implements ClientWorkload {
     const dice = this.#dice;
     const extraBytes = dice.happens(MULTI_CHUNK_SHARE) ? MULTI_CHUNK_BYTES : 0;
     const bytes = 10 + extraBytes + dice.below(dice.happens(LARGE_APPEND_SHARE) ? LARGE_APPEND_BYTES : 2000);
-    const { data, done, rejected } = this.#appendChecker.append(bytes, time.now());
+    const { data, done, rejected } = this.#appendChecker.beginAppend(bytes, time.now());
     const options = { timeout_ms, ...(node !== '' && { node }) };
     const spec = {
       ...{ description: `append ${bytes} bytes ${APPEND_PATH}`, time_ms: TRANSFER_MS_MAX, mustSucceed: false },
@@ -218,8 +218,8 @@ export class FileWorkload implements ClientWorkload {
     const dice = this.#dice;
     const value = `v${++this.#writeCount}`;
     const bytes = dice.happens(MULTI_CHUNK_SHARE) ? MULTI_CHUNK_BYTES + this.#writeCount : 10 + dice.below(2000);
-    this.#lengths.set(value, bytes);
-    const known = this.#knownVersions.get(path) ?? ABSENT;
+    this.#sizeByValue.set(value, bytes);
+    const known = this.#knownVersions.get(path) ?? ABSENT_FILE;
     const isConditional = dice.happens(0.3);
     const input: RegisterInput = isConditional ? { op: 'cas', expected: known.value, value } : { op: 'write', value };
     return this.#call(client, path, input, node, timeout_ms, async (options) => {
@@ -255,7 +255,7 @@ export class FileWorkload implements ClientWorkload {
 
   #parseContent(path: string, data: Buffer): string {
     const value = data.toString('utf8', 0, data.indexOf(' '));
-    if (!data.equals(createContent(value, this.#lengths.get(value) ?? 0)))
+    if (!data.equals(createContent(value, this.#sizeByValue.get(value) ?? 0)))
       throw new InvariantViolation(`${path} contains ${data.length} bytes that no client wrote`);
     return value;
   }

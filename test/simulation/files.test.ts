@@ -127,7 +127,7 @@ describe('file storage', () => {
     // The leader itself need not have the chunks.
     const leader = leaderOf(cluster, 'c');
     cluster.disk(leader).faults.setFreeSpace(100_000_000);
-    const staged = await client.stage(pseudoRandomBytes(100), leader === 'n1' ? 'n2' : 'n1');
+    const staged = await client.stageChunks(pseudoRandomBytes(100), leader === 'n1' ? 'n2' : 'n1');
     expect(staged[0]).to.not.include(leader);
     expect(await client.commit('x', pseudoRandomBytes(100), staged)).to.equal(1);
   });
@@ -158,7 +158,7 @@ describe('file storage', () => {
     const [first = data, second = data] = splitIntoChunks(data).chunks;
     const corrupt = (chunk: Buffer) => {
       const { file = '', offset = 0 } = cluster.node('n2').files.store.locate(hashToString(sha256(chunk))) ?? {};
-      cluster.disk('n2').flip(`/n2/files/${file}`, 8 * offset + 12_345);
+      cluster.disk('n2').flipBit(`/n2/files/${file}`, 8 * offset + 12_345);
     };
     corrupt(first);
     corrupt(second);
@@ -179,7 +179,7 @@ describe('file storage', () => {
     await client.put('x', data, 'n1', 'all');
     for (const id of cluster.ids) {
       const { file = '', offset = 0 } = cluster.node(id).files.store.locate(hashToString(sha256(data))) ?? {};
-      cluster.disk(id).flip(`/${id}/files/${file}`, 8 * offset + 12_345);
+      cluster.disk(id).flipBit(`/${id}/files/${file}`, 8 * offset + 12_345);
     }
     const app = await cluster.result(cluster.client('program'));
     const read = () => cluster.result(app.files.get('x', { timeout_ms: 1000 }).toArray());
@@ -243,7 +243,7 @@ describe('file storage', () => {
   describe('garbage collection of chunks with a 3 s grace period', () => {
     const GRACE_PERIOD_MS = 3000;
     /** Maximum time until an unreferenced chunk is deleted. */
-    const COLLECTED_MS = 2 * GRACE_PERIOD_MS;
+    const COLLECTION_MS_MAX = 2 * GRACE_PERIOD_MS;
 
     const countStoredFiles = () =>
       cluster
@@ -261,11 +261,11 @@ describe('file storage', () => {
       // A node deletes no chunk until it has been running for one grace period.
       await cluster.advance(GRACE_PERIOD_MS);
       await client.put('x', data, 'n1', 'all');
-      await client.stage(pseudoRandomBytes(MULTI_CHUNK_BYTES, 2), 'n1', 'all');
+      await client.stageChunks(pseudoRandomBytes(MULTI_CHUNK_BYTES, 2), 'n1', 'all');
       expect(countStoredFiles()).to.equal(8);
       await cluster.advance(GRACE_PERIOD_MS * 0.9);
       expect(countStoredFiles()).to.equal(8);
-      await cluster.advance(COLLECTED_MS);
+      await cluster.advance(COLLECTION_MS_MAX);
       expect(countStoredFiles()).to.equal(4);
       expect((await client.get('x', 'n2'))?.equals(data)).to.equal(true);
     });
@@ -279,9 +279,9 @@ describe('file storage', () => {
       };
       const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
       await client.put('x', data, 'n1', 'all');
-      await client.stage(pseudoRandomBytes(MULTI_CHUNK_BYTES, 2), 'n1', 'all');
+      await client.stageChunks(pseudoRandomBytes(MULTI_CHUNK_BYTES, 2), 'n1', 'all');
       const chunks = () => cluster.node('n2').files.store.chunkCount;
-      const staged = await client.stage(pseudoRandomBytes(10), 'n1', 'all');
+      const staged = await client.stageChunks(pseudoRandomBytes(10), 'n1', 'all');
       await restart((id) => cluster.stop(id));
       // Chunks that were staged before the restart still exist.
       await cluster.advance(GRACE_PERIOD_MS / 4);
@@ -293,7 +293,7 @@ describe('file storage', () => {
       expect(chunks()).to.equal(5);
       expect((await client.get('x', 'n2'))?.equals(data)).to.equal(true);
       // After a crash, a node does not know which chunks were used recently.
-      await client.stage(pseudoRandomBytes(MULTI_CHUNK_BYTES, 3), 'n1', 'all');
+      await client.stageChunks(pseudoRandomBytes(MULTI_CHUNK_BYTES, 3), 'n1', 'all');
       for (let i = 0; i < 4; i++) {
         await restart((id) => cluster.kill(id));
         await cluster.advance(GRACE_PERIOD_MS / 2);
@@ -303,12 +303,12 @@ describe('file storage', () => {
 
     it('rejects a commit with RESTAGE if its chunks were staged so early that they could be collected', async () => {
       const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
-      const staged = await client.stage(data, 'n1');
+      const staged = await client.stageChunks(data, 'n1');
       await cluster.advance(GRACE_PERIOD_MS * 0.4);
       expect(await client.commit('x', data, staged)).to.equal(1);
       await cluster.advance(GRACE_PERIOD_MS * 0.2);
       expect(await client.commit('y', data, staged).catch(({ code }) => code)).to.equal('RESTAGE');
-      expect(await client.commit('y', data, await client.stage(data, 'n1'))).to.equal(2);
+      expect(await client.commit('y', data, await client.stageChunks(data, 'n1'))).to.equal(2);
     });
 
     it('accepts a put at the first attempt after a long idle period', async () => {
@@ -336,12 +336,12 @@ describe('file storage', () => {
 
     it('keeps a replaced version readable during the grace period, and deletes it afterwards', async () => {
       await client.put('x', Buffer.from('version 1'), 'n1', 'all');
-      await cluster.advance(COLLECTED_MS);
+      await cluster.advance(COLLECTION_MS_MAX);
       for (let version = 2; version <= 8; version++)
         await client.put('x', Buffer.from(`version ${version}`), 'n1', 'all');
       await cluster.advance(GRACE_PERIOD_MS * 0.9);
       expect(String(await client.readChunk(sha256(Buffer.from('version 1')), 'n2', false))).to.equal('version 1');
-      await cluster.advance(COLLECTED_MS);
+      await cluster.advance(COLLECTION_MS_MAX);
       expect([countStoredFiles(), String(await client.get('x', 'n2', 3))]).to.deep.equal([6, 'version 3']);
     });
   });
@@ -349,13 +349,13 @@ describe('file storage', () => {
   describe('appends', () => {
     const LOG_LINE = 'something has happened\n';
     const app = (name = 'program') => cluster.result(cluster.client(name));
-    const bytesOn = (node: string) => cluster.node(node).files.store.totalBytes;
+    const storedBytesOn = (node: string) => cluster.node(node).files.store.totalBytes;
 
     it('stores only the appended bytes on each disk, and serves the whole file from every node', async () => {
       const { files } = await app();
       let data = pseudoRandomBytes(FILE_SERVICE.limits.chunk_bytes_max.value - 700);
       await cluster.result(files.put('log', data, { copies: 'all' }));
-      const before = cluster.ids.map(bytesOn);
+      const before = cluster.ids.map(storedBytesOn);
       // The last lines extend past the first chunk.
       for (let i = 0; i < 50; i++) {
         const line = Buffer.from(`${i} ${LOG_LINE}`);
@@ -363,7 +363,7 @@ describe('file storage', () => {
         data = Buffer.concat([data, line]);
         expect(stored).to.include({ size: data.length, sha256: sha256(data).toString('hex') });
         if (i === 20)
-          for (const [n, id] of cluster.ids.entries()) expect(bytesOn(id) - (before[n] ?? 0)).to.be.below(3000);
+          for (const [n, id] of cluster.ids.entries()) expect(storedBytesOn(id) - (before[n] ?? 0)).to.be.below(3000);
       }
       for (const node of cluster.ids) {
         expect((await client.get('log', node))?.equals(data)).to.equal(true);

@@ -14,7 +14,7 @@ import { FASTEST_CLOCK_RATE } from './time.js';
 /** Upper bound on terms, so that an index and a term can be packed into one number. */
 const TERMS_MAX = 2 ** 20;
 /** Rounding error of cluster time, which is truncated to milliseconds. */
-const TRUNCATION_MS = 1;
+const TIME_TRUNCATION_MS = 1;
 
 interface ObservedEntry {
   readonly digest: number;
@@ -59,10 +59,10 @@ export interface GroupHistoryContext {
 }
 
 export class GroupHistory {
-  readonly #id: string;
+  readonly #groupId: string;
   readonly #context: GroupHistoryContext;
   /** The leader of each term, for the Election Safety check. */
-  readonly #leaders = new Map<number, string>();
+  readonly #leaderByTerm = new Map<number, string>();
   /** The highest term in which any node has started an election. */
   #highestElectionTerm = 0;
   /** The candidate that each voter chose, keyed by `term/voter`. */
@@ -75,20 +75,20 @@ export class GroupHistory {
   /** Entry batches that were already compared, with their entry count at that time. */
   readonly #comparedBatches = new WeakMap<EntryBatch, number>();
   /** The committed entries, indexed by log index. */
-  readonly #committed: CommitRecord[] = [{ term: 0, commitTerm: -1 }];
+  readonly #commitIndex: CommitRecord[] = [{ term: 0, commitTerm: -1 }];
   /** Committed configurations, oldest first, each with the first committed index at which it was active. */
   readonly #configurations: { readonly index: number; readonly configuration: Configuration }[] = [];
   /** Largest lag of cluster time behind the fastest possible clock, over all committed entries, in ms. */
   #lag_max = Number.NEGATIVE_INFINITY;
 
   constructor(id: string, context: GroupHistoryContext) {
-    this.#id = id;
+    this.#groupId = id;
     this.#context = context;
   }
 
   /** Highest index that is known to be committed. */
-  get committed(): number {
-    return this.#committed.length - 1;
+  get commitIndex(): number {
+    return this.#commitIndex.length - 1;
   }
 
   /** The last committed configuration, which individual nodes may not know yet. Empty before the first commit. */
@@ -107,25 +107,25 @@ export class GroupHistory {
     const expected = this.#configurations.findLast((item) => item.index <= index)?.configuration ?? configuration;
     if (formatConfiguration(configuration) !== formatConfiguration(expected))
       throw new InvariantViolation(
-        `${id} ${this.#id}: the checkpoint at entry ${index} has configuration ${formatConfiguration(configuration)}, expected ${formatConfiguration(expected)}`,
+        `${id} ${this.#groupId}: the checkpoint at entry ${index} has configuration ${formatConfiguration(configuration)}, expected ${formatConfiguration(expected)}`,
       );
   }
 
   /** Returns the term of a committed entry, or undefined if the entry is not known to be committed. */
   termAt(index: number): number | undefined {
-    return this.#committed[index]?.term;
+    return this.#commitIndex[index]?.term;
   }
 
   /** Returns the term in which an entry was committed, or 0 if that is unknown. */
   commitTermOf(index: number): number {
-    return Math.max(0, this.#committed[index]?.commitTerm ?? 0);
+    return Math.max(0, this.#commitIndex[index]?.commitTerm ?? 0);
   }
 
   /** Returns the committed entries after `from`, up to and including `to`. */
   entriesBetween(from: number, to: number): CommittedEntry[] {
-    return this.#committed.slice(from + 1, to + 1).map(({ term }, i) => {
+    return this.#commitIndex.slice(from + 1, to + 1).map(({ term }, i) => {
       const index = from + 1 + i;
-      const { entry, time, version, wallTime, readBack } = this.#entries.get(keyOf(index, term)) ?? UNKNOWN_ENTRY;
+      const { entry, time, version, wallTime, readBack } = this.#entries.get(entryKey(index, term)) ?? UNKNOWN_ENTRY;
       return { entry, at: { index, term, time, version }, createdAt: readBack ? undefined : wallTime };
     });
   }
@@ -134,7 +134,9 @@ export class GroupHistory {
   recordVote(voter: string, candidate: string, term: number): void {
     const known = this.#votes.get(`${term}/${voter}`) ?? candidate;
     if (known !== candidate)
-      throw new InvariantViolation(`${voter} voted for both ${known} and ${candidate} in term ${term} of ${this.#id}`);
+      throw new InvariantViolation(
+        `${voter} voted for both ${known} and ${candidate} in term ${term} of ${this.#groupId}`,
+      );
     this.#votes.set(`${term}/${voter}`, candidate);
   }
 
@@ -153,7 +155,7 @@ export class GroupHistory {
     if (vote === id) this.#highestElectionTerm = Math.max(this.#highestElectionTerm, term);
     else if (term > this.#highestElectionTerm)
       throw new InvariantViolation(
-        `${id} is in term ${term} of ${this.#id}, but no node started an election in that term`,
+        `${id} is in term ${term} of ${this.#groupId}, but no node started an election in that term`,
       );
   }
 
@@ -162,10 +164,10 @@ export class GroupHistory {
    * @throws InvariantViolation
    */
   checkNewLeader(id: string, raft: RaftGroup): void {
-    const leader = this.#leaders.get(raft.term) ?? id;
+    const leader = this.#leaderByTerm.get(raft.term) ?? id;
     if (leader !== id)
       throw new InvariantViolation(`Election Safety: both ${leader} and ${id} lead ${raft.id} in term ${raft.term}`);
-    this.#leaders.set(raft.term, id);
+    this.#leaderByTerm.set(raft.term, id);
     const { configuration } = raft.view();
     const hasVoted = (voter: string) => voter === id || this.#votes.get(`${raft.term}/${voter}`) === id;
     if (!isQuorum(configuration, hasVoted))
@@ -173,7 +175,7 @@ export class GroupHistory {
         `${id} leads ${raft.id} in term ${raft.term} with only the votes of ${allMembers(configuration).filter(hasVoted)}`,
       );
     // A node that learns of its election win late need not have the entries that were committed in later terms.
-    const index = this.#committed.findLastIndex(({ commitTerm }) => commitTerm < raft.term);
+    const index = this.#commitIndex.findLastIndex(({ commitTerm }) => commitTerm < raft.term);
     if (index > raft.log.start.index && raft.log.termAt(index) !== this.termAt(index))
       throw new InvariantViolation(
         `Leader Completeness: ${id} leads ${raft.id} in term ${raft.term} without entry ${index}`,
@@ -194,7 +196,7 @@ export class GroupHistory {
     let before = log.termAt(first - 1) ?? 0;
     forEachEntry(batch.bytes, first, lastIndexOf(batch), (index, entry, time, version) => {
       const digest = crc32(entry, (before * 31 + time) >>> 0);
-      const key = keyOf(index, term);
+      const key = entryKey(index, term);
       const known = this.#entries.get(key);
       if (known === undefined)
         this.#entries.set(key, {
@@ -208,7 +210,7 @@ export class GroupHistory {
         });
       else if (known.digest !== digest)
         throw new InvariantViolation(
-          `Log Matching: ${id} has a different entry ${index} of term ${term} in ${this.#id}`,
+          `Log Matching: ${id} has a different entry ${index} of term ${term} in ${this.#groupId}`,
         );
       before = term;
     });
@@ -229,14 +231,14 @@ export class GroupHistory {
           `${id} ${raft.id}: entry ${index} is in a checkpoint, but no node has committed it`,
         );
     } else if (known === undefined) {
-      this.#committed.push({ term, commitTerm: raft.term });
+      this.#commitIndex.push({ term, commitTerm: raft.term });
       this.#checkClusterTime(index, term);
       this.#recordConfiguration(raft.configurationAt(index), index);
     } else if (known !== term)
       throw new InvariantViolation(
         `State Machine Safety: ${id} committed entry ${index} of ${raft.id} with term ${term}, other nodes with term ${known}`,
       );
-    const committed = this.#committed[index];
+    const committed = this.#commitIndex[index];
     if (committed !== undefined && raft.isLeader) committed.commitTerm = Math.min(committed.commitTerm, raft.term);
   }
 
@@ -245,31 +247,31 @@ export class GroupHistory {
     const before = this.#configurations.at(-1)?.configuration ?? null;
     if (before !== null && (next === before || formatConfiguration(next) === formatConfiguration(before))) return;
     this.#configurations.push({ index, configuration: next });
-    this.#context.note(`${this.#id} has configuration ${formatConfiguration(next)} from entry ${index}`);
+    this.#context.note(`${this.#groupId} has configuration ${formatConfiguration(next)} from entry ${index}`);
     if (before !== null) this.#context.count('group changed its members');
     if (before !== null && !haveIntersectingQuorums(before, next))
       throw new InvariantViolation(
-        `${this.#id} changed from ${formatConfiguration(before)} to ${formatConfiguration(next)} in entry ${index}, but their quorums need not intersect`,
+        `${this.#groupId} changed from ${formatConfiguration(before)} to ${formatConfiguration(next)} in entry ${index}, but their quorums need not intersect`,
       );
   }
 
   // Cluster time may lag but must never run ahead: between two entries, it must not advance by more than true time,
   // whichever nodes created them.
   #checkClusterTime(index: number, term: number): void {
-    const known = this.#entries.get(keyOf(index, term));
+    const known = this.#entries.get(entryKey(index, term));
     if (known === undefined) return;
     const lag = known.createdAt * FASTEST_CLOCK_RATE - known.time;
     const early = this.#lag_max - lag;
-    if (early > TRUNCATION_MS)
+    if (early > TIME_TRUNCATION_MS)
       throw new InvariantViolation(
-        `cluster time of ${this.#id} jumped ahead by ${early.toFixed(1)} ms at entry ${index}`,
+        `cluster time of ${this.#groupId} jumped ahead by ${early.toFixed(1)} ms at entry ${index}`,
       );
     // An entry that was written just before a power failure may first be seen on disk, long after it was created.
     if (!known.readBack) this.#lag_max = Math.max(this.#lag_max, lag);
   }
 }
 
-function keyOf(index: number, term: number): number {
+function entryKey(index: number, term: number): number {
   return index * TERMS_MAX + term;
 }
 

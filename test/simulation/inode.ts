@@ -42,7 +42,7 @@ class FileContent {
     this.length = Math.max(this.length, end);
   }
 
-  flip(bit: number): void {
+  flipBit(bit: number): void {
     const at = bit >>> 3;
     if (at >= this.length) return;
     this.#bytes[at] = (this.#bytes[at] ?? 0) ^ (1 << (bit & 7));
@@ -58,34 +58,34 @@ class FileContent {
 export class Inode {
   /** The path under which the file was last opened or renamed. Injected faults match against this path. */
   path = '';
-  #cached = new FileContent();
-  #durable = new FileContent();
-  #pending: PendingWrite[] = [];
+  #cachedContent = new FileContent();
+  #durableContent = new FileContent();
+  #pendingWrites: PendingWrite[] = [];
 
   get length(): number {
-    return this.#cached.length;
+    return this.#cachedContent.length;
   }
 
   read(offset: number, length: number): Buffer {
-    return this.#cached.read(offset, length);
+    return this.#cachedContent.read(offset, length);
   }
 
   /** Adds a write that is visible immediately and durable after a sync. The caller sets `finished` on completion. */
   write(offset: number, data: Buffer): PendingWrite {
     const write = { offset, data: Buffer.from(data), finished: false, syncFailed: false };
-    this.#cached.write(offset, write.data);
-    this.#pending.push(write);
+    this.#cachedContent.write(offset, write.data);
+    this.#pendingWrites.push(write);
     return write;
   }
 
   /** Marks all writes as finished because their process has exited, so that the next sync covers them. */
   onProcessExit(): void {
-    for (const write of this.#pending) write.finished = true;
+    for (const write of this.#pendingWrites) write.finished = true;
   }
 
   /** Returns the writes that a sync must make durable if it starts now. */
   unsyncedChanges(): PendingWrite[] {
-    return this.#pending.filter((write) => write.finished && !write.syncFailed);
+    return this.#pendingWrites.filter((write) => write.finished && !write.syncFailed);
   }
 
   /**
@@ -94,9 +94,9 @@ export class Inode {
    */
   markSynced(covered: readonly PendingWrite[]): void {
     const done = new Set(covered);
-    const last = this.#pending.findLastIndex((write) => done.has(write));
-    for (const write of this.#pending) if (done.has(write)) this.#durable.write(write.offset, write.data);
-    this.#pending = this.#pending.filter((write, i) => !done.has(write) && !(write.syncFailed && i < last));
+    const last = this.#pendingWrites.findLastIndex((write) => done.has(write));
+    for (const write of this.#pendingWrites) if (done.has(write)) this.#durableContent.write(write.offset, write.data);
+    this.#pendingWrites = this.#pendingWrites.filter((write, i) => !done.has(write) && !(write.syncFailed && i < last));
   }
 
   /** Records a failed sync. No later sync makes the affected writes durable. */
@@ -106,20 +106,20 @@ export class Inode {
 
   /** Simulates a power failure. `fate` decides whether each unsynced write is lost, kept or torn. */
   crash(random: Random, fate: () => CrashOutcome): void {
-    for (const write of this.#pending) {
+    for (const write of this.#pendingWrites) {
       const outcome = fate();
-      if (outcome === 'kept') this.#durable.write(write.offset, write.data);
+      if (outcome === 'kept') this.#durableContent.write(write.offset, write.data);
       if (outcome === 'torn')
-        for (const [offset, piece] of survivingSectors(write, random)) this.#durable.write(offset, piece);
+        for (const [offset, piece] of survivingSectors(write, random)) this.#durableContent.write(offset, piece);
     }
-    this.#pending = [];
-    this.#cached = this.#durable.copy();
+    this.#pendingWrites = [];
+    this.#cachedContent = this.#durableContent.copy();
   }
 
   /** Flips one bit in both the durable copy and the page cache. */
-  flip(bit: number): void {
-    this.#cached.flip(bit);
-    this.#durable.flip(bit);
+  flipBit(bit: number): void {
+    this.#cachedContent.flipBit(bit);
+    this.#durableContent.flipBit(bit);
   }
 }
 

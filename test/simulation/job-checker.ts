@@ -121,7 +121,7 @@ class JobChecker {
   readonly #violations: string[] = [];
   readonly #producesByBody: ReadonlyMap<string, ProduceRecord>;
   /** The deliveries of each message, sorted by delivery number. */
-  readonly #deliveries: ReadonlyMap<string, DeliveryRecord[]>;
+  readonly #deliveriesByMessage: ReadonlyMap<string, DeliveryRecord[]>;
   readonly #actionsByMessage: ReadonlyMap<string, WorkerAction[]>;
   readonly #redeliveries: Record<RedeliveryCause, number> = {
     timeout: 0,
@@ -130,19 +130,20 @@ class JobChecker {
     redriven: 0,
     session: 0,
   };
-  #lost = 0;
-  #unexpected = 0;
+  #lostCount = 0;
+  #unexpectedCount = 0;
 
   constructor(history: JobHistory) {
     this.#history = history;
     this.#producesByBody = new Map(history.produces.map((produced) => [produced.body, produced]));
-    this.#deliveries = groupBy(history.deliveries, nameOf);
-    for (const all of this.#deliveries.values()) all.sort((a, b) => a.delivery - b.delivery || a.told - b.told);
-    this.#actionsByMessage = groupBy(history.actions, ({ of }) => nameOf(of));
+    this.#deliveriesByMessage = groupBy(history.deliveries, messageKeyOf);
+    for (const all of this.#deliveriesByMessage.values())
+      all.sort((a, b) => a.delivery - b.delivery || a.told - b.told);
+    this.#actionsByMessage = groupBy(history.actions, ({ of }) => messageKeyOf(of));
   }
 
   check(): JobCheckResult {
-    for (const [name, deliveries] of this.#deliveries) this.#checkLifecycle(name, deliveries);
+    for (const [name, deliveries] of this.#deliveriesByMessage) this.#checkLifecycle(name, deliveries);
     this.#checkProduced();
     this.#checkNothingLost();
     this.#checkDeduplication();
@@ -151,8 +152,8 @@ class JobChecker {
     this.#checkFailureCounts();
     return {
       violations: this.#violations,
-      lost: this.#lost,
-      unexpected: this.#unexpected,
+      lost: this.#lostCount,
+      unexpected: this.#unexpectedCount,
       redeliveries: this.#redeliveries,
     };
   }
@@ -163,14 +164,14 @@ class JobChecker {
     for (const item of this.#history.deliveries) {
       const produced = this.#producesByBody.get(item.body);
       if (produced === undefined || produced.ending === 'refused' || produced.queue !== item.queue) {
-        this.#unexpected++;
+        this.#unexpectedCount++;
         this.#reportViolation(
-          `${nameOf(item)} (${item.body}) was delivered to ${item.worker}, but was never produced to that queue`,
+          `${messageKeyOf(item)} (${item.body}) was delivered to ${item.worker}, but was never produced to that queue`,
         );
         continue;
       }
       const before = ids.get(item.body);
-      const name = nameOf(item);
+      const name = messageKeyOf(item);
       ids.set(item.body, name);
       if ((before ?? name) !== name)
         this.#reportViolation(`${item.body} was produced twice: as ${before} and as ${name}`);
@@ -247,7 +248,7 @@ class JobChecker {
       this.#history.deliveries,
       ({ queue, session }) => `${session} ${shardTagOf(queue)}`,
     );
-    for (const [name, deliveries] of this.#deliveries) {
+    for (const [name, deliveries] of this.#deliveriesByMessage) {
       let before: DeliveryRecord | undefined;
       for (const item of deliveries) {
         const produced = this.#producesByBody.get(item.body)?.asked ?? 0;
@@ -256,7 +257,7 @@ class JobChecker {
         // A redrive resets the failure count. After `UNCONFIRMED_DELIVERIES_MAX` deliveries, even an unconfirmed one
         // counts.
         if (!isOld && failures > 0 && item.delivery < UNCONFIRMED_DELIVERIES_MAX) {
-          if (before === undefined || failures > this.#failuresMax(before))
+          if (before === undefined || failures > this.#maxFailuresOf(before))
             this.#reportViolation(`${name} has a failure although no worker received it`);
           else if (!this.#mayHaveFailed(before, item.told, deliveriesBySession))
             this.#reportViolation(
@@ -269,7 +270,7 @@ class JobChecker {
   }
 
   /** Returns how many failures one delivery can cause: one for its visibility timeout, and one more per extension. */
-  #failuresMax(item: DeliveryRecord): number {
+  #maxFailuresOf(item: DeliveryRecord): number {
     return 1 + this.#actionsOf(item).filter(({ what, ending }) => what === 'extend' && ending !== 'refused').length;
   }
 
@@ -296,12 +297,12 @@ class JobChecker {
   }
 
   #actionsOf(item: DeliveryRecord): WorkerAction[] {
-    return (this.#actionsByMessage.get(nameOf(item)) ?? []).filter(({ of }) => of === item);
+    return (this.#actionsByMessage.get(messageKeyOf(item)) ?? []).filter(({ of }) => of === item);
   }
 
   /** Returns the reason why a delivered message may have been requeued by `time`, or undefined if there is none. */
   #findRedeliveryCause(item: DeliveryRecord, time: number): RedeliveryCause | undefined {
-    const actions = (this.#actionsByMessage.get(nameOf(item)) ?? []).filter(({ of }) => of === item);
+    const actions = (this.#actionsByMessage.get(messageKeyOf(item)) ?? []).filter(({ of }) => of === item);
     const requeue = actions.find(
       ({ what, ms, asked, ending }) =>
         (what === 'nack' || what === 'release') && ending !== 'refused' && this.#isDue(asked, ms ?? 0, time),
@@ -339,11 +340,11 @@ class JobChecker {
   #checkNothingLost(): void {
     const done = new Set<string>();
     for (const { what, ending, of } of this.#history.actions)
-      if (what === 'ack' && ending !== 'refused') done.add(nameOf(of)).add(of.body);
+      if (what === 'ack' && ending !== 'refused') done.add(messageKeyOf(of)).add(of.body);
     for (const { queue, body, id, ending, duplicate, asked, expire_ms } of this.#history.produces) {
       if (ending !== 'ok' || done.has(duplicate === true ? `${queue} ${id}` : body)) continue;
       if (expire_ms > 0 && this.#isDue(asked, expire_ms, this.#history.drainedAt)) continue;
-      this.#lost++;
+      this.#lostCount++;
       this.#reportViolation(
         `${body} was acknowledged to its producer as message ${id ?? '?'} of ${queue}, and is lost`,
       );
@@ -389,7 +390,7 @@ class JobChecker {
               : priority < produced.priority && produced.ending === 'ok' && latest.asked > produced.told;
           if (isOutOfOrder)
             this.#reportViolation(
-              `${nameOf(priority === produced.priority ? highest : latest)} was delivered although ${nameOf(item)} was ahead of it`,
+              `${messageKeyOf(priority === produced.priority ? highest : latest)} was delivered although ${messageKeyOf(item)} was ahead of it`,
             );
         }
       }
@@ -403,7 +404,7 @@ class JobChecker {
       for (const item of this.#history.deliveries) {
         if (item.queue !== queue || item.asked < since || this.#history.hasEnded(item.session, this.#history.drainedAt))
           continue;
-        const actions = (this.#actionsByMessage.get(nameOf(item)) ?? []).filter(({ of }) => of === item);
+        const actions = (this.#actionsByMessage.get(messageKeyOf(item)) ?? []).filter(({ of }) => of === item);
         // An extension can also shorten the visibility timeout.
         const ends = actions.map(
           ({ what, asked, ms }) => asked + (what === 'extend' ? (ms ?? 0) * SHORTEST_DURATION_RATIO : 0),
@@ -440,7 +441,7 @@ function shardTagOf(queue: string): string {
   return /{.*}/.exec(queue)?.[0] ?? queue;
 }
 
-function nameOf({ queue, id }: { readonly queue: string; readonly id: number }): string {
+function messageKeyOf({ queue, id }: { readonly queue: string; readonly id: number }): string {
   return `${queue} ${id}`;
 }
 

@@ -111,9 +111,9 @@ export class JobClient {
     const bodies = [...ids.keys()];
     const options = { timeout_ms, delay_ms, expire_ms, priority, dedup: (body: string) => ids.get(body) ?? '' };
     const spec = { description: `produce ${ids.size} ${queue}`, time_ms: timeout_ms, mustSucceed };
-    return await this.#call(spec, bodies.map(messageRowOf), async () => {
+    return await this.#call(spec, bodies.map(journalRowOfMessage), async () => {
       const results = await this.#client.queue<string>(queue).produceMany(bodies, options);
-      for (const [i, body] of bodies.entries()) this.#env.write({ ...messageRowOf(body), is: results[i] ?? {} });
+      for (const [i, body] of bodies.entries()) this.#env.write({ ...journalRowOfMessage(body), is: results[i] ?? {} });
       return results.map(({ id }) => id);
     });
   }
@@ -158,15 +158,15 @@ export class JobClient {
     });
     await Promise.all(
       deliveries.map(async ([message, body]) => {
-        if (body.includes(POISON_MARKER)) await this.#crash();
+        if (body.includes(POISON_MARKER)) await this.#crashClient();
         await sleep(dice.between(0, HANDLING_MS_MAX));
         // Ignore the error, because the outcome is already in the journal.
-        await this.#settle(message, queue).catch(() => undefined);
+        await this.#settleRandomly(message, queue).catch(() => undefined);
       }),
     );
   }
 
-  async #settle(message: MessageActions, queue: string): Promise<unknown> {
+  async #settleRandomly(message: MessageActions, queue: string): Promise<unknown> {
     const { dice, sleep } = this.#env;
     const roll = dice.fraction();
     if (roll < 0.5) return await message.ack();
@@ -220,7 +220,7 @@ export class JobClient {
         isSameResponse = false;
       });
       this.#recordDelivery(queue, task, asked, visibility_ms);
-      if (message.includes(POISON_MARKER)) await this.#crash();
+      if (message.includes(POISON_MARKER)) await this.#crashClient();
       await sleep(dice.between(0, 2 * HANDLING_MS_MAX));
       if (dice.happens(0.1)) throw new Error('simulated handler failure');
     };
@@ -231,7 +231,7 @@ export class JobClient {
   }
 
   /** Kills the client's process after a short delay. The returned promise never settles. */
-  async #crash(): Promise<void> {
+  async #crashClient(): Promise<void> {
     const { dice, killClient, sleep } = this.#env;
     await sleep(dice.between(0, POISON_DELAY_MS_MAX));
     killClient(this.#client);
@@ -263,7 +263,7 @@ export class JobClient {
       write({ ...row, is: { what, delivery: key, ms, effects, asked: now() } });
       let result: Promise<T> | undefined;
       const spec = { description: `${what} ${queue} ${id}.${delivery}`, time_ms: SETTLE_MS_MAX };
-      await this.#call(spec, [row, ...effects.map(messageRowOf)], async () => {
+      await this.#call(spec, [row, ...effects.map(journalRowOfMessage)], async () => {
         result = run();
         const value = await result;
         if (what === 'ack') write({ ...row, is: value as object });
@@ -296,7 +296,7 @@ export class JobClient {
     const { dice, body_bytes, now, write } = this.#env;
     const marker = message.expire_ms === 0 && message.dedup === '' && this.#env.shouldPoison() ? POISON_MARKER : '';
     const body = `${this.#nextKey()}${marker}`.padEnd(dice.below(body_bytes + 1), '.');
-    write({ ...messageRowOf(body), is: { ...message, body, asked: now() } });
+    write({ ...journalRowOfMessage(body), is: { ...message, body, asked: now() } });
     return body;
   }
 
@@ -324,6 +324,6 @@ export class JobClient {
   }
 }
 
-function messageRowOf(body: string): JournalRowId {
+function journalRowOfMessage(body: string): JournalRowId {
   return { table: 'product', key: body };
 }

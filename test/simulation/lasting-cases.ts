@@ -12,7 +12,7 @@ const LONG_WAIT_MS = 60_000;
 const { s: S, x: X } = LOCK_MODES;
 
 /** The resource name (queue, lock, semaphore or key) and the two clients of one test case. */
-export interface CaseContext {
+export interface PermissionCaseContext {
   readonly name: string;
   /** The client of the user whose permissions change. */
   readonly user: Cluster;
@@ -21,12 +21,12 @@ export interface CaseContext {
 
 export interface WaitCase {
   /** Makes the resource unavailable, so that `wait` blocks. The result is passed to `unblock`. */
-  block?(context: CaseContext): Promise<unknown>;
-  wait(context: CaseContext): Promise<unknown>;
+  block?(context: PermissionCaseContext): Promise<unknown>;
+  wait(context: PermissionCaseContext): Promise<unknown>;
   /** Makes the resource that the user waits for available. */
-  unblock(context: CaseContext, blocked: unknown): Promise<unknown>;
+  unblock(context: PermissionCaseContext, blocked: unknown): Promise<unknown>;
   /** True if the waiting user did not get the resource that `unblock` provided. Omitted if the wait takes nothing. */
-  isStillAvailable?(context: CaseContext): Promise<boolean>;
+  isStillAvailable?(context: PermissionCaseContext): Promise<boolean>;
   /** True if the operation needs no permission, so that only the removal of the user ends it. */
   readonly isAlwaysPermitted?: true;
   /** The error code if the user is removed. Default: FORBIDDEN. */
@@ -34,15 +34,15 @@ export interface WaitCase {
 }
 
 export interface HoldCase {
-  hold(context: CaseContext): Promise<unknown>;
-  isFree(context: CaseContext): Promise<boolean>;
+  hold(context: PermissionCaseContext): Promise<unknown>;
+  isFree(context: PermissionCaseContext): Promise<boolean>;
   /** How long the hold can outlast the removal of its user, ms. Default: one second. */
   readonly removal_ms?: number;
 }
 
-const LONG_TIMEOUT = { timeout_ms: LONG_WAIT_MS };
-const inQueue = (queue: string) => ({ ...LONG_TIMEOUT, queue });
-const onKey = (key: string) => ({ ...LONG_TIMEOUT, key });
+const LONG_TIMEOUT_OPTIONS = { timeout_ms: LONG_WAIT_MS };
+const queueOptions = (queue: string) => ({ ...LONG_TIMEOUT_OPTIONS, queue });
+const keyOptions = (key: string) => ({ ...LONG_TIMEOUT_OPTIONS, key });
 const succeeds = (call: Promise<unknown>) =>
   call.then(
     () => true,
@@ -50,16 +50,16 @@ const succeeds = (call: Promise<unknown>) =>
   );
 
 const acquire = (client: Cluster, name: string, mode: number, wait_ms = 0, owner = 1) =>
-  client.command('lock.acquire', [owner, [[name, mode]], wait_ms, 0, 0, 0, ''], LONG_TIMEOUT);
-const unlock = ({ other, name }: CaseContext) => other.command('lock.release', [1, name, 0, 0]);
-const isLockFree = ({ other, name }: CaseContext) => succeeds(acquire(other, name, X, 0, 2));
+  client.command('lock.acquire', [owner, [[name, mode]], wait_ms, 0, 0, 0, ''], LONG_TIMEOUT_OPTIONS);
+const unlock = ({ other, name }: PermissionCaseContext) => other.command('lock.release', [1, name, 0, 0]);
+const isLockFree = ({ other, name }: PermissionCaseContext) => succeeds(acquire(other, name, X, 0, 2));
 
 const acquirePermit = (client: Cluster, name: string, wait_ms = 0) =>
-  client.command('sem.acquire', [1, name, 1, wait_ms], LONG_TIMEOUT);
-const isPermitFree = ({ other, name }: CaseContext) => succeeds(acquirePermit(other, name));
+  client.command('sem.acquire', [1, name, 1, wait_ms], LONG_TIMEOUT_OPTIONS);
+const isPermitFree = ({ other, name }: PermissionCaseContext) => succeeds(acquirePermit(other, name));
 
-const enqueue = ({ other, name }: CaseContext) => other.queue(name).enqueue('job');
-const isQueued = async ({ other, name }: CaseContext) => (await other.queue(name).size()) === 1;
+const enqueue = ({ other, name }: PermissionCaseContext) => other.queue(name).enqueue('job');
+const isQueued = async ({ other, name }: PermissionCaseContext) => (await other.queue(name).size()) === 1;
 const createMessageCase = (wait: WaitCase['wait']): WaitCase => ({
   wait,
   unblock: enqueue,
@@ -67,8 +67,8 @@ const createMessageCase = (wait: WaitCase['wait']): WaitCase => ({
 });
 
 const createEventCase = (operation: 'queue.listen' | 'queue.events'): WaitCase => ({
-  block: ({ other, name }) => other.command('queue.keep', [LONG_WAIT_MS], inQueue(name)),
-  wait: ({ user, name }) => user.command(operation, [0, 10, LONG_WAIT_MS], inQueue(name)),
+  block: ({ other, name }) => other.command('queue.keep', [LONG_WAIT_MS], queueOptions(name)),
+  wait: ({ user, name }) => user.command(operation, [0, 10, LONG_WAIT_MS], queueOptions(name)),
   async unblock(context) {
     await enqueue(context);
     await (await context.other.queue(context.name).consume())[0]?.ack();
@@ -78,18 +78,20 @@ const createEventCase = (operation: 'queue.listen' | 'queue.events'): WaitCase =
 /** Builds a case in which the other user owns the cache line and ignores the recall until `unblock`. */
 const createCacheLineCase = (wait: WaitCase['wait']): WaitCase => ({
   block: async ({ other, name }) =>
-    ((await other.command('line.take', [TAKE_MODE.X, 0], onKey(name))).value as readonly number[])[0],
+    ((await other.command('line.take', [TAKE_MODE.X, 0], keyOptions(name))).value as readonly number[])[0],
   wait,
   unblock: ({ other, name }, grant) =>
-    other.command('line.give', [[name, grant as number, HOLD_STATE.I, 0, null]], onKey(name)),
-  isStillAvailable: async ({ other, name }) => (await other.read('line.find', [], onKey(name))).value === null,
+    other.command('line.give', [[name, grant as number, HOLD_STATE.I, 0, null]], keyOptions(name)),
+  isStillAvailable: async ({ other, name }) => (await other.read('line.find', [], keyOptions(name))).value === null,
 });
 
 export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
-  'queue.dequeue': createMessageCase(({ user, name }) => user.command('queue.dequeue', [LONG_WAIT_MS], inQueue(name))),
-  'queue.take': createMessageCase(({ user, name }) => user.command('queue.take', [LONG_WAIT_MS], inQueue(name))),
+  'queue.dequeue': createMessageCase(({ user, name }) =>
+    user.command('queue.dequeue', [LONG_WAIT_MS], queueOptions(name)),
+  ),
+  'queue.take': createMessageCase(({ user, name }) => user.command('queue.take', [LONG_WAIT_MS], queueOptions(name))),
   'queue.consume': createMessageCase(({ user, name }) =>
-    user.command('queue.consume', [1, LONG_WAIT_MS, 0, false], inQueue(name)),
+    user.command('queue.consume', [1, LONG_WAIT_MS, 0, false], queueOptions(name)),
   ),
   'queue.listen': createEventCase('queue.listen'),
   'queue.events': createEventCase('queue.events'),
@@ -101,12 +103,12 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   },
   'lock.convert': {
     block: ({ user, other, name }) => Promise.all([acquire(other, name, S), acquire(user, name, S)]),
-    wait: ({ user, name }) => user.command('lock.convert', [1, name, X, LONG_WAIT_MS, 0], LONG_TIMEOUT),
+    wait: ({ user, name }) => user.command('lock.convert', [1, name, X, LONG_WAIT_MS, 0], LONG_TIMEOUT_OPTIONS),
     unblock: unlock,
     isStillAvailable: isLockFree,
   },
   'lock.news': {
-    wait: ({ user }) => user.command('lock.news', [0, LONG_WAIT_MS], LONG_TIMEOUT),
+    wait: ({ user }) => user.command('lock.news', [0, LONG_WAIT_MS], LONG_TIMEOUT_OPTIONS),
     unblock: ({ user }) => succeeds(user.command('lock.news', [0, 0])),
     isAlwaysPermitted: true,
   },
@@ -116,10 +118,12 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
     unblock: ({ other, name }) => other.command('sem.release', [1, name, 1]),
     isStillAvailable: isPermitFree,
   },
-  'line.take': createCacheLineCase(({ user, name }) => user.command('line.take', [TAKE_MODE.S, 0], onKey(name))),
-  'line.read': createCacheLineCase(({ user, name }) => user.command('line.read', [], onKey(name))),
-  'line.write': createCacheLineCase(({ user, name }) => user.command('line.write', [encode(1), 0, null], onKey(name))),
-  'line.update': createCacheLineCase(({ user, name }) => user.command('line.update', [encode(1), 0], onKey(name))),
+  'line.take': createCacheLineCase(({ user, name }) => user.command('line.take', [TAKE_MODE.S, 0], keyOptions(name))),
+  'line.read': createCacheLineCase(({ user, name }) => user.command('line.read', [], keyOptions(name))),
+  'line.write': createCacheLineCase(({ user, name }) =>
+    user.command('line.write', [encode(1), 0, null], keyOptions(name)),
+  ),
+  'line.update': createCacheLineCase(({ user, name }) => user.command('line.update', [encode(1), 0], keyOptions(name))),
 };
 
 export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
@@ -138,17 +142,17 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
   },
   'line.take': {
     hold: ({ user, name }) => user.nearCache().get(name),
-    isFree: async ({ other, name }) => (await other.read('line.find', [], onKey(name))).value === null,
+    isFree: async ({ other, name }) => (await other.read('line.find', [], keyOptions(name))).value === null,
     // A near cache serves hits until its lease of 3 seconds ends.
     removal_ms: 4000,
   },
 };
 
 /** Cases in which the wait consists of more than one pending command. */
-export const OTHER_WAIT_CASES: Readonly<Record<string, WaitCase>> = {
+export const COMPOUND_WAIT_CASES: Readonly<Record<string, WaitCase>> = {
   'a fenced command': {
     wait: ({ user, name }) =>
-      user.command('queue.dequeue', [LONG_WAIT_MS], { ...inQueue(`kept:for-${name}`), fence: `${name}:1000000` }),
+      user.command('queue.dequeue', [LONG_WAIT_MS], { ...queueOptions(`kept:for-${name}`), fence: `${name}:1000000` }),
     unblock: (context) => enqueue({ ...context, name: `kept:for-${context.name}` }),
     isStillAvailable: (context) => isQueued({ ...context, name: `kept:for-${context.name}` }),
   },

@@ -13,7 +13,7 @@ import { makeLeader, waitForConvergence, waitForLeader } from './scenario-helper
 
 const SECRET = `ann@sim/${'x'.repeat(43)}`;
 const CA_FINGERPRINT = Buffer.alloc(16, 7);
-const OPTIONS = { timeout_ms: 30_000 };
+const CONNECT_OPTIONS = { timeout_ms: 30_000 };
 
 describe('listings after a failover of all Raft groups', () => {
   let cluster: SimulatedCluster;
@@ -21,7 +21,7 @@ describe('listings after a failover of all Raft groups', () => {
   let ann: Cluster;
 
   /** Creates a key, a file, two grouped jobs and a lock with a waiter, all under one name. */
-  async function populate(name: string): Promise<void> {
+  async function createResources(name: string): Promise<void> {
     await operator.cache().set(name, 1, { durability: 'quorum' });
     await operator.files.put(name, Buffer.from('text'));
     await operator.queue(name).produceMany([1, 2], { group: 'g' });
@@ -37,19 +37,19 @@ describe('listings after a failover of all Raft groups', () => {
     cluster.network.hasCertificates = true;
     cluster.start(...cluster.ids);
     for (const group of cluster.groups) await makeLeader(cluster, 'n1', group);
-    operator = await cluster.result(cluster.client('operator', OPTIONS));
+    operator = await cluster.result(cluster.client('operator', CONNECT_OPTIONS));
     const rights = packPermissions(
       parsePermissions('read key=own* file=own* queue=own* lock=own*'.split(' ')) as Permission[],
     );
     await cluster.result(operator.command('user.set', ['ann', rights, 0, hashSecret(SECRET), 0]));
     await cluster.result(addSecret(operator, generateSecret('ann', { tls_name: 'sim', authorityId: CA_FINGERPRINT })));
-    for (const name of ['foreign', 'own']) await cluster.result(populate(name));
+    for (const name of ['foreign', 'own']) await cluster.result(createResources(name));
     await cluster.advance(200);
     cluster.kill('n1');
     for (const group of cluster.groups) await waitForLeader(cluster, group, 'n1');
     cluster.start('n1');
     const identity = { user: 'ann', secret: () => Buffer.from(SECRET), trust: null };
-    ann = await cluster.result(cluster.client('ann', OPTIONS, identity));
+    ann = await cluster.result(cluster.client('ann', CONNECT_OPTIONS, identity));
   });
 
   it('shows a restricted user only the resources that they may read', async () => {

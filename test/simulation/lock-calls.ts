@@ -8,7 +8,7 @@ import { ClientHold, ClientHolds } from './client-holds.js';
 import type { SimulatedCluster } from './cluster.js';
 import type { HistoryPoint } from './history/history.js';
 import { InvariantViolation } from './invariant-violation.js';
-import { LockHistories, PERMITS, SEMAPHORE } from './lock-histories.js';
+import { LockHistories, PERMIT_LIMIT, SEMAPHORE_NAME } from './lock-histories.js';
 import { FASTEST_CLOCK_RATE } from './time.js';
 
 /** Timeouts and other settings of one lock or semaphore request. */
@@ -46,7 +46,7 @@ const RELEASE_RETRY_MS = 300;
 
 export class LockCalls {
   readonly calls: CallChecker;
-  readonly records = new LockHistories();
+  readonly histories = new LockHistories();
   readonly clientHolds: ClientHolds;
   readonly #cluster: SimulatedCluster;
   /** Acquire requests that are in flight. */
@@ -56,7 +56,7 @@ export class LockCalls {
   constructor(cluster: SimulatedCluster) {
     this.#cluster = cluster;
     this.calls = new CallChecker(cluster);
-    this.clientHolds = new ClientHolds(cluster, PERMITS);
+    this.clientHolds = new ClientHolds(cluster, PERMIT_LIMIT);
   }
 
   createOwner(client: Cluster, context: LockContext | null): LockOwner {
@@ -69,7 +69,7 @@ export class LockCalls {
     wanted: readonly (readonly [string, LockMode])[],
     settings: LockRequestSettings,
   ): Promise<string> {
-    const { holds } = this.records;
+    const { holds } = this.histories;
     const { client, context, id } = owner;
     const { clientId } = client;
     const names = wanted.map(([name]) => name);
@@ -128,25 +128,25 @@ export class LockCalls {
 
   /** Acquires semaphore permits for a new owner, and returns that owner. */
   async acquirePermits(client: Cluster, permits: number, settings: LockRequestSettings): Promise<LockOwner> {
-    const records = this.records.permits;
+    const records = this.histories.permits;
     const owner = this.createOwner(client, null);
     const { clientId } = client;
     const requestedAt = records.moment(this.#now);
-    const op = records.call(clientId, SEMAPHORE, { op: 'acquire', owner: owner.id, permits }, this.#now);
+    const op = records.call(clientId, SEMAPHORE_NAME, { op: 'acquire', owner: owner.id, permits }, this.#now);
     const unknown = () => {
       records.unknown(op);
-      this.records.recordPermitsEnd(clientId, owner.id, requestedAt);
+      this.histories.recordPermitsEnd(clientId, owner.id, requestedAt);
     };
     const send = async (): Promise<CallResult<boolean>> => {
       const { timeout_ms, wait_ms, cancelAfter_ms } = settings;
       const signal = cancelAfter_ms === undefined ? {} : { signal: this.#abortAfter(clientId, cancelAfter_ms) };
-      const taken = await client.semaphore(SEMAPHORE).acquire(permits, { timeout_ms, wait_ms, ...signal });
+      const taken = await client.semaphore(SEMAPHORE_NAME).acquire(permits, { timeout_ms, wait_ms, ...signal });
       const hold = new ClientHold(client, owner.id, taken, false, requestedAt);
       // Record the hold now, so that holds are checked in the order of their responses.
       this.#trackHold(owner, hold);
       return { output: true };
     };
-    const description = `acquires ${permits} permits of ${SEMAPHORE} for ${owner.id}, waits ${settings.wait_ms} ms`;
+    const description = `acquires ${permits} permits of ${SEMAPHORE_NAME} for ${owner.id}, waits ${settings.wait_ms} ms`;
     const allowedErrors = new Set([...LOCK_LOST_CODES, settings.wait_ms > 0 ? 'LOCK_TIMEOUT' : 'WOULD_BLOCK']);
     await this.calls.call(client, this.#createSpec(description, settings, allowedErrors), send, {
       ok: () => records.ok(op, true, this.#now),
@@ -168,7 +168,7 @@ export class LockCalls {
     settings: LockRequestSettings,
   ): Promise<string> {
     if (!('mode' in lock)) return '';
-    const { holds } = this.records;
+    const { holds } = this.histories;
     const { client, id } = owner;
     const requestedAt = holds.moment(this.#now);
     const op = holds.call(client.clientId, lock.name, { op: 'convert', owner: id, mode }, this.#now);
@@ -196,7 +196,7 @@ export class LockCalls {
         unknown,
       },
     );
-    for (const hold of owner.holds) this.clientHolds.check(hold);
+    for (const hold of owner.holds) this.clientHolds.checkExclusion(hold);
     return code;
   }
 
@@ -248,7 +248,7 @@ export class LockCalls {
   }
 
   onClientActivity(client: Cluster): void {
-    this.records.onClientActivity(client, this.#now);
+    this.histories.onClientActivity(client, this.#now);
     this.clientHolds.checkClient(client);
   }
 
@@ -261,7 +261,7 @@ export class LockCalls {
     for (const request of this.#pendingRequests) {
       const { owner, names, requestedAt } = request;
       if (owner.client.clientId !== clientId) continue;
-      for (const name of names) this.records.recordHoldEnd(clientId, name, owner.id, requestedAt);
+      for (const name of names) this.histories.recordHoldEnd(clientId, name, owner.id, requestedAt);
       this.#pendingRequests.delete(request);
     }
   }
@@ -313,7 +313,7 @@ export class LockCalls {
    * rejected, undefined if unknown.
    */
   #recordRelease({ client, owner, handle }: ClientHold): (outcome: true | null | undefined) => void {
-    const { holds, permits } = this.records;
+    const { holds, permits } = this.histories;
     const recorder = 'permits' in handle ? permits : holds;
     const op =
       'permits' in handle
@@ -345,22 +345,22 @@ export class LockCalls {
     const { clientId } = client;
     const existing = holds.find(({ handle }) => handle.name === name)?.handle;
     if (existing !== undefined && 'mode' in existing) {
-      this.records.holds.recordUnknownSince(requestedAt, clientId, name, { op: 'release', owner: id });
-      this.records.holds.recordUnknownSince(requestedAt, clientId, name, {
+      this.histories.holds.recordUnknownSince(requestedAt, clientId, name, { op: 'release', owner: id });
+      this.histories.holds.recordUnknownSince(requestedAt, clientId, name, {
         op: 'convert',
         owner: id,
         mode: existing.mode,
       });
     }
-    this.records.recordHoldEnd(clientId, name, id, requestedAt);
+    this.histories.recordHoldEnd(clientId, name, id, requestedAt);
   }
 
   /** Records in the history that a hold may have ended by now. */
   #recordPossibleLoss(hold: ClientHold): void {
     const { client, owner, handle } = hold;
     const since = this.clientHolds.mayBeRevoked(hold) ? hold.requestedAt : undefined;
-    if ('permits' in handle) this.records.recordPermitsEnd(client.clientId, owner, since);
-    else this.records.recordHoldEnd(client.clientId, handle.name, owner, since);
+    if ('permits' in handle) this.histories.recordPermitsEnd(client.clientId, owner, since);
+    else this.histories.recordHoldEnd(client.clientId, handle.name, owner, since);
   }
 
   #createSpec(

@@ -15,8 +15,8 @@ import { InvariantViolation } from './invariant-violation.js';
 
 /** Added to a request's log index so that it sorts after all lock conversions. Greater than any index. */
 const NON_CONVERSION_OFFSET = 2 ** 52;
-const SHARED = 1;
-const EXCLUSIVE = 3;
+const SHARED_MODE = 1;
+const EXCLUSIVE_MODE = 3;
 
 /** A copy of a hold's mode and expiry after an entry, because the row itself is mutable. */
 interface HoldSnapshot {
@@ -55,7 +55,7 @@ export class LockChecker {
   readonly #events: Table<readonly [number, number], { readonly owner: number; readonly lock: string }>;
   /** Requests to convert a held lock to a stronger mode. They take priority over all other waiters. */
   readonly #conversions = new WeakSet<RequestItem>();
-  #previous: LockSnapshot = { held: new Map(), requests: [], births: new Map() };
+  #previousSnapshot: LockSnapshot = { held: new Map(), requests: [], births: new Map() };
   /** The last fencing token of each lock. */
   readonly #lastTokens = new Map<string, number>();
   /** By lock name, the cluster time before which the lock must not be granted because its holder has died. */
@@ -78,10 +78,10 @@ export class LockChecker {
         locks.map(({ name, holds }) => [name, new Map(holds.map((hold) => [hold.owner, snapshotHold(hold)]))]),
       ),
       requests,
-      births: new Map(owners.map((owner) => [nameOf(owner), owner.birthIndex])),
+      births: new Map(owners.map((owner) => [ownerNameOf(owner), owner.birthIndex])),
     };
     for (const request of requests)
-      if (!this.#previous.requests.includes(request))
+      if (!this.#previousSnapshot.requests.includes(request))
         for (const item of request.items)
           if (current.held.get(item.lock.name)?.has(request.owner)) this.#conversions.add(item);
     for (const lock of locks) {
@@ -95,21 +95,22 @@ export class LockChecker {
     for (const result of settled) this.#checkOutcome(result.session, result.lane, result.outcome, at);
     this.#checkExpiryEvents(current, at);
     this.#recordDelays(ended, at);
-    this.#previous = current;
+    this.#previousSnapshot = current;
   }
 
   // Every holder must have an open session, be within its time limit, and be compatible with the other holders.
   #checkHolders({ name, holds }: LockRecord, { time }: LogPosition): void {
-    const before = this.#previous.held.get(name);
+    const before = this.#previousSnapshot.held.get(name);
     for (const hold of holds) {
       const { owner, mode, expiresAt } = hold;
-      const description = `${name} is held by ${nameOf(owner)}`;
+      const description = `${name} is held by ${ownerNameOf(owner)}`;
       if (!this.#sessions.isOpen(owner.session))
         throw new InvariantViolation(`${description}, whose session has ended`);
       if (expiresAt > 0 && expiresAt <= time)
         throw new InvariantViolation(`${description} ${time - expiresAt} ms past its time limit`);
       const other = holds.find((candidate) => candidate !== hold && !areCompatible(candidate.mode, mode));
-      if (other !== undefined) throw new InvariantViolation(`Exclusion: ${description} and by ${nameOf(other.owner)}`);
+      if (other !== undefined)
+        throw new InvariantViolation(`Exclusion: ${description} and by ${ownerNameOf(other.owner)}`);
       const remaining_ms = (this.#delayedUntil.get(name) ?? 0) - time;
       if (remaining_ms > 0 && before?.get(owner)?.hold !== hold)
         throw new InvariantViolation(
@@ -124,10 +125,10 @@ export class LockChecker {
     const last = this.#lastTokens.get(name) ?? 0;
     if (holds.length === 0) return;
     this.#lastTokens.set(name, token);
-    const before = [...(this.#previous.held.get(name)?.values() ?? [])];
+    const before = [...(this.#previousSnapshot.held.get(name)?.values() ?? [])];
     const remaining = before.filter(({ hold }) => holds.includes(hold));
-    const wasExclusive = before.some(({ mode }) => mode === EXCLUSIVE);
-    const isExclusive = holds.some(({ mode }) => mode === EXCLUSIVE);
+    const wasExclusive = before.some(({ mode }) => mode === EXCLUSIVE_MODE);
+    const isExclusive = holds.some(({ mode }) => mode === EXCLUSIVE_MODE);
     const mustIncrease = wasExclusive !== isExclusive || (isExclusive && remaining.length === 0) || before.length === 0;
     if (token < last) throw new InvariantViolation(`the token of ${name} decreased from ${last} to ${token}`);
     if (mustIncrease && token === last)
@@ -142,13 +143,13 @@ export class LockChecker {
 
   // A request must not be granted before an earlier one that still waits and conflicts with it.
   #checkGrantOrder({ name, holds }: LockRecord, requests: readonly LockRequest[], { index }: LogPosition): void {
-    const before = this.#previous.held.get(name);
+    const before = this.#previousSnapshot.held.get(name);
     for (const { owner, mode } of holds) {
       const previousMode = before?.get(owner)?.mode ?? 0;
       if (previousMode >= mode) continue;
       // The granted request is either this entry's command, or a request that was waiting before this entry and no
       // longer is.
-      const positions = this.#previous.requests
+      const positions = this.#previousSnapshot.requests
         .filter((request) => request.owner === owner && !requests.includes(request))
         .flatMap((request) => request.items.filter((item) => item.lock.name === name))
         .map((item) => this.#queuePositionOf(item));
@@ -161,7 +162,7 @@ export class LockChecker {
         );
         if (other === owner || overtaken === undefined || areCompatible(overtaken.mode, mode)) continue;
         throw new InvariantViolation(
-          `${nameOf(owner)} was granted ${name} before ${nameOf(other)}, which requested it earlier`,
+          `${ownerNameOf(owner)} was granted ${name} before ${ownerNameOf(other)}, which requested it earlier`,
         );
       }
     }
@@ -174,53 +175,53 @@ export class LockChecker {
 
   #checkWaiting(request: LockRequest, all: readonly LockRequest[], { time }: LogPosition): void {
     const { session, lane, owner, items, deadline } = request;
-    const description = `${nameOf(owner)} waits for ${items.map(({ lock }) => lock.name)}`;
+    const description = `${ownerNameOf(owner)} waits for ${items.map(({ lock }) => lock.name)}`;
     if (!this.#sessions.isOpen(session)) throw new InvariantViolation(`${description}, but its session has ended`);
     if (this.#machine.cachedResponse(session, lane)?.form !== 'pending')
       throw new InvariantViolation(`${description}, but its command ${lane} has already completed`);
     if (deadline <= time) throw new InvariantViolation(`${description} ${time - deadline} ms past its deadline`);
-    if (items.every((item) => item.alreadyHeld || this.#isFree(item, all)))
+    if (items.every((item) => item.alreadyHeld || this.#isGrantable(item, all)))
       throw new InvariantViolation(`${description} although nothing blocks it`);
   }
 
   #checkOutcome(session: number, lane: number, outcome: Outcome | undefined, { time }: LogPosition): void {
     if (outcome?.form !== 'refusal') return;
     const { code, details } = outcome;
-    const waited = this.#previous.requests.find((one) => one.session === session && one.lane === lane);
+    const waited = this.#previousSnapshot.requests.find((one) => one.session === session && one.lane === lane);
     if (code === 'LOCK_TIMEOUT' && waited !== undefined && waited.deadline > time)
       throw new InvariantViolation(
-        `${nameOf(waited.owner)} received LOCK_TIMEOUT ${waited.deadline - time} ms too early`,
+        `${ownerNameOf(waited.owner)} received LOCK_TIMEOUT ${waited.deadline - time} ms too early`,
       );
     if (code !== 'DEADLOCK' || details['reason'] !== 'cycle') return;
     const cycle = details['cycle'] as readonly DeadlockParticipant[];
     const names = cycle.map((one) => `${one.session}/${one.owner}`);
     const birth = Number(details['birth']);
-    const younger = names.find((one) => (this.#previous.births.get(one) ?? 0) > birth);
+    const younger = names.find((one) => (this.#previousSnapshot.births.get(one) ?? 0) > birth);
     if (younger !== undefined)
       throw new InvariantViolation(
         `the deadlock victim has birth ${birth}, but ${younger} is younger, in the cycle ${names}`,
       );
     const [one, other] = cycle;
     const same = cycle.length === 2 && one?.lock === other?.lock;
-    if (same && cycle.every(({ mode, holds }) => mode === EXCLUSIVE && holds === SHARED))
+    if (same && cycle.every(({ mode, holds }) => mode === EXCLUSIVE_MODE && holds === SHARED_MODE))
       throw new InvariantViolation(`two shared holders of a lock both waited to convert it to exclusive: ${names}`);
   }
 
   // If a hold expires, the owner's session must get an event about it.
   #checkExpiryEvents({ held }: LockSnapshot, { time }: LogPosition): void {
-    for (const [name, holds] of this.#previous.held) {
+    for (const [name, holds] of this.#previousSnapshot.held) {
       for (const [owner, { hold, end }] of holds) {
         if (end === 0 || end > time || held.get(name)?.get(owner)?.hold === hold) continue;
         const { session, number } = owner;
         const rows = [...this.#events.scan([session, 0], [session + 1, 0])].map(([, row]) => row);
         if (this.#sessions.isOpen(session) && !rows.some((row) => row.owner === number && row.lock === name))
-          throw new InvariantViolation(`the hold of ${nameOf(owner)} on ${name} expired without an event`);
+          throw new InvariantViolation(`the hold of ${ownerNameOf(owner)} on ${name} expired without an event`);
       }
     }
   }
 
   /** True if nothing blocks the request from this lock, not even an earlier request of the same owner. */
-  #isFree(item: RequestItem, all: readonly LockRequest[]): boolean {
+  #isGrantable(item: RequestItem, all: readonly LockRequest[]): boolean {
     return item.lock.delayUntil === 0 && this.#findBlockers(item, all).length === 0;
   }
 
@@ -257,7 +258,7 @@ export class LockChecker {
     const visit = (owner: LockOwner): void => {
       if (visited.has(owner)) return;
       if (path.has(owner))
-        throw new InvariantViolation(`undetected deadlock: ${[...path].map(nameOf)} wait for each other`);
+        throw new InvariantViolation(`undetected deadlock: ${[...path].map(ownerNameOf)} wait for each other`);
       path.add(owner);
       for (const other of waitsFor.get(owner) ?? []) visit(other);
       path.delete(owner);
@@ -267,7 +268,7 @@ export class LockChecker {
   }
 
   #recordDelays(ended: readonly number[], { time }: LogPosition): void {
-    for (const [name, holds] of this.#previous.held) {
+    for (const [name, holds] of this.#previousSnapshot.held) {
       for (const { hold, end } of holds.values()) {
         const { owner, delay_ms } = hold;
         if (!ended.includes(owner.session) || delay_ms === 0 || (end > 0 && end <= time)) continue;
@@ -286,6 +287,6 @@ function snapshotHold(hold: HoldRecord): HoldSnapshot {
   return { hold, mode: hold.mode, end: hold.expiresAt };
 }
 
-function nameOf({ session, number }: LockOwner): string {
+function ownerNameOf({ session, number }: LockOwner): string {
   return `${session}/${number}`;
 }

@@ -5,28 +5,37 @@ import { groupByKey, type HistoryPoint, HistoryRecorder } from './history/histor
 import type { HoldInput, HoldOperation, HoldOutput } from './history/holds.js';
 import { multiModeLockModel } from './history/lock-modes.js';
 import type { SequentialModel } from './history/model.js';
-import { fencedMutex, ownerAwareMutex, reentrantFencedMutex, reentrantMutex } from './history/mutex.js';
+import {
+  fencedMutexModel,
+  ownerAwareMutexModel,
+  reentrantFencedMutexModel,
+  reentrantMutexModel,
+} from './history/mutex.js';
 import { createSemaphoreModel, type PermitsInput, type PermitsOutput } from './history/semaphore.js';
 import { InvariantViolation } from './invariant-violation.js';
 import type { LockKind, NamedLock } from './seed-config.js';
 
 /** Maximum nesting depth of an owner's acquires of one lock. */
-export const NESTED_MAX = 3;
+export const NESTING_DEPTH_MAX = 3;
 /** Name of the workload's only semaphore. */
-export const SEMAPHORE = 'gate';
-export const PERMITS = 2;
+export const SEMAPHORE_NAME = 'gate';
+export const PERMIT_LIMIT = 2;
 
 type HistoryCheck = (history: readonly HoldOperation[]) => LinearizabilityResult<HoldInput, HoldOutput>;
 
 /** The models against which a lock's history must be linearizable, by kind of lock. */
 const CHECKS_BY_KIND: Readonly<Record<LockKind, readonly HistoryCheck[]>> = {
-  plain: [createCheck(ownerAwareMutex), createCheck(fencedMutex), createCheck(multiModeLockModel)],
-  nested: [
-    createCheck(reentrantMutex(NESTED_MAX)),
-    createCheck(reentrantFencedMutex(NESTED_MAX)),
-    createCheck(multiModeLockModel),
+  plain: [
+    createHistoryCheck(ownerAwareMutexModel),
+    createHistoryCheck(fencedMutexModel),
+    createHistoryCheck(multiModeLockModel),
   ],
-  mixed: [createCheck(multiModeLockModel)],
+  nested: [
+    createHistoryCheck(reentrantMutexModel(NESTING_DEPTH_MAX)),
+    createHistoryCheck(reentrantFencedMutexModel(NESTING_DEPTH_MAX)),
+    createHistoryCheck(multiModeLockModel),
+  ],
+  mixed: [createHistoryCheck(multiModeLockModel)],
 };
 
 export class LockHistories {
@@ -56,7 +65,7 @@ export class LockHistories {
    */
   recordPermitsEnd(client: string, owner: string, since?: HistoryPoint): void {
     const moment = since ?? this.#lastKnownOpen.get(client)?.permits;
-    if (moment !== undefined) this.permits.recordUnknownSince(moment, client, SEMAPHORE, { op: 'end', owner });
+    if (moment !== undefined) this.permits.recordUnknownSince(moment, client, SEMAPHORE_NAME, { op: 'end', owner });
   }
 
   /** Checks that the history of each lock and of the semaphore is linearizable. @throws InvariantViolation */
@@ -64,11 +73,11 @@ export class LockHistories {
     const byLock = groupByKey(this.holds.history(), ({ object }) => object);
     for (const { name, kind } of locks)
       for (const check of CHECKS_BY_KIND[kind]) assertLinearizable(check(byLock.get(name) ?? []));
-    assertLinearizable(checkLinearizable(createSemaphoreModel(PERMITS), this.permits.history()));
+    assertLinearizable(checkLinearizable(createSemaphoreModel(PERMIT_LIMIT), this.permits.history()));
   }
 }
 
-function createCheck<State>(model: SequentialModel<State, HoldInput, HoldOutput>): HistoryCheck {
+function createHistoryCheck<State>(model: SequentialModel<State, HoldInput, HoldOutput>): HistoryCheck {
   return (history) => checkLinearizable(model, history);
 }
 

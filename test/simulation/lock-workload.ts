@@ -3,10 +3,10 @@ import type { Cluster, LockMode } from '../../protocol/client/types.js';
 import type { CallResult } from './call-checker.js';
 import type { ClientHold } from './client-holds.js';
 import type { SimulatedCluster } from './cluster.js';
-import { FENCED, FencedResources } from './fenced-resources.js';
+import { FENCED_ERRORS, FencedResources } from './fenced-resources.js';
 import { InvariantViolation } from './invariant-violation.js';
 import { LockCalls, type LockOwner, type LockRequestSettings } from './lock-calls.js';
-import { NESTED_MAX, PERMITS, SEMAPHORE } from './lock-histories.js';
+import { NESTING_DEPTH_MAX, PERMIT_LIMIT, SEMAPHORE_NAME } from './lock-histories.js';
 import type { Dice, NamedLock, SeedConfig } from './seed-config.js';
 import type { ClientWorkload } from './workload-runner.js';
 
@@ -16,7 +16,7 @@ const TIMEOUT_MS_MAX = 6000;
 /** Timeout of a call that must succeed, in ms. It is longer than any fault lasts. */
 const LONG_TIMEOUT_MS = 200_000;
 /** Maximum number of steps that an owner takes before it releases all its locks. */
-const STEPS_MAX = 4;
+const OWNER_STEPS_MAX = 4;
 const DEADLOCK_ATTEMPTS_MAX = 3;
 /** Maximum number of concurrent lock or semaphore actions per client. A client at this limit only reads. */
 const ACTIONS_PER_CLIENT_MAX = 6;
@@ -97,15 +97,20 @@ export class LockWorkload implements ClientWorkload {
     const send = (name: 'lock.list' | 'sem.find', argument: never) =>
       client.read(name, argument, { timeout_ms }).then(({ value }) => value);
     await this.#waitForValue([], () => send('lock.list', ['*', 0, 100] as never), timeout_ms, 'locks are still held');
-    await client.command('sem.set', [SEMAPHORE, PERMITS], { timeout_ms });
-    const free = [PERMITS, PERMITS, [], 0];
-    await this.#waitForValue(free, () => send('sem.find', [SEMAPHORE] as never), timeout_ms, 'permits are still held');
+    await client.command('sem.set', [SEMAPHORE_NAME, PERMIT_LIMIT], { timeout_ms });
+    const free = [PERMIT_LIMIT, PERMIT_LIMIT, [], 0];
+    await this.#waitForValue(
+      free,
+      () => send('sem.find', [SEMAPHORE_NAME] as never),
+      timeout_ms,
+      'permits are still held',
+    );
     await this.#fencedResources.checkQueue(client, timeout_ms);
   }
 
   check(): void {
     this.#fencedResources.check();
-    this.#locks.records.check(this.#config.locks.names);
+    this.#locks.histories.check(this.#config.locks.names);
   }
 
   /** Acquires, uses and releases locks or permits, or revokes a lock. */
@@ -146,16 +151,16 @@ export class LockWorkload implements ClientWorkload {
     const context = client.lockContext();
     for (let attempt = 0; attempt < DEADLOCK_ATTEMPTS_MAX; attempt++) {
       const owner = this.#locks.createOwner(client, context);
-      const steps = 1 + dice.below(STEPS_MAX);
+      const steps = 1 + dice.below(OWNER_STEPS_MAX);
       let code = 'ok';
       for (let step = 0; step < steps && code !== 'DEADLOCK' && !owner.hasUnknownOutcome; step++)
-        code = await this.#runStep(owner);
+        code = await this.#runOwnerStep(owner);
       await this.#locks.releaseAll(owner, (count) => dice.below(count));
       if (code !== 'DEADLOCK' || owner.hasUnknownOutcome) return;
     }
   }
 
-  async #runStep(owner: LockOwner): Promise<string> {
+  async #runOwnerStep(owner: LockOwner): Promise<string> {
     const dice = this.#dice;
     const roll = dice.fraction();
     const [hold] = owner.holds;
@@ -171,7 +176,7 @@ export class LockWorkload implements ClientWorkload {
       : [];
     const named = dice.happens(0.5) ? [first, ...others] : [...others, first];
     const wanted = named
-      .filter(({ name, kind }) => this.#holdCount(owner, name) < (kind === 'plain' ? 1 : NESTED_MAX))
+      .filter(({ name, kind }) => this.#holdCount(owner, name) < (kind === 'plain' ? 1 : NESTING_DEPTH_MAX))
       .map(({ name, kind }): [string, LockMode] => [name, kind === 'mixed' ? dice.pick(ACQUIRE_MODES) : 'x']);
     if (wanted.length === 0) return 'ok';
     const { cancelAfter_ms: _, ...settings } = this.#drawSettings();
@@ -197,10 +202,10 @@ export class LockWorkload implements ClientWorkload {
     if (!this.#hasSemaphore) {
       const timeout_ms = TIMEOUT_MS_MAX;
       const send = async (): Promise<CallResult<unknown>> => {
-        const { value, ...from } = await client.command('sem.set', [SEMAPHORE, PERMITS], { timeout_ms });
+        const { value, ...from } = await client.command('sem.set', [SEMAPHORE_NAME, PERMIT_LIMIT], { timeout_ms });
         return { output: value, from };
       };
-      const description = `creates ${SEMAPHORE}`;
+      const description = `creates ${SEMAPHORE_NAME}`;
       const code = await this.calls.call(
         client,
         { description, time_ms: timeout_ms, mustSucceed: false },
@@ -212,7 +217,7 @@ export class LockWorkload implements ClientWorkload {
     }
     const { timeout_ms, wait_ms, ...settings } = this.#drawSettings();
     const cancellation = settings.cancelAfter_ms === undefined ? {} : { cancelAfter_ms: settings.cancelAfter_ms };
-    const owner = await this.#locks.acquirePermits(client, 1 + dice.below(PERMITS), {
+    const owner = await this.#locks.acquirePermits(client, 1 + dice.below(PERMIT_LIMIT), {
       timeout_ms,
       wait_ms,
       ...cancellation,
@@ -243,7 +248,7 @@ export class LockWorkload implements ClientWorkload {
     };
     const description = `reads ${name}${isFenced ? ' fenced' : ''}`;
     const isHeld = () => ownHold !== undefined && this.#locks.clientHolds.isHeld(ownHold);
-    const spec = { description, time_ms: timeout_ms, mustSucceed: false, allowedErrors: FENCED };
+    const spec = { description, time_ms: timeout_ms, mustSucceed: false, allowedErrors: FENCED_ERRORS };
     const before = isHeld();
     await this.calls.call(client, spec, send, {
       ...IGNORE_OUTCOME,

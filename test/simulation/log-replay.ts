@@ -38,12 +38,12 @@ type EntryCheck = (entry: Buffer, at: LogPosition, applied: ApplyResult) => void
 
 /** Log entries with a lower kind byte belong to the Raft core, not to the state machine. */
 const FIRST_APPLICATION_KIND = 16;
-const ENQUEUE = OPERATIONS['queue.enqueue'].number;
-const TAKE = OPERATIONS['queue.take'].number;
-const SIZE = OPERATIONS['queue.size'].number;
-const PURGES: readonly number[] = [OPERATIONS['queue.purge'].number, OPERATIONS['queue.clear'].number];
-const VOID = OPERATIONS['lane.void'].number;
-const CONFIRM = OPERATIONS['lane.confirm'].number;
+const ENQUEUE_OP = OPERATIONS['queue.enqueue'].number;
+const TAKE_OP = OPERATIONS['queue.take'].number;
+const SIZE_OP = OPERATIONS['queue.size'].number;
+const PURGE_OPS: readonly number[] = [OPERATIONS['queue.purge'].number, OPERATIONS['queue.clear'].number];
+const VOID_OP = OPERATIONS['lane.void'].number;
+const CONFIRM_OP = OPERATIONS['lane.confirm'].number;
 
 /**
  * Applies `entries` to a fresh state machine, and returns its state hash. `shards` is the cluster's shard count.
@@ -125,11 +125,11 @@ class MessageChecker {
   readonly #ownsQueue: (queue: string) => boolean;
   readonly #waiters: WaitQueues;
   /** IDs of the enqueued messages, by queue. */
-  readonly #enqueued = new Map<string, Set<number>>();
+  readonly #enqueuedIdsByQueue = new Map<string, Set<number>>();
   /** Queues whose messages cannot be counted. Workloads that purge a queue never use `queue.take` on it. */
-  readonly #purged = new Set<string>();
+  readonly #purgedQueues = new Set<string>();
   /** The command that received each message. The key includes the body, because IDs are unique only within a queue. */
-  readonly #recipients = new Map<string, MessageRecipient>();
+  readonly #recipientByMessage = new Map<string, MessageRecipient>();
 
   /** `ownsQueue` returns true if the queue belongs to the shard that is being checked. */
   constructor(tables: Tables, machine: GroupMachine, ownsQueue: (queue: string) => boolean) {
@@ -145,14 +145,15 @@ class MessageChecker {
   ): void => {
     const command = decodeCommand(entry);
     const { operation, name } = command;
-    const isVoid = operation === VOID && outcome?.form === 'refusal' && outcome.code === 'VOID';
+    const isVoid = operation === VOID_OP && outcome?.form === 'refusal' && outcome.code === 'VOID';
     this.#recordConfirmations(command);
     this.#requeueUnconfirmed(
       (item) => ended.includes(item.session) || (isVoid && item.session === session && item.lane === lane),
     );
-    if (operation === ENQUEUE && outcome?.form === 'result') this.#recordEnqueue(name, Number(decode(outcome.bytes)));
-    if (PURGES.includes(operation) && outcome?.form === 'result') this.#purged.add(name);
-    if (operation === TAKE) this.#recordDelivery(outcome, { session, lane, waited: false, confirmed: false });
+    if (operation === ENQUEUE_OP && outcome?.form === 'result')
+      this.#recordEnqueue(name, Number(decode(outcome.bytes)));
+    if (PURGE_OPS.includes(operation) && outcome?.form === 'result') this.#purgedQueues.add(name);
+    if (operation === TAKE_OP) this.#recordDelivery(outcome, { session, lane, waited: false, confirmed: false });
     for (const item of settled)
       this.#recordDelivery(item.outcome, { session: item.session, lane: item.lane, waited: true, confirmed: false });
     if (ended.length === 0) return;
@@ -164,13 +165,13 @@ class MessageChecker {
   /** Checks that every enqueued message was delivered or is still queued. @throws InvariantViolation */
   checkTotals(): void {
     let [enqueued, remaining] = [0, 0];
-    for (const [queue, ids] of this.#enqueued) {
-      if (this.#purged.has(queue)) continue;
-      const size = this.#machine.read(SIZE, encode([]), queue);
+    for (const [queue, ids] of this.#enqueuedIdsByQueue) {
+      if (this.#purgedQueues.has(queue)) continue;
+      const size = this.#machine.read(SIZE_OP, encode([]), queue);
       enqueued += ids.size;
       remaining += size.form === 'result' ? Number(decode(size.bytes)) : Number.NaN;
     }
-    const delivered = this.#recipients.size;
+    const delivered = this.#recipientByMessage.size;
     if (enqueued - delivered !== remaining)
       throw new InvariantViolation(
         `${enqueued} messages were enqueued, but ${delivered} were delivered and ${remaining} remain`,
@@ -180,20 +181,20 @@ class MessageChecker {
   #recordEnqueue(queue: string, id: number): void {
     if (!this.#ownsQueue(queue))
       throw new InvariantViolation(`message ${id} of ${queue || 'default'} was stored in the wrong shard`);
-    const ids = this.#enqueued.get(queue) ?? new Set();
-    this.#enqueued.set(queue, ids.add(id));
+    const ids = this.#enqueuedIdsByQueue.get(queue) ?? new Set();
+    this.#enqueuedIdsByQueue.set(queue, ids.add(id));
   }
 
   #recordConfirmations({ session, confirmed, operation, body }: CommandFields): void {
-    const named = operation === CONFIRM ? (decode(body) as [number[]])[0] : [];
-    for (const item of this.#recipients.values())
+    const named = operation === CONFIRM_OP ? (decode(body) as [number[]])[0] : [];
+    for (const item of this.#recipientByMessage.values())
       if (item.session === session && (named.includes(item.lane) || (!item.waited && item.lane <= confirmed)))
         item.confirmed = true;
   }
 
   #requeueUnconfirmed(shouldRequeue: (recipient: MessageRecipient) => boolean): void {
-    for (const [message, recipient] of this.#recipients)
-      if (!recipient.confirmed && shouldRequeue(recipient)) this.#recipients.delete(message);
+    for (const [message, recipient] of this.#recipientByMessage)
+      if (!recipient.confirmed && shouldRequeue(recipient)) this.#recipientByMessage.delete(message);
   }
 
   #recordDelivery(outcome: Outcome | undefined, to: MessageRecipient): void {
@@ -203,8 +204,8 @@ class MessageChecker {
     // Cache commands also wait in this shard, but their results are not messages.
     if (!Buffer.isBuffer(body)) return;
     const key = `${id} ${body.toString('latin1')}`;
-    const other = this.#recipients.get(key);
-    if (other === undefined) this.#recipients.set(key, to);
+    const other = this.#recipientByMessage.get(key);
+    if (other === undefined) this.#recipientByMessage.set(key, to);
     else if (other.session !== to.session || other.lane !== to.lane)
       throw new InvariantViolation(
         `message ${id} was delivered to both ${other.session}/${other.lane} and ${to.session}/${to.lane}`,

@@ -125,7 +125,7 @@ export class SimulatedMachine {
    * Copies the data directory while the node is down. The returned function restores the copy, and must also be called
    * only while the node is down.
    */
-  snapshot(): () => void {
+  snapshotData(): () => void {
     const copies = [this.disk.snapshot(), this.stores.snapshot(this.#storePath)];
     return () => {
       for (const restore of copies) restore();
@@ -166,13 +166,13 @@ export class SimulatedMachine {
 
   /** Returns the metadata of the Raft group's checkpoint that would survive a power failure. */
   checkpoint(group: string): CheckpointMetadata | undefined {
-    const bytes = this.stores.flushedContent(this.#storePath).heads.get(group);
+    const bytes = this.stores.flushedContent(this.#storePath).metadataByGroup.get(group);
     return bytes && decodeCheckpointMetadata(bytes);
   }
 
   /** Returns the number of key spaces in the state store that belong to no checkpoint. */
   countOrphanedSpaces(): number {
-    const { heads: checkpoints, spaces } = this.stores.flushedContent(this.#storePath);
+    const { metadataByGroup: checkpoints, spaces } = this.stores.flushedContent(this.#storePath);
     const referenced = new Set([...checkpoints.values()].map((bytes) => decodeCheckpointMetadata(bytes).space));
     return [...spaces.keys()].filter((space) => !referenced.has(space)).length;
   }

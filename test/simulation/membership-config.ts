@@ -11,7 +11,7 @@ const MEMBERSHIP_SEED_SHARE = 0.25;
 /** Number of membership faults added per existing fault in a seed's fault list. */
 const MEMBERSHIP_FAULT_RATIO = 0.5;
 /** Queue names that hash to different shards, if the cluster has enough shards. */
-const QUEUES = ['default', 'd', 'b', 'e'] as const;
+const QUEUE_NAMES = ['default', 'd', 'b', 'e'] as const;
 
 /** A seed's shard count, replica placement and membership settings. */
 export interface MembershipConfig {
@@ -35,7 +35,7 @@ export function drawMembershipConfig<S extends Omit<SeedConfig, keyof Membership
 ): S & MembershipConfig {
   if (!dice.happens(MEMBERSHIP_SEED_SHARE)) return { ...config, ...FIXED_MEMBERSHIP };
   const shards = dice.pick([1, 1, 2, 3, 4]);
-  const [first, ...others] = QUEUES.slice(0, Math.max(shards, config.queues.length));
+  const [first, ...others] = QUEUE_NAMES.slice(0, Math.max(shards, config.queues.length));
   const { corruptibleNode, faults } = config;
   return {
     ...config,

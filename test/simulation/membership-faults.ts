@@ -22,7 +22,7 @@ export const MEMBERSHIP_FAULTS = {
   },
 
   'a member leaves': (context) => {
-    requestLeave(context, pickFrom(context, activeMembers(context)));
+    requestLeave(context, pickNodeFrom(context, activeMembers(context)));
     return noCleanup;
   },
 
@@ -35,7 +35,7 @@ export const MEMBERSHIP_FAULTS = {
   'a member is lost for good': (context) => {
     const { cluster, dice, after } = context;
     const members = activeMembers(context);
-    const id = pickFrom(context, members);
+    const id = pickNodeFrom(context, members);
     const survives = (other: string) => other !== id && isReliable(context, other);
     // The remaining members must be able to take over the shards of the members that leave.
     if (members.length < MEMBERS_MIN || !hasQuorumInAllGroups(cluster, survives)) return noCleanup;
@@ -46,9 +46,9 @@ export const MEMBERSHIP_FAULTS = {
 
   'a removed node comes back': (context) => {
     const { cluster } = context;
-    const id = pickFrom(
+    const id = pickNodeFrom(
       context,
-      cluster.ids.filter((other) => !cluster.isUp(other) && stateOf(context, other) === 'removed'),
+      cluster.ids.filter((other) => !cluster.isUp(other) && memberStateOf(context, other) === 'removed'),
     );
     if (id !== '') cluster.start(id);
     return noCleanup;
@@ -57,10 +57,10 @@ export const MEMBERSHIP_FAULTS = {
   // A member's name is bound to its data. A node without that member's votes and log must not replace it.
   'a node comes with the name of one that is lost': (context) => {
     const { cluster } = context;
-    const id = pickFrom(
+    const id = pickNodeFrom(
       context,
       cluster.ids.filter(
-        (other) => cluster.isRetired(other) && !cluster.isUp(other) && stateOf(context, other) !== undefined,
+        (other) => cluster.isRetired(other) && !cluster.isUp(other) && memberStateOf(context, other) !== undefined,
       ),
     );
     if (id !== '') cluster.startImpostor(id);
@@ -89,13 +89,13 @@ function isReliable({ cluster, config }: FaultContext, id: string): boolean {
 
 function activeMembers(context: FaultContext): string[] {
   const { cluster } = context;
-  return cluster.ids.filter((id) => !cluster.isRetired(id) && stateOf(context, id) === 'member');
+  return cluster.ids.filter((id) => !cluster.isRetired(id) && memberStateOf(context, id) === 'member');
 }
 
-function stateOf({ cluster }: FaultContext, id: string): ClusterMember['state'] | undefined {
+function memberStateOf({ cluster }: FaultContext, id: string): ClusterMember['state'] | undefined {
   return cluster.map?.member(id)?.state;
 }
 
-function pickFrom({ dice }: FaultContext, ids: readonly string[]): string {
+function pickNodeFrom({ dice }: FaultContext, ids: readonly string[]): string {
   return ids[dice.below(Math.max(1, ids.length))] ?? '';
 }

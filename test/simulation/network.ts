@@ -53,7 +53,7 @@ export class SimulatedNetwork {
   /** The name of the machine that last listened on each address. */
   readonly #machineByAddress = new Map<string, string>();
   readonly #connections = new Set<Connection>();
-  readonly #blocked = new Set<string>();
+  readonly #blockedDirections = new Set<string>();
   /** Bandwidth limit of each throttled direction, in bytes per ms. */
   readonly #bandwidthLimits = new Map<string, number>();
   /** Names of the processes whose machines have no power. */
@@ -75,18 +75,18 @@ export class SimulatedNetwork {
 
   /** Blocks all traffic from `from` to `to`. Connections stay open, and the data waits until the block is lifted. */
   block(from: string, to: string): void {
-    this.#blocked.add(directionKey(from, to));
+    this.#blockedDirections.add(directionKey(from, to));
   }
 
   /** Unblocks traffic from `from` to `to`, and delivers the data that has waited. */
   unblock(from: string, to: string): void {
-    this.#blocked.delete(directionKey(from, to));
+    this.#blockedDirections.delete(directionKey(from, to));
     for (const connection of this.#connections) if (connection.connects(from, to)) connection.deliverPending();
   }
 
   /** Removes all blocks and bandwidth limits. */
   heal(): void {
-    this.#blocked.clear();
+    this.#blockedDirections.clear();
     this.#bandwidthLimits.clear();
     for (const connection of this.#connections) connection.deliverPending();
   }
@@ -94,12 +94,13 @@ export class SimulatedNetwork {
   /** True if no link is blocked or throttled. */
   get isUnimpaired(): boolean {
     return (
-      this.#blocked.size === 0 && [...this.#bandwidthLimits.values()].every((rate) => rate === Number.POSITIVE_INFINITY)
+      this.#blockedDirections.size === 0 &&
+      [...this.#bandwidthLimits.values()].every((rate) => rate === Number.POSITIVE_INFINITY)
     );
   }
 
   isBlocked(from: string, to: string): boolean {
-    return this.#blocked.size > 0 && this.#blocked.has(directionKey(from, to));
+    return this.#blockedDirections.size > 0 && this.#blockedDirections.has(directionKey(from, to));
   }
 
   /** Limits the bandwidth from `from` to `to`. Infinity removes the limit. */
@@ -163,7 +164,7 @@ export class SimulatedNetwork {
     return this.random.uint32() / 0x1_0000_0000;
   }
 
-  forget(connection: Connection): void {
+  removeConnection(connection: Connection): void {
     this.#connections.delete(connection);
   }
 

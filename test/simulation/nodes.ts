@@ -96,7 +96,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
   protected readonly options: SimulationOptions;
   readonly #initialMembers: readonly string[];
   protected readonly machines = new Map<string, SimulatedMachine>();
-  readonly #retired = new Set<string>();
+  readonly #retiredNodes = new Set<string>();
   readonly #snapshotListeners: SnapshotListener[] = [];
   readonly #wallTimeSkips: { readonly at: number; readonly ms: number }[] = [];
   readonly raftChecker: RaftChecker;
@@ -151,7 +151,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
   start(...ids: readonly string[]): void {
     for (const id of ids) {
       const machine = this.machine(id);
-      this.#start(machine, machine.isJoiner ? [] : this.#initialMembers);
+      this.#startProcess(machine, machine.isJoiner ? [] : this.#initialMembers);
     }
   }
 
@@ -163,17 +163,17 @@ export class SimulatedNodes extends SimulatedEnvironment {
 
   /** Starts a node with the given initial members, which can differ from those of the other nodes. */
   startWithMembers(id: string, members: readonly string[]): void {
-    this.#start(this.machine(id), members);
+    this.#startProcess(this.machine(id), members);
   }
 
   /** Simulates `kill -9`: the page cache survives. */
   kill(id: string): void {
-    this.#terminate(id, 'is killed');
+    this.#terminateProcess(id, 'is killed');
   }
 
   /** Simulates a power failure of the node's machine. */
   cutPower(id: string): void {
-    this.#terminate(id, 'loses power', true);
+    this.#terminateProcess(id, 'loses power', true);
   }
 
   /** Shuts a node down gracefully, like SIGTERM: it transfers its leaderships and exits. Then calls `done`. */
@@ -183,7 +183,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     this.note(`${id} is shutting down`);
     const end = () => {
       if (!process.alive) return;
-      this.#terminate(id, 'has stopped');
+      this.#terminateProcess(id, 'has stopped');
       done();
     };
     process.after(SHUTDOWN_MS_MAX, end);
@@ -207,15 +207,15 @@ export class SimulatedNodes extends SimulatedEnvironment {
 
   /** Kills a node and prevents its restart, to simulate its permanent loss. */
   retire(id: string): void {
-    if (this.#retired.has(id)) return;
+    if (this.#retiredNodes.has(id)) return;
     this.note(`${id} is permanently lost`);
     this.count('node lost for good');
-    this.#retired.add(id);
+    this.#retiredNodes.add(id);
     this.kill(id);
   }
 
   isRetired(id: string): boolean {
-    return this.#retired.has(id);
+    return this.#retiredNodes.has(id);
   }
 
   /** Starts a node with an empty disk under the name of a lost member. The cluster must reject it. */
@@ -275,7 +275,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
   replaceDisk(id: string): void {
     this.note(`${id} loses its disk`);
     this.machine(id).replaceDisk(this.#createStorage(id));
-    this.raftChecker.forget(id);
+    this.raftChecker.forgetNode(id);
   }
 
   /** Blocks all messages between `id` and the other nodes, in both directions. */
@@ -292,9 +292,9 @@ export class SimulatedNodes extends SimulatedEnvironment {
     this.network.heal();
   }
 
-  #start(machine: SimulatedMachine, members: readonly string[]): void {
+  #startProcess(machine: SimulatedMachine, members: readonly string[]): void {
     const { id } = machine;
-    if (machine.process !== null || (this.#retired.has(id) && !machine.isImpostor)) return;
+    if (machine.process !== null || (this.#retiredNodes.has(id) && !machine.isImpostor)) return;
     const process = this.time.createProcess(id, false, this.options.clock?.());
     machine.process = process;
     machine.exitError = null;
@@ -326,7 +326,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     };
     const event = (eventName: string, fields: Readonly<Record<string, unknown>>) =>
       this.#onNodeEvent(id, eventName, fields);
-    const begin = () =>
+    const startNode = () =>
       bootNode(env, options, { fatal, event }, (error, node) => {
         if (!process.alive) return;
         if (error !== null || node === null) {
@@ -338,8 +338,8 @@ export class SimulatedNodes extends SimulatedEnvironment {
           if (listenError !== null) fatal(listenError);
         });
       });
-    if (machine.isJoiner) this.#join(machine, process, options, begin, fatal);
-    else begin();
+    if (machine.isJoiner) this.#join(machine, process, options, startNode, fatal);
+    else startNode();
   }
 
   /** Joins the cluster, as `concord-node --join` does. This is the only part of a node that uses promises. */
@@ -347,7 +347,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     machine: SimulatedMachine,
     process: SimulatedProcess,
     options: Omit<JoinOptions, 'join'>,
-    bootNode: () => void,
+    startNode: () => void,
     fatal: (error: Error) => void,
   ): void {
     const others = [...this.machines.values()].filter((other) => other !== machine).map(({ address }) => address);
@@ -356,7 +356,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
       process.usesPromises = false;
       if (!process.alive) return;
       this.note(`${machine.id} has joined`);
-      bootNode();
+      startNode();
     }, fatal);
   }
 
@@ -413,10 +413,10 @@ export class SimulatedNodes extends SimulatedEnvironment {
     if (!removed && !isExpected) this.fail(new InvariantViolation(`${id} exited unexpectedly: ${error.message}`));
     machine.exitError = error;
     if (code === 'NAME_TAKEN') machine.isImpostor = false;
-    this.#terminate(id, `exits with an error: ${error.message}`);
+    this.#terminateProcess(id, `exits with an error: ${error.message}`);
   }
 
-  #terminate(id: string, description: string, isPowerFailure = false): void {
+  #terminateProcess(id: string, description: string, isPowerFailure = false): void {
     const machine = this.machine(id);
     const { process } = machine;
     if (process === null) return;

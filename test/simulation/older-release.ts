@@ -9,13 +9,13 @@ import { addMessage, decodeMessage } from '../../protocol/wire/message-codec.js'
 import type { WireMessage } from '../../protocol/wire/messages.js';
 
 /** Size of the length prefix of each frame. */
-const PREFIX_BYTES = 4;
+const LENGTH_PREFIX_BYTES = 4;
 
 /**
  * The entry format version that each peer message requires, if it is above 1. Responses are not listed, because the
  * simulated member runs the current code and so sends requests that an older release would not.
  */
-const MESSAGE_VERSIONS: Readonly<Record<string, number>> = {
+const MIN_VERSION_BY_MESSAGE: Readonly<Record<string, number>> = {
   room: 2,
   record: 2,
   clock_ask: 3,
@@ -81,7 +81,7 @@ function upgradeFeature(feature: string): string[] {
 
 /** True if a release with the given entry format version would reject this message and close the connection. */
 export function isRejectedByOlderRelease(message: WireMessage, entriesVersion: number): boolean {
-  if (message.kind !== 'append') return (MESSAGE_VERSIONS[message.kind] ?? 1) > entriesVersion;
+  if (message.kind !== 'append') return (MIN_VERSION_BY_MESSAGE[message.kind] ?? 1) > entriesVersion;
   return message.runs.some((bytes) => {
     const { first } = decodeEntryBatch(bytes);
     let newest = 1;
@@ -104,8 +104,8 @@ function rewriteHandshake<T>(
   return (data) => {
     if (isHandshakeDone) return forward(data);
     isHandshakeDone = true;
-    const end = PREFIX_BYTES + data.readUInt32BE(0);
-    const message = decodeMessage(data.subarray(PREFIX_BYTES, end));
+    const end = LENGTH_PREFIX_BYTES + data.readUInt32BE(0);
+    const message = decodeMessage(data.subarray(LENGTH_PREFIX_BYTES, end));
     if (message.kind !== 'hello' && message.kind !== 'welcome') return forward(data);
     const writer = new FrameWriter();
     addMessage(writer, { ...message, features: message.features.flatMap(mapFeature) });

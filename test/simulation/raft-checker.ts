@@ -67,14 +67,14 @@ interface AnnouncedState {
 }
 
 export class RaftChecker {
-  readonly #histories = new Map<string, GroupHistory>();
+  readonly #historyByGroup = new Map<string, GroupHistory>();
   readonly #nodeInstances = new Map<
     string,
     { readonly node: Node; readonly observed: readonly ReplicaObservation[] }
   >();
   readonly #announcedStates = new Map<string, AnnouncedState>();
   /** The members that ever received a vote or an acknowledgement from a replica, keyed by `node/group`. */
-  readonly #promiseRecipients = new Map<string, Set<string>>();
+  readonly #recipientsByReplica = new Map<string, Set<string>>();
   readonly #isolationChecker: IsolationChecker;
   readonly #context: RaftCheckerContext;
 
@@ -85,7 +85,7 @@ export class RaftChecker {
 
   /** Highest index of `group` that is known to be committed. */
   committed(group: string): number {
-    return this.#historyOf(group).committed;
+    return this.#historyOf(group).commitIndex;
   }
 
   /** Returns the committed entries of `group` after `from`, up to and including `to`. */
@@ -154,9 +154,9 @@ export class RaftChecker {
   }
 
   /** Forgets a node's terms, votes and acknowledgements, because its disk was replaced. */
-  forget(id: string): void {
+  forgetNode(id: string): void {
     this.#nodeInstances.delete(id);
-    for (const map of [this.#announcedStates, this.#promiseRecipients])
+    for (const map of [this.#announcedStates, this.#recipientsByReplica])
       for (const key of map.keys()) if (key.startsWith(`${id}/`)) map.delete(key);
   }
 
@@ -295,7 +295,7 @@ export class RaftChecker {
       this.#historyOf(raft.id).checkNewLeader(id, raft);
     if (raft.commit > observed.commit) this.#checkCommits(id, observed);
     if (log.start.index !== observed.start) this.#checkCompaction(id, raft);
-    if (raft.isLeader) this.#checkMatches(id, raft);
+    if (raft.isLeader) this.#checkMatchIndexes(id, raft);
     if (raft.commit !== observed.commit || log.last !== observed.last || replica.applied !== observed.applied)
       this.#context.note(`${id} ${raft.id} last ${log.last} commit ${raft.commit} applied ${replica.applied}`);
     observed.term = raft.term;
@@ -375,7 +375,7 @@ export class RaftChecker {
     const { raft } = observed;
     const { commit, log } = raft;
     const history = this.#historyOf(raft.id);
-    const isFirstToCommit = commit > history.committed;
+    const isFirstToCommit = commit > history.commitIndex;
     for (let index = observed.commit + 1; index <= commit; index++) history.recordCommit(id, raft, index);
     const term = log.termAt(commit) ?? -1;
     if (raft.isLeader && observed.leads && observed.term === raft.term && term !== raft.term)
@@ -416,7 +416,7 @@ export class RaftChecker {
 
   // Checks the leader's match indexes against the followers' logs. Skips a member in another term, which may have
   // truncated its log.
-  #checkMatches(id: string, raft: RaftGroup): void {
+  #checkMatchIndexes(id: string, raft: RaftGroup): void {
     for (const [other, match] of Object.entries(raft.matchIndexes())) {
       const peer = this.#raftOf(other, raft.id);
       if (match === 0 || peer === undefined || peer.term !== raft.term || peer.isRepairing) continue;
@@ -443,8 +443,8 @@ export class RaftChecker {
 
   #recipientsOf(id: string, group: string): Set<string> {
     const key = `${id}/${group}`;
-    const recipients = this.#promiseRecipients.get(key) ?? new Set();
-    this.#promiseRecipients.set(key, recipients);
+    const recipients = this.#recipientsByReplica.get(key) ?? new Set();
+    this.#recipientsByReplica.set(key, recipients);
     return recipients;
   }
 
@@ -465,8 +465,8 @@ export class RaftChecker {
   }
 
   #historyOf(group: string): GroupHistory {
-    const facts = this.#histories.get(group) ?? new GroupHistory(group, this.#context);
-    this.#histories.set(group, facts);
+    const facts = this.#historyByGroup.get(group) ?? new GroupHistory(group, this.#context);
+    this.#historyByGroup.set(group, facts);
     return facts;
   }
 }

@@ -22,12 +22,12 @@ export class RebuildChecker {
   readonly #machine: GroupMachine;
   readonly #createMachine: () => GroupMachine;
   /** The rows that were written so far, by key in hex. */
-  readonly #store = new Map<string, Buffer>();
+  readonly #rowsByKey = new Map<string, Buffer>();
   #view: { readonly rows: CheckpointView; readonly time: number } | undefined;
   /** The entries that were applied since the current checkpoint view was taken. */
   #entriesSinceView: { readonly entry: Buffer; readonly at: LogPosition }[] = [];
-  #rebuilt: GroupMachine | undefined;
-  #onApplied = 0;
+  #rebuiltMachine: GroupMachine | undefined;
+  #appliedCount = 0;
   #nextComparisonAt = FIRST_COMPARISON_ENTRIES;
 
   /** `createMachine` returns a state machine of the same kind as `machine`, with empty tables. */
@@ -38,8 +38,8 @@ export class RebuildChecker {
 
   /** Writes the next slice of the checkpoint view after an entry has been applied. @throws InvariantViolation */
   onApplied(entry: Buffer, at: LogPosition): void {
-    this.#onApplied++;
-    this.#rebuilt?.applyEntry(entry, at);
+    this.#appliedCount++;
+    this.#rebuiltMachine?.applyEntry(entry, at);
     this.#entriesSinceView.push({ entry, at });
     if (this.#view !== undefined && this.#writeSlice(this.#view)) this.#view = undefined;
     if (this.#view !== undefined) return;
@@ -58,12 +58,12 @@ export class RebuildChecker {
       return false;
     }
     rows.onFlushed();
-    if (this.#onApplied < this.#nextComparisonAt) return true;
-    this.#nextComparisonAt = 2 * this.#onApplied;
+    if (this.#appliedCount < this.#nextComparisonAt) return true;
+    this.#nextComparisonAt = 2 * this.#appliedCount;
     const fingerprint = this.#machine.fingerprint();
-    const previous = this.#rebuilt;
-    this.#rebuilt = this.#rebuild(time);
-    for (const machine of [previous, this.#rebuilt])
+    const previous = this.#rebuiltMachine;
+    this.#rebuiltMachine = this.#rebuild(time);
+    for (const machine of [previous, this.#rebuiltMachine])
       if (machine !== undefined && machine.fingerprint() !== fingerprint)
         throw new InvariantViolation(
           'Replicas: a state machine that was rebuilt from checkpoint rows has a different state',
@@ -73,8 +73,8 @@ export class RebuildChecker {
 
   #rebuild(time: number): GroupMachine {
     const machine = this.#createMachine();
-    for (const key of [...this.#store.keys()].sort())
-      machine.loadRow(Buffer.from(key, 'hex'), this.#store.get(key) as Buffer);
+    for (const key of [...this.#rowsByKey.keys()].sort())
+      machine.loadRow(Buffer.from(key, 'hex'), this.#rowsByKey.get(key) as Buffer);
     machine.onRestored(time);
     for (const { entry, at } of this.#entriesSinceView) machine.applyEntry(entry, at);
     return machine;
@@ -87,8 +87,8 @@ export class RebuildChecker {
       const length = slice.readUInt32BE(at + 4);
       const key = slice.toString('hex', start, end);
       at = length === DELETED_ROW_LENGTH ? end : end + length;
-      if (length === DELETED_ROW_LENGTH) this.#store.delete(key);
-      else this.#store.set(key, slice.subarray(end, at));
+      if (length === DELETED_ROW_LENGTH) this.#rowsByKey.delete(key);
+      else this.#rowsByKey.set(key, slice.subarray(end, at));
     }
   }
 }

@@ -25,7 +25,7 @@ const secretOf = (user: string) => `${user}@sim/${user.padEnd(43, 'x')}`;
 /**
  * Starts a cluster in which n1 leads `c` and n2 the only shard, so that overdue holders are reported over the network.
  */
-async function start(): Promise<void> {
+async function startClusterWithOperator(): Promise<void> {
   cluster = new SimulatedCluster(1, { shards: 1 });
   cluster.network.hasCertificates = true;
   cluster.start(...cluster.ids);
@@ -33,35 +33,35 @@ async function start(): Promise<void> {
   await makeLeader(cluster, 'n2', 's0');
   await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), STEP_TIMEOUT_MS);
   operator = await cluster.result(cluster.client('operator'));
-  await write(1);
+  await timeWrite(1);
 }
 
 async function setPermissions(text: string): Promise<void> {
-  const rights = packPermissions(parsePermissions(text.split(' ')) as Permission[]);
-  await cluster.result(operator.command('user.set', ['ann', rights, 0, hashSecret(secretOf('ann')), 0]));
+  const permissions = packPermissions(parsePermissions(text.split(' ')) as Permission[]);
+  await cluster.result(operator.command('user.set', ['ann', permissions, 0, hashSecret(secretOf('ann')), 0]));
 }
 
-async function login(rights: string, options: Partial<ConnectOptions> = {}, name = 'ann'): Promise<Cluster> {
-  await setPermissions(rights);
+async function login(permissions: string, options: Partial<ConnectOptions> = {}, name = 'ann'): Promise<Cluster> {
+  await setPermissions(permissions);
   const identity = { user: 'ann', secret: () => Buffer.from(secretOf('ann')), trust: null };
   return await cluster.result(cluster.client(name, options, identity));
 }
 
 /** Writes a key as the operator and returns the simulated duration of the write, in ms. */
-async function write(value: number, key = KEY): Promise<number> {
+async function timeWrite(value: number, key = KEY): Promise<number> {
   const startedAt = cluster.time.now();
   await cluster.result(operator.cache().set(key, value, { durability: 'quorum', timeout_ms: 20_000 }));
   return cluster.time.now() - startedAt;
 }
 
 /** Takes a cache line like a cache that never responds to a recall. Returns the grant number. */
-async function takeLine(holder: Cluster, mode: number, backup = 0, key = KEY): Promise<number> {
+async function takeCacheLine(holder: Cluster, mode: number, backup = 0, key = KEY): Promise<number> {
   const { value } = await cluster.result(holder.command('line.take', [mode, backup], { key }));
   return (value as [number])[0];
 }
 
 describe('cache line recall timeout', () => {
-  beforeEach(start);
+  beforeEach(startClusterWithOperator);
 
   it('does not let a read-only user take a cache line in a mode that can be exclusive', async () => {
     const reader = await login('read key=conf:*');
@@ -77,21 +77,21 @@ describe('cache line recall timeout', () => {
     const keys = Array.from({ length: 1100 }, (_, i) => `conf:${i}`);
     await cluster.result(Promise.all(keys.map((key) => holder.command('line.take', [TAKE_MODE.S, 0], { key }))));
     const { id } = holder.session;
-    expect(await write(2, 'conf:999')).to.be.within(2500, RECALL_LIMIT_MS);
-    expect(await write(2, 'conf:998')).to.be.below(500);
+    expect(await timeWrite(2, 'conf:999')).to.be.within(2500, RECALL_LIMIT_MS);
+    expect(await timeWrite(2, 'conf:998')).to.be.below(500);
     expect(holder.session).to.include({ id, state: 'open' });
     expect(await waitForConvergence(cluster)).to.equal(true);
   });
 
   it("ends the session of an unresponsive holder that uses the client name of a node's cache", async () => {
     const holder = await login('read key=conf:*', { ttl_ms: 2500 }, 'cache:n3');
-    await takeLine(holder, TAKE_MODE.S);
-    expect(await write(2)).to.be.below(RECALL_LIMIT_MS);
+    await takeCacheLine(holder, TAKE_MODE.S);
+    expect(await timeWrite(2)).to.be.below(RECALL_LIMIT_MS);
   });
 
   it('does not restart the timeout if the holder downgrades the cache line or takes it again', async () => {
     const holder = await login('write key=conf:*');
-    const grant = await takeLine(holder, TAKE_MODE.X);
+    const grant = await takeCacheLine(holder, TAKE_MODE.X);
     const startedAt = cluster.time.now();
     const written = operator.cache().set(KEY, 2, { durability: 'quorum' });
     for (const keep of [HOLD_STATE.E, HOLD_STATE.S]) {
@@ -105,22 +105,22 @@ describe('cache line recall timeout', () => {
 
   it("frees a cache line whose closed owner named a client as backup replica, without revoking that client's lines", async () => {
     const backup = await login('write key=conf:*', {}, 'backup');
-    await takeLine(backup, TAKE_MODE.S, 0, 'conf:other');
+    await takeCacheLine(backup, TAKE_MODE.S, 0, 'conf:other');
     const owner = await login('write key=conf:*');
-    await takeLine(owner, TAKE_MODE.X, backup.session.id);
+    await takeCacheLine(owner, TAKE_MODE.X, backup.session.id);
     await cluster.result(owner.close());
-    expect(await write(2)).to.be.below(RECALL_LIMIT_MS);
-    expect(await write(2, 'conf:other')).to.be.above(2500);
+    expect(await timeWrite(2)).to.be.below(RECALL_LIMIT_MS);
+    expect(await timeWrite(2, 'conf:other')).to.be.above(2500);
   });
 
   it("frees a cache line whose unresponsive owner named a node's cache as backup replica", async () => {
     const holder = await login('write key=conf:*', { ttl_ms: 2500 });
-    await takeLine(holder, TAKE_MODE.X, cluster.node('n3').cache.host.session.id);
-    expect(await write(2)).to.be.below(RECALL_LIMIT_MS);
+    await takeCacheLine(holder, TAKE_MODE.X, cluster.node('n3').cache.host.session.id);
+    expect(await timeWrite(2)).to.be.below(RECALL_LIMIT_MS);
   });
 
   it("revokes an unresponsive holder's cache line even if the shard's leader fails during the recall", async () => {
-    await takeLine(await login('read key=conf:*'), TAKE_MODE.S);
+    await takeCacheLine(await login('read key=conf:*'), TAKE_MODE.S);
     const written = operator.cache().set(KEY, 2, { durability: 'quorum', timeout_ms: 8000 });
     await cluster.advance(1000);
     cluster.kill('n2');
@@ -131,13 +131,13 @@ describe('cache line recall timeout', () => {
     const near = (await login('read key=conf:*')).nearCache();
     await cluster.result(near.get(KEY));
     cluster.network.block('n2', 'ann');
-    expect(await write(2)).to.be.within(1000, RECALL_LIMIT_MS);
+    expect(await timeWrite(2)).to.be.within(1000, RECALL_LIMIT_MS);
     expect(near.peek(KEY)).to.not.equal(1);
   });
 
   it('lets a near cache keep its other cache lines if it responds to a recall late', async () => {
     const near = (await login('read key=conf:*')).nearCache();
-    await write(1, 'conf:other');
+    await timeWrite(1, 'conf:other');
     await cluster.result(near.getMany([KEY, 'conf:other']));
     cluster.network.block('n2', 'ann');
     const written = operator.cache().set(KEY, 2, { durability: 'quorum' });
@@ -150,17 +150,17 @@ describe('cache line recall timeout', () => {
 });
 
 describe('a client whose permission was revoked', () => {
-  beforeEach(start);
+  beforeEach(startClusterWithOperator);
 
   it('drops the forbidden key from its near cache and keeps its other keys', async () => {
     const near = (await login('read key=conf:* key=own:*')).nearCache();
-    await write(1, 'own:a');
+    await timeWrite(1, 'own:a');
     await cluster.result(near.getMany([KEY, 'own:a']));
     await setPermissions('read key=own:*');
     await cluster.advance(1000);
     expect(near.peek(KEY)).to.equal(undefined);
     expect((await expectFailure(cluster, near.get(KEY))).code).to.equal('FORBIDDEN');
-    expect(await write(2)).to.be.below(500);
+    expect(await timeWrite(2)).to.be.below(500);
     await cluster.advance(4000);
     expect(near.peek('own:a')).to.equal(1);
   });
@@ -171,7 +171,7 @@ describe('a client whose permission was revoked', () => {
     await cluster.result(operator.command('user.remove', ['ann']));
     await cluster.advance(1000);
     expect(near.peek(KEY)).to.equal(undefined);
-    expect(await write(2)).to.be.below(RECALL_LIMIT_MS);
+    expect(await timeWrite(2)).to.be.below(RECALL_LIMIT_MS);
   });
 
   it('gets FORBIDDEN when it releases its former holds, and can still use permitted locks and queues', async () => {
@@ -223,7 +223,7 @@ describe('a client whose permission was revoked', () => {
 
 describe('isReleasingOwnHold for a command without permission', () => {
   it('returns true only if the command just releases what its own session holds', async () => {
-    await start();
+    await startClusterWithOperator();
     await cluster.result(operator.command('sem.set', ['pool', 1]));
     await cluster.result(operator.command('sem.acquire', [7, 'pool', 1, 0]));
     await cluster.result(operator.command('lock.acquire', [7, [['deploy', 2]], 0, 0, 0, 0, '']));

@@ -5,7 +5,7 @@ import type { SimulatedCluster } from './cluster.js';
 import { startCluster } from './scenario-helpers.js';
 
 const HOUR_MS = 3_600_000;
-const QUIET_WORKER = { signals: false, onFailure() {} };
+const QUIET_WORKER_OPTIONS = { signals: false, onFailure() {} };
 
 describe('job removal', () => {
   let cluster: SimulatedCluster;
@@ -32,7 +32,7 @@ describe('job removal', () => {
         tasks.push(task);
         finish = resolve;
       });
-    void jobs.work(handler, { ...QUIET_WORKER, concurrency: 2, ...options });
+    void jobs.work(handler, { ...QUIET_WORKER_OPTIONS, concurrency: 2, ...options });
     await cluster.until(() => tasks.length > 0, 5000);
     return { tasks, first: tasks[0] as Task, finish };
   }
@@ -113,7 +113,7 @@ describe('job removal', () => {
     await cluster.result(Promise.all([message?.reject('bad'), jobs.redrive()]));
     const late = jobs.result(id, { wait_ms: HOUR_MS });
     await cluster.advance(200);
-    void jobs.work(() => 'good', QUIET_WORKER);
+    void jobs.work(() => 'good', QUIET_WORKER_OPTIONS);
     for (const report of await cluster.result(Promise.all([early, late]))) expect(report).to.include({ value: 'good' });
   });
 });

@@ -18,7 +18,7 @@ import {
 } from './scenario-helpers.js';
 
 /** Size of a log segment's header. */
-const HEADER_BYTES = 512;
+const SEGMENT_HEADER_BYTES = 512;
 
 describe('repair of a node with a corrupt disk', () => {
   let cluster: SimulatedCluster;
@@ -41,16 +41,16 @@ describe('repair of a node with a corrupt disk', () => {
     cluster
       .machine('n3')
       .segments()
-      .filter((path) => usedBytes(path) > HEADER_BYTES);
-  const flip = (path: string, byte: number) => cluster.disk('n3').flip(path, 8 * byte);
+      .filter((path) => usedBytes(path) > SEGMENT_HEADER_BYTES);
+  const flipBitAt = (path: string, byte: number) => cluster.disk('n3').flipBit(path, 8 * byte);
   const faultCount = (kind: string) => cluster.faultCounts.get(kind) ?? 0;
   const repairingGroups = () => ['c', 's0'].filter((group) => cluster.replica('n3', group)?.raft.isRepairing);
 
   /** Kinds of corruption, each with a function that injects it on n3. */
   const CORRUPTIONS: Record<string, () => void> = {
-    'a corrupt record in the middle of its log': () => flip(nonEmptySegments()[0] ?? '', 4000),
+    'a corrupt record in the middle of its log': () => flipBitAt(nonEmptySegments()[0] ?? '', 4000),
     'a corrupt last write batch': () =>
-      flip(nonEmptySegments().at(-1) ?? '', usedBytes(nonEmptySegments().at(-1) ?? '')),
+      flipBitAt(nonEmptySegments().at(-1) ?? '', usedBytes(nonEmptySegments().at(-1) ?? '')),
     'a corrupt row in its state store': () => expect(cluster.machine('n3').corruptRow(cluster.random)).to.equal(true),
     'a missing log segment': () => cluster.machine('n3').erase(nonEmptySegments()[1] ?? ''),
     'no log': () => cluster.machine('n3').erase('/n3/log'),

@@ -19,17 +19,17 @@ describe('replica comparison', () => {
   let faults: SoftwareFaults;
   const queue = () => faults.client.queue(faults.queueIn('s0'));
   const differenceAt = (id: string) => faults.status(id, 's0')?.differs;
-  const untilEqual = () =>
+  const waitUntilReplicasEqual = () =>
     faults.cluster.until(() => faults.cluster.ids.every((id) => !differenceAt(id)), 6 * STEP_TIMEOUT_MS);
 
-  async function startAltered(
+  async function startWithAlteredRow(
     ids: readonly string[],
     members = ALL_NODES,
     alter = (value: Buffer, _: string) => alterLastByte(value),
   ) {
     faults = await SoftwareFaults.start({ ids: members, copies: members.length });
     await faults.cluster.result(queue().enqueue(20));
-    await faults.compare('s0');
+    await faults.compareReplicas('s0');
     await faults.restartWithAlteredRow(ids, 's0', 'messages', alter);
   }
 
@@ -44,7 +44,7 @@ describe('replica comparison', () => {
       cluster.start(id);
       await cluster.advance(3000);
       for (const group of cluster.groups)
-        expect(await faults.compare(group)).to.deep.include({ nodes: [], compared: ALL_NODES });
+        expect(await faults.compareReplicas(group)).to.deep.include({ nodes: [], compared: ALL_NODES });
     }
     await load.stop();
   });
@@ -52,7 +52,7 @@ describe('replica comparison', () => {
   it('lists a replica that is down as absent', async () => {
     faults = await SoftwareFaults.start();
     faults.cluster.kill('n3');
-    expect(await faults.compare('s0')).to.deep.include({ nodes: [], compared: ['n1', 'n2'], absent: ['n3'] });
+    expect(await faults.compareReplicas('s0')).to.deep.include({ nodes: [], compared: ['n1', 'n2'], absent: ['n3'] });
   });
 
   it('keeps comparing at the configured interval while a member is connected but sends no digest', async () => {
@@ -67,18 +67,22 @@ describe('replica comparison', () => {
   });
 
   it('reports a follower that differs, and rebuilds it without touching its log, term or vote', async () => {
-    await startAltered(['n3']);
+    await startWithAlteredRow(['n3']);
     const { cluster } = faults;
     const durableState = () => {
       const { term, vote, log } = cluster.replica('n3', 's0')?.raft ?? {};
       return [term, vote, log?.first];
     };
     const before = durableState();
-    expect(await faults.compare('s0')).to.deep.include({ nodes: ['n3'], majority: ['n1', 'n2'], tables: ['messages'] });
+    expect(await faults.compareReplicas('s0')).to.deep.include({
+      nodes: ['n3'],
+      majority: ['n1', 'n2'],
+      tables: ['messages'],
+    });
     expect(faults.stoppedNodes('s0'), 'one comparison is not enough').to.deep.equal([]);
     await faults.waitUntilStopped('s0', 'n3');
     expect(differenceAt('n2')).to.deep.include({ nodes: ['n3'] });
-    await untilEqual();
+    await waitUntilReplicasEqual();
     expect(await waitForConvergence(cluster)).to.equal(true);
     expect(durableState()).to.deep.equal(before);
     expect(cluster.disk('n3').contents('/n3/replaced/s0.first.rows').includes('messages')).to.equal(true);
@@ -87,31 +91,31 @@ describe('replica comparison', () => {
   });
 
   it('reports but does not rebuild a leader that differs, until leadership is transferred', async () => {
-    await startAltered(['n3']);
+    await startWithAlteredRow(['n3']);
     await makeLeader(faults.cluster, 'n3', 's0');
-    await faults.compare('s0');
+    await faults.compareReplicas('s0');
     await faults.cluster.advance(60_000);
     expect(differenceAt('n1')).to.deep.include({ nodes: ['n3'] });
     expect(await waitForConvergence(faults.cluster)).to.equal(false);
     await makeLeader(faults.cluster, 'n1', 's0');
-    await untilEqual();
+    await waitUntilReplicasEqual();
     expect(await drainQueue(faults.cluster, queue())).to.deep.equal([20]);
   });
 
   it('reports a difference but rebuilds nothing if no majority agrees', async () => {
-    await startAltered(['n2', 'n3'], ALL_NODES, (value, id) => value.fill(Number(id[1]), value.length - 1));
-    expect(await faults.compare('s0')).to.deep.include({ nodes: ALL_NODES, majority: [] });
+    await startWithAlteredRow(['n2', 'n3'], ALL_NODES, (value, id) => value.fill(Number(id[1]), value.length - 1));
+    expect(await faults.compareReplicas('s0')).to.deep.include({ nodes: ALL_NODES, majority: [] });
     await faults.cluster.advance(60_000);
     expect(new Set(faults.cluster.fingerprints('s0')).size).to.equal(3);
   });
 
   it('rebuilds two divergent replicas out of five, one at a time', async () => {
-    await startAltered(['n4', 'n5'], [...ALL_NODES, 'n4', 'n5']);
-    await faults.compare('s0');
+    await startWithAlteredRow(['n4', 'n5'], [...ALL_NODES, 'n4', 'n5']);
+    await faults.compareReplicas('s0');
     await faults.waitUntilStopped('s0', 'n4');
     await faults.waitUntilStopped('s0');
     await faults.waitUntilStopped('s0', 'n5');
-    await untilEqual();
+    await waitUntilReplicasEqual();
     expect(await waitForConvergence(faults.cluster)).to.equal(true);
   });
 

@@ -5,12 +5,12 @@ import { SimulatedCluster } from './cluster.js';
 import { expectFailure, makeLeader, waitForConvergence } from './scenario-helpers.js';
 
 const SECRET = `ann@sim/${'x'.repeat(43)}`;
-const ANN = { user: 'ann', secret: () => Buffer.from(SECRET), trust: null };
+const ANN_IDENTITY = { user: 'ann', secret: () => Buffer.from(SECRET), trust: null };
 
 describe("a restarted node without contact to the coordination group's leader", () => {
   let cluster: SimulatedCluster;
   const sendAdminRequest = async (command: string, argument: unknown) => {
-    const client = await cluster.client('ann', { nodes: [cluster.address('n3')], follow: false }, ANN);
+    const client = await cluster.client('ann', { nodes: [cluster.address('n3')], follow: false }, ANN_IDENTITY);
     return await client.admin(command, argument, { node: 'n3', timeout_ms: 2000 });
   };
 

@@ -116,7 +116,7 @@ export class EnqueueLoad {
     this.#cluster = cluster;
     this.#queue = client.queue();
     const { depth = 4, pause_ms = 5 } = options;
-    for (let i = 0; i < depth; i++) void this.#write(pause_ms);
+    for (let i = 0; i < depth; i++) void this.#enqueueUntilStopped(pause_ms);
   }
 
   /** Number of enqueues that were started, whatever their outcome. */
@@ -135,7 +135,7 @@ export class EnqueueLoad {
     await this.#cluster.until(() => this.#activeWriters === 0, STEP_TIMEOUT_MS);
   }
 
-  async #write(pause_ms: number): Promise<void> {
+  async #enqueueUntilStopped(pause_ms: number): Promise<void> {
     this.#activeWriters++;
     while (!this.#stopped) {
       const number = this.#nextNumber++;

@@ -14,7 +14,7 @@ import { seededRandom } from './time.js';
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 /** Longer than the interval between two readings of a node's clock. */
-const SETTLE_MS = 5500;
+const CLOCK_SYNC_WAIT_MS = 5500;
 
 describe('cron schedules', () => {
   let cluster: SimulatedCluster;
@@ -48,7 +48,7 @@ describe('cron schedules', () => {
       check.checkEntry(after - before, index, machine);
       before = after;
     });
-    return check.runs;
+    return check.runCount;
   };
 
   it('produces each run of per-second schedules exactly once across a leader failure', async () => {
@@ -68,17 +68,17 @@ describe('cron schedules', () => {
   it('follows jumps of a majority of clocks in both directions, and ignores a single clock @long', async () => {
     await setUp();
     setClocks(clockErrorFor(HOUR_MS));
-    await cluster.advance(SETTLE_MS);
+    await cluster.advance(CLOCK_SYNC_WAIT_MS);
     await cluster.result(jobs.schedule('nightly', 0, { cron: '0 3 * * *' }));
     const baseError_ms = cluster.machine('n2').clockError_ms;
     setClocks(baseError_ms + 3 * HOUR_MS, [await waitForLeader(cluster)]);
-    await cluster.advance(SETTLE_MS);
+    await cluster.advance(CLOCK_SYNC_WAIT_MS);
     expect(await size(), "after the leader's clock jumped").to.equal(0);
     setClocks(baseError_ms + 1000 * DAY_MS);
-    await cluster.advance(SETTLE_MS);
+    await cluster.advance(CLOCK_SYNC_WAIT_MS);
     expect(await size(), 'after all clocks jumped by years').to.equal(1);
-    setClocks(clockErrorFor(3 * HOUR_MS - 2 * SETTLE_MS));
-    await cluster.advance(2 * SETTLE_MS - 200);
+    setClocks(clockErrorFor(3 * HOUR_MS - 2 * CLOCK_SYNC_WAIT_MS));
+    await cluster.advance(2 * CLOCK_SYNC_WAIT_MS - 200);
     expect(await size(), 'just before 03:00').to.equal(1);
     await cluster.advance(1000);
     expect(await size(), 'just after 03:00').to.equal(2);
@@ -105,10 +105,10 @@ describe('cron schedules', () => {
   it('produces 10,000 runs that are due together within a second @long', async () => {
     await setUp();
     setClocks(clockErrorFor(2 * HOUR_MS));
-    await cluster.advance(SETTLE_MS);
+    await cluster.advance(CLOCK_SYNC_WAIT_MS);
     await scheduleMany(10_000, () => '0 3 * * *');
-    setClocks(clockErrorFor(3 * HOUR_MS - 2 * SETTLE_MS));
-    await cluster.advance(2 * SETTLE_MS - 200);
+    setClocks(clockErrorFor(3 * HOUR_MS - 2 * CLOCK_SYNC_WAIT_MS));
+    await cluster.advance(2 * CLOCK_SYNC_WAIT_MS - 200);
     expect(await size()).to.equal(0);
     await cluster.advance(1100);
     expect(await size()).to.equal(10_000);
@@ -123,9 +123,9 @@ describe('cron schedules', () => {
         const jump = dice.pick([-1, 1]) * dice.pick([300, 3000, 40_000, 100_000, HOUR_MS, 400 * DAY_MS]);
         if (dice.happens(0.7)) setClocks(cluster.machine('n1').clockError_ms + jump);
         const victim = dice.pick(['n1', 'n2', 'n3']);
-        await cluster.advance(dice.between(0, SETTLE_MS));
+        await cluster.advance(dice.between(0, CLOCK_SYNC_WAIT_MS));
         if (dice.happens(0.5)) cluster.kill(victim);
-        await cluster.advance(dice.between(0, SETTLE_MS));
+        await cluster.advance(dice.between(0, CLOCK_SYNC_WAIT_MS));
         if (!cluster.isUp(victim)) cluster.start(victim);
       }
       // A small backward jump pauses the schedules for up to a minute.

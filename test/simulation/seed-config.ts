@@ -18,11 +18,11 @@ const CLOCK_DRIFT_MAX = 0.05;
 /**
  * Network delay spread from which a seed keeps the default Raft size limits, in ms. Small appends would be too slow.
  */
-const SLOW_NETWORK_MS = 100;
+const SLOW_NETWORK_SPREAD_MS = 100;
 /** Minimum replication rate between two nodes, in entry batches per second. Below it, a backlog would never shrink. */
-const BATCHES_PER_S_MIN = 150;
+const ENTRY_BATCHES_PER_S_MIN = 150;
 /** Maximum probability that a frame between members is lost, duplicated or reordered. */
-const FRAME_FAULT_MAX = 0.3;
+const FRAME_FAULT_PROBABILITY_MAX = 0.3;
 
 /** Names of the feature workloads, which are defined in `features/`. */
 export const FEATURE_NAMES = ['jobs', 'schedules', 'batches', 'users', 'backups'] as const;
@@ -177,7 +177,7 @@ export function drawBaseConfig(
   const corruptibleNode = size >= 3 && dice.happens(0.3) ? `n${1 + dice.below(size)}` : '';
   const config = {
     ids,
-    raft: { ...drawRaftTimeouts(dice), ...(delay_ms.spread < SLOW_NETWORK_MS && drawRaftLimits(dice)) },
+    raft: { ...drawRaftTimeouts(dice), ...(delay_ms.spread < SLOW_NETWORK_SPREAD_MS && drawRaftLimits(dice)) },
     segment_bytes: dice.pick([16, 32, 64, 256]) << 10,
     disk_ms: dice.pick([0.2, 0.2, 2, 10]),
     clock: () => ({
@@ -194,12 +194,12 @@ export function drawBaseConfig(
     clients: 2 + dice.below(3),
     ttl_ms: dice.pick([2000, 5000, 10_000]),
     burst: dice.pick([1, 2, 8]),
-    body_bytes: delay_ms.spread < SLOW_NETWORK_MS ? dice.pick([0, 0, 300, 3000]) : 0,
+    body_bytes: delay_ms.spread < SLOW_NETWORK_SPREAD_MS ? dice.pick([0, 0, 300, 3000]) : 0,
     // Draw newer settings after older ones, so that adding a setting does not change the older ones.
     workload: dice.happens(0.6) ? ('queue' as const) : ('locks' as const),
-    locks: drawLocks(dice),
+    locks: drawLockConfig(dice),
   };
-  if (estimateBatchesPerSecond(config) < BATCHES_PER_S_MIN) delete config.raft.append_runs_max;
+  if (estimateBatchesPerSecond(config) < ENTRY_BATCHES_PER_S_MIN) delete config.raft.append_runs_max;
   // Simulated clients send few requests, so with the default `thrift_ms`, thrifty replication would almost never defer
   // entries.
   config.raft.thrift_ms = (config.raft.election_ms ?? DEFAULT_RAFT_SETTINGS.election_ms) / 10;
@@ -242,7 +242,7 @@ export function drawQueues(dice: Dice): SeedConfig['queues'] {
 }
 
 /** Generates the cache settings of a seed, from their own random stream. */
-export function drawCaches(dice: Dice): Pick<SeedConfig, 'cache' | 'caches'> {
+export function drawCacheConfig(dice: Dice): Pick<SeedConfig, 'cache' | 'caches'> {
   // Use few cache lines to force evictions, and few keys to force contention between clients.
   const lines_max = dice.pick([1, 2, 50_000]);
   const flush_ms = dice.pick([20, 300, 1000, 5000]);
@@ -306,7 +306,7 @@ export function drawComparisonInterval(dice: Dice): number {
   return dice.happens(COMPARISON_SEED_SHARE) ? dice.pick([2000, 5000, 10_000]) : 0;
 }
 
-function drawLocks(dice: Dice): LockWorkloadConfig {
+function drawLockConfig(dice: Dice): LockWorkloadConfig {
   const guard: NamedLock = { name: 'guard', kind: dice.pick(['plain', 'nested']) };
   const others = ['a', 'b', 'c'].slice(0, 1 + dice.below(3));
   const kinds: [LockKind, ...LockKind[]] = ['plain', 'nested', 'mixed', 'mixed'];
@@ -354,7 +354,7 @@ function estimateBatchesPerSecond({
 }
 
 function drawFrameFaults(dice: Dice): FrameFaults {
-  const share = () => (dice.happens(0.5) ? 0 : dice.fraction() ** 2 * FRAME_FAULT_MAX);
+  const share = () => (dice.happens(0.5) ? 0 : dice.fraction() ** 2 * FRAME_FAULT_PROBABILITY_MAX);
   return { lose: share(), duplicate: share(), reorder: share() };
 }
 

@@ -44,7 +44,7 @@ export async function runSeeds({
 }: SeedPoolOptions): Promise<void> {
   let next = 0;
   let isStopped = false;
-  const work = (): Promise<void> =>
+  const runThread = (): Promise<void> =>
     new Promise((resolve, reject) => {
       const worker = new Worker(new URL('./worker.js', import.meta.url), {
         workerData,
@@ -63,5 +63,5 @@ export async function runSeeds({
       worker.on('error', reject);
       sendNextSeed();
     });
-  await Promise.all(Array.from({ length: Math.min(jobs, seeds.length) }, work));
+  await Promise.all(Array.from({ length: Math.min(jobs, seeds.length) }, runThread));
 }

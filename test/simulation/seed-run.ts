@@ -20,7 +20,7 @@ import { SimulatedCluster } from './cluster.js';
 import { BackupWorkload } from './features/backup-workload.js';
 import { BatchWorkload } from './features/batch-workload.js';
 import { FeatureContext } from './features/context.js';
-import { drawFeature, drawFeatureConfig, isFeature } from './features/feature-config.js';
+import { drawFeatureConfig, isFeatureWorkload, pickFeatureWorkload } from './features/feature-config.js';
 import { checkIdleTimers } from './features/idle-check.js';
 import { JobFeatureWorkload } from './features/job-workload.js';
 import { ScheduleWorkload } from './features/schedule-workload.js';
@@ -39,7 +39,7 @@ import {
   addCacheFaults,
   Dice,
   drawBaseConfig,
-  drawCaches,
+  drawCacheConfig,
   drawComparisonInterval,
   drawQueues,
   drawWallClocks,
@@ -57,7 +57,7 @@ const FAULT_PHASE_MS_MIN = 30_000;
 const FAULT_PHASE_MS_MAX = 150_000;
 /** Minimum number of calls, and of successful calls, below which a seed is inconclusive. */
 const COMMANDS_MIN = 1000;
-const SUCCESSES_MIN = 300;
+const SUCCESSFUL_CALLS_MIN = 300;
 /**
  * Time that a healed majority gets for each of electing leaders, serving and converging, in ms. It is long because a
  * node that has missed everything may catch up in small appends.
@@ -74,7 +74,7 @@ const STEP_DOWN_MS_MAX = 2500;
 const STABLE_TERM_MS = 5000;
 const OVERNIGHT_OUTAGE_MS = 8 * 3_600_000;
 /** One-way network delay outside the fault phase, in ms. It is short enough for the election timeout of any seed. */
-const SHORT_DELAY = { min: 0.1, spread: 3 };
+const SHORT_NETWORK_DELAY = { min: 0.1, spread: 3 };
 /** Interval between checks of whether clients have made enough calls, in ms. */
 const POLL_INTERVAL_MS = 500;
 /** Number of trailing trace lines that are reported with a failure. */
@@ -143,8 +143,8 @@ export class SeedFailure extends Error {
 export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfig {
   const dice = (salt: number) => new Dice(seededRandom(seed ^ salt));
   const drawn = drawBaseConfig(dice(CONFIG_SALT));
-  const config = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCaches(dice(CACHES_SALT)) };
-  const workload = work ?? drawFeature(dice(FEATURE_SALT)) ?? drawWorkload(dice(WORKLOAD_SALT), drawn.workload);
+  const config = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCacheConfig(dice(CACHES_SALT)) };
+  const workload = work ?? pickFeatureWorkload(dice(FEATURE_SALT)) ?? drawWorkload(dice(WORKLOAD_SALT), drawn.workload);
   const cacheFaults = workload === 'caches' && addCacheFaults(drawn);
   // The shorter retention periods make garbage collection run while other files are being uploaded.
   const files = workload === 'files' && { files: { keep_ms: dice(FILES_SALT).pick([5000, 20_000, 3_600_000]) } };
@@ -153,7 +153,9 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
     ...withMembership,
     compare_ms: drawComparisonInterval(dice(COMPARISONS_SALT)),
   });
-  const withFeatures = isFeature(workload) ? drawFeatureConfig(dice(FEATURE_CONFIG_SALT), withClocks) : withClocks;
+  const withFeatures = isFeatureWorkload(workload)
+    ? drawFeatureConfig(dice(FEATURE_CONFIG_SALT), withClocks)
+    : withClocks;
   return drawZones(seed, dice(ZONES_SALT), withFeatures);
 }
 
@@ -185,7 +187,7 @@ class SeedRun {
   readonly #cluster: SimulatedCluster;
   readonly #config: SeedConfig;
   readonly #dice: Dice;
-  readonly #work: ClientWorkload;
+  readonly #workload: ClientWorkload;
   readonly #runner: WorkloadRunner;
   readonly #nemesis: Nemesis;
   readonly #limits: MachineLimits;
@@ -197,10 +199,10 @@ class SeedRun {
     this.#dice = new Dice(cluster.random);
     const dice = this.#dice;
     const { workload } = config;
-    this.#work = isFeature(workload)
+    this.#workload = isFeatureWorkload(workload)
       ? new FEATURE_WORKLOADS[workload](new FeatureContext(cluster, config, dice), config)
       : new WORKLOADS[workload](cluster, config, dice);
-    this.#runner = new WorkloadRunner(cluster, config, dice, this.#work);
+    this.#runner = new WorkloadRunner(cluster, config, dice, this.#workload);
     this.#limits = { ...fileLimitsFor(config.files ?? FILE_SETTINGS), ...config.limits };
     const entries = (...args: Parameters<typeof cluster.raftChecker.entries>) => cluster.raftChecker.entries(...args);
     const checkpoints = new CheckpointChecker(cluster.groups, entries, this.#limits);
@@ -213,17 +215,17 @@ class SeedRun {
 
   async run(): Promise<SeedResult> {
     const cluster = this.#cluster;
-    cluster.network.delay_ms = SHORT_DELAY;
+    cluster.network.delay_ms = SHORT_NETWORK_DELAY;
     cluster.start(...cluster.ids);
     await this.#checkConvergence(() => cluster.ids, 'are bootstrapped');
     await this.#runner.prepare(RECOVERY_MS_MAX);
     const isConclusive = await this.#runSafetyPhase();
-    const { attempted: commands, succeeded } = this.#work.calls;
+    const { attempted: commands, succeeded } = this.#workload.calls;
     await this.#runLivenessPhase();
     await this.#runRecoveryPhase();
     const { faultCounts, time, trace } = cluster;
     this.#checkLogReplay();
-    await this.#work.check();
+    await this.#workload.check();
     cluster.note(`${succeeded} of ${commands} commands succeeded`);
     const simulated_ms = time.now();
     return {
@@ -232,7 +234,7 @@ class SeedRun {
       commands,
       succeeded,
       simulated_ms,
-      events: time.events,
+      events: time.eventCount,
       faults: faultCounts,
       trace,
     };
@@ -247,8 +249,8 @@ class SeedRun {
     network.splitProbability = this.#config.splitProbability;
     network.frameFaults = this.#config.frameFaults;
     const startedAt = time.now();
-    const { calls } = this.#work;
-    const isConclusive = () => calls.attempted >= COMMANDS_MIN && calls.succeeded >= SUCCESSES_MIN;
+    const { calls } = this.#workload;
+    const isConclusive = () => calls.attempted >= COMMANDS_MIN && calls.succeeded >= SUCCESSFUL_CALLS_MIN;
     runner.start();
     this.#nemesis.start();
     while (
@@ -270,7 +272,7 @@ class SeedRun {
     cluster.note(`liveness: ${quorum.join()} are healed, the other nodes are isolated`);
     cluster.network.splitProbability = 0;
     cluster.network.frameFaults = null;
-    cluster.network.delay_ms = SHORT_DELAY;
+    cluster.network.delay_ms = SHORT_NETWORK_DELAY;
     cluster.heal();
     for (const id of quorum) this.#nemesis.heal(id);
     for (const id of cluster.ids) {
@@ -327,7 +329,7 @@ class SeedRun {
     await this.#sendToWrongShards();
     await this.#checkOvernightOutage(survivingNodes);
     await cluster.result(this.#runner.drain(RECOVERY_MS_MAX));
-    if (isFeature(this.#config.workload)) {
+    if (isFeatureWorkload(this.#config.workload)) {
       await this.#runner.killAllClients();
       await checkIdleTimers(cluster);
     }
@@ -337,7 +339,8 @@ class SeedRun {
       survivingNodes()
         .filter((id) => cluster.isUp(id))
         .map((id) => cluster.machine(id));
-    const isWithinBudget = () => runningMachines().every((machine) => machine.segments().length <= this.#segmentsMax());
+    const isWithinBudget = () =>
+      runningMachines().every((machine) => machine.segments().length <= this.#maxLogSegments());
     await cluster.until(isWithinBudget, RECOVERY_MS_MAX, 'logs are compacted to their budget');
     const hasNoOrphanedRows = () => runningMachines().every((machine) => machine.countOrphanedSpaces() === 0);
     await cluster.until(hasNoOrphanedRows, RECOVERY_MS_MAX, 'rows that belong to no checkpoint are dropped');
@@ -421,7 +424,7 @@ class SeedRun {
   }
 
   /** Returns the number of log segments that fit the budget, plus the active segment and the preallocated one. */
-  #segmentsMax(): number {
+  #maxLogSegments(): number {
     const { budgets, segment_bytes } = this.#config;
     return budgets.log_budget / segment_bytes + 2;
   }

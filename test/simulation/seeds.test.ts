@@ -24,7 +24,7 @@ const QUICK_SEEDS: Readonly<Record<Exclude<WorkloadName, FeatureName>, number>> 
   files: 21,
 };
 const DETERMINISM_WORKLOADS: readonly WorkloadName[] = ['queue', 'locks'];
-const MORE_SEEDS = Array.from({ length: 198 }, (_, i) => i + 1);
+const LONG_TEST_SEEDS = Array.from({ length: 198 }, (_, i) => i + 1);
 
 const failedSeeds = (workload?: WorkloadName) =>
   FAILED_SEEDS.filter(({ work }) => work === workload).map(({ seed }) => seed);
@@ -57,7 +57,7 @@ describe('simulator seeds', function () {
   });
 
   for (const { title, seeds, work } of [
-    { title: `${MORE_SEEDS.length} seeds`, seeds: MORE_SEEDS, work: undefined },
+    { title: `${LONG_TEST_SEEDS.length} seeds`, seeds: LONG_TEST_SEEDS, work: undefined },
     { title: 'all seeds that have ever failed', seeds: failedSeeds(), work: undefined },
     ...WORKLOAD_NAMES.filter((work) => failedSeeds(work).length > 0).map((work) => ({
       title: `all seeds that have failed with the ${work} workload`,

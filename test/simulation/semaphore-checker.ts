@@ -18,13 +18,13 @@ interface SemaphoreRow {
 
 type PermitKey = readonly [session: number, owner: number, name: string];
 
-const ACQUIRE = OPERATIONS['sem.acquire'].number;
+const ACQUIRE_OPERATION = OPERATIONS['sem.acquire'].number;
 
 /** Checks the semaphore tables while the coordination group's log is replayed. */
 export class SemaphoreChecker {
   readonly #machine: GroupMachine;
   readonly #sessions: SessionService;
-  readonly #rows: Table<string, SemaphoreRow>;
+  readonly #semaphores: Table<string, SemaphoreRow>;
   readonly #permits: Table<PermitKey, number>;
   readonly #waitQueues: ReturnType<typeof openPermitWaiters>;
   /** Commands that have completed. A retry returns the cached response, even if other requests are waiting by then. */
@@ -33,7 +33,7 @@ export class SemaphoreChecker {
   constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
     this.#machine = machine;
     this.#sessions = sessions;
-    this.#rows = openSemaphores(tables);
+    this.#semaphores = openSemaphores(tables);
     this.#permits = openPermits(tables);
     this.#waitQueues = openPermitWaiters(tables);
   }
@@ -46,7 +46,7 @@ export class SemaphoreChecker {
         throw new InvariantViolation(`${permits} permits of ${name} are held by session ${session}, which has ended`);
       heldBySemaphore.set(name, (heldBySemaphore.get(name) ?? 0) + permits);
     }
-    for (const [name, row] of this.#rows.scan()) {
+    for (const [name, row] of this.#semaphores.scan()) {
       const { limit, held } = row;
       const ownersTotal = heldBySemaphore.get(name) ?? 0;
       if (held !== ownersTotal)
@@ -84,7 +84,7 @@ export class SemaphoreChecker {
     const isNew = !this.#completedCommands.has(key);
     if (outcome !== undefined && outcome.form !== 'pending') this.#completedCommands.add(key);
     const decoded = decodeEntry(entry);
-    if (decoded === undefined || !('envelope' in decoded) || decoded.envelope.operation !== ACQUIRE) return;
+    if (decoded === undefined || !('envelope' in decoded) || decoded.envelope.operation !== ACQUIRE_OPERATION) return;
     if (outcome?.form !== 'result' || !isNew) return;
     const [, name = ''] = readArgument('sem.acquire', decoded.envelope.body) ?? [];
     if (!heldBySemaphore.has(name))

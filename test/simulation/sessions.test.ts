@@ -11,7 +11,7 @@ import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { SimulatedCluster } from './cluster.js';
 import { leaderOf, makeLeader, RawClient, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './scenario-helpers.js';
 
-const TTL_MS = 2000;
+const SESSION_TTL_MS = 2000;
 
 describe('client sessions', () => {
   let cluster: SimulatedCluster;
@@ -19,7 +19,7 @@ describe('client sessions', () => {
 
   beforeEach(async () => {
     cluster = await startCluster();
-    client = await cluster.result(cluster.client('a', { ttl_ms: TTL_MS }));
+    client = await cluster.result(cluster.client('a', { ttl_ms: SESSION_TTL_MS }));
     await cluster.result(client.queue().enqueue('first'));
   });
 
@@ -30,7 +30,7 @@ describe('client sessions', () => {
   async function expireSession(): Promise<number> {
     const { id } = client.session;
     cluster.processOf('a').pause();
-    await cluster.until(() => cluster.ids.every((node) => !sessionsInShard(node).includes(id)), 3 * TTL_MS);
+    await cluster.until(() => cluster.ids.every((node) => !sessionsInShard(node).includes(id)), 3 * SESSION_TTL_MS);
     return id;
   }
 
@@ -92,7 +92,10 @@ describe('client sessions', () => {
     for (const node of cluster.ids) cluster.replica(node, 's0')?.raft.resign('for the test', cluster.machine(node).now);
     const mutedReplicas = cluster.ids.map((node) => cluster.replica(node, 's0')?.raft);
     for (const raft of mutedReplicas) Object.assign(raft ?? {}, { receive() {}, onHeartbeat: () => null });
-    await cluster.until(() => cluster.ids.every((node) => !cluster.node(node).groups.sessions.isOpen(id)), 3 * TTL_MS);
+    await cluster.until(
+      () => cluster.ids.every((node) => !cluster.node(node).groups.sessions.isOpen(id)),
+      3 * SESSION_TTL_MS,
+    );
     for (const node of cluster.ids) cluster.kill(node);
     cluster.start(...cluster.ids);
     await cluster.until(() => cluster.ids.every((node) => (shard(node)?.sweptIndex ?? 0) > id), STEP_TIMEOUT_MS);
@@ -134,14 +137,14 @@ describe('client sessions', () => {
     cluster.processOf('a').blockEventLoop();
     const next = cluster.result(other.lock('k').acquire({ wait_ms: 60_000 }));
     for (const leader of ['n2', 'n3']) {
-      await cluster.advance(5 * TTL_MS);
+      await cluster.advance(5 * SESSION_TTL_MS);
       await makeLeader(cluster, leader, 'c');
     }
     cluster.kill('n1');
-    await cluster.advance(5 * TTL_MS);
+    await cluster.advance(5 * SESSION_TTL_MS);
     expect([lock.state, client.session]).to.deep.equal(['held', { id, state: 'open' }]);
     cluster.processOf('a').resume();
-    await cluster.advance(TTL_MS);
+    await cluster.advance(SESSION_TTL_MS);
     expect([lock.signal.aborted, client.session.id]).to.deep.equal([false, id]);
     await cluster.result(lock.release());
     expect((await next).token).to.be.above(lock.token);
@@ -151,9 +154,9 @@ describe('client sessions', () => {
     const lock = await cluster.result(client.lock('k').acquire());
     const { id } = client.session;
     cluster.processOf('a').blockEventLoop();
-    await cluster.advance(3 * TTL_MS);
+    await cluster.advance(3 * SESSION_TTL_MS);
     cluster.processOf('a').pause();
-    await cluster.until(() => !cluster.node('n1').groups.sessions.isOpen(id), 3 * TTL_MS);
+    await cluster.until(() => !cluster.node('n1').groups.sessions.isOpen(id), 3 * SESSION_TTL_MS);
     cluster.processOf('a').resume();
     await cluster.advance(0);
     expect(lock.signal.aborted).to.equal(true);
@@ -165,7 +168,7 @@ describe('client sessions', () => {
       const leader = await waitForLeader(cluster, 'c');
       cluster.kill(leader);
       await waitForLeader(cluster, 'c', leader);
-      await cluster.advance(TTL_MS);
+      await cluster.advance(SESSION_TTL_MS);
       cluster.start(leader);
       await cluster.result(client.queue().enqueue(round));
     }
@@ -176,7 +179,7 @@ describe('client sessions', () => {
   it('suspends but keeps a session while the whole cluster is paused for longer than the TTL', async () => {
     const { id } = client.session;
     for (const node of cluster.ids) cluster.pause(node);
-    await cluster.advance(5 * TTL_MS);
+    await cluster.advance(5 * SESSION_TTL_MS);
     expect(client.session).to.deep.equal({ id, state: 'suspended' });
     for (const node of cluster.ids) cluster.resume(node);
     await cluster.until(() => client.session.state === 'open', STEP_TIMEOUT_MS);
@@ -192,7 +195,7 @@ describe('client sessions', () => {
       cluster.node(node).groups.coordination.raft.resign('for the test', cluster.machine(node).now);
     const mutedReplicas = new Set(cluster.ids.map((node) => cluster.node(node).groups.coordination.raft));
     for (const raft of mutedReplicas) Object.assign(raft, { receive() {}, onHeartbeat: () => null });
-    await cluster.advance(3 * TTL_MS);
+    await cluster.advance(3 * SESSION_TTL_MS);
     expect(cluster.leaders('c')).to.deep.equal([]);
     expect(await cluster.result(client.queue().enqueue('goes on'))).to.equal(2);
     expect(client.session).to.deep.equal({ id, state: 'suspended' });

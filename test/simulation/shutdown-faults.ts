@@ -14,7 +14,7 @@ const RESTART_DELAY_MS = 5000;
 const FLUSH_WAIT_MS_MIN = 200;
 const FLUSH_WAIT_MS_MAX = 1500;
 /** One-way network delay during a shutdown, in ms. With a longer delay, a graceful shutdown could time out. */
-const SHORT_DELAY = { min: 0.1, spread: 3 };
+const SHORT_NETWORK_DELAY = { min: 0.1, spread: 3 };
 
 export const SHUTDOWN_FAULTS = {
   'all nodes are told to end': (context) => {
@@ -72,7 +72,7 @@ function whenHealthy(context: FaultContext, action: (ids: readonly string[]) => 
   const ids = cluster.ids.filter((id) => !cluster.isRetired(id) && !cluster.isRemoved(id));
   const { network } = cluster;
   const { delay_ms, frameFaults } = config;
-  Object.assign(network, { delay_ms: SHORT_DELAY, frameFaults: null });
+  Object.assign(network, { delay_ms: SHORT_NETWORK_DELAY, frameFaults: null });
   after(HEALTHY_WAIT_MS_MAX + RESTART_DELAY_MS, () => Object.assign(network, { delay_ms, frameFaults }));
   cluster.heal();
   for (const id of ids) {

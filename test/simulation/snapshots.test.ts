@@ -21,10 +21,10 @@ import {
 } from './scenario-helpers.js';
 
 /** Message body that is large enough for the snapshot to have several chunks. */
-const BODY = 'x'.repeat(4000);
+const LARGE_BODY = 'x'.repeat(4000);
 const MESSAGE_COUNT = 150;
 /** Bandwidth of a slow link, low enough that a snapshot takes seconds. */
-const SLOW_BYTES_PER_MS = 200;
+const SLOW_LINK_BYTES_PER_MS = 200;
 
 describe('snapshot transfer to a lagging follower', () => {
   let cluster: SimulatedCluster;
@@ -35,7 +35,7 @@ describe('snapshot transfer to a lagging follower', () => {
   beforeEach(async () => {
     cluster = await startCluster(SMALL_BUDGETS);
     client = await cluster.result(cluster.client('a'));
-    for (let n = 0; n < MESSAGE_COUNT; n++) await cluster.result(client.queue().enqueue(`${n} ${BODY}`));
+    for (let n = 0; n < MESSAGE_COUNT; n++) await cluster.result(client.queue().enqueue(`${n} ${LARGE_BODY}`));
     rows = [];
     const { tap } = cluster.network;
     cluster.network.tap = (from, to, body) => {
@@ -104,7 +104,7 @@ describe('snapshot transfer to a lagging follower', () => {
 
   it('restarts the transfer from the new leader after a leadership transfer', async () => {
     await killUntilCompacted();
-    cluster.network.throttle('n1', 'n3', SLOW_BYTES_PER_MS);
+    cluster.network.throttle('n1', 'n3', SLOW_LINK_BYTES_PER_MS);
     cluster.start('n3');
     await cluster.until(() => rows.length > 0, STEP_TIMEOUT_MS);
     await makeLeader(cluster, 'n2', 's0');
@@ -116,7 +116,7 @@ describe('snapshot transfer to a lagging follower', () => {
 
   it('restarts the transfer if the leader dies, and lets the follower vote while it waits', async () => {
     await killUntilCompacted();
-    cluster.network.throttle('n1', 'n3', SLOW_BYTES_PER_MS);
+    cluster.network.throttle('n1', 'n3', SLOW_LINK_BYTES_PER_MS);
     cluster.start('n3');
     await cluster.until(() => rows.length > 0, STEP_TIMEOUT_MS);
     cluster.kill('n1');
@@ -132,7 +132,7 @@ describe('snapshot transfer to a lagging follower', () => {
 
   it("keeps the leader's log within twice its budget if the follower dies during the transfer", async () => {
     await killUntilCompacted();
-    cluster.network.throttle('n1', 'n3', SLOW_BYTES_PER_MS);
+    cluster.network.throttle('n1', 'n3', SLOW_LINK_BYTES_PER_MS);
     cluster.start('n3');
     await cluster.until(() => rows.length > 0, STEP_TIMEOUT_MS);
     cluster.kill('n3');
@@ -204,7 +204,7 @@ describe('snapshot transfer to a lagging follower', () => {
   it('blocks only the affected Raft group on the follower, while the other replicas keep serving', async () => {
     await makeLeader(cluster, 'n2', 'c');
     await killUntilCompacted();
-    cluster.network.throttle('n1', 'n3', SLOW_BYTES_PER_MS);
+    cluster.network.throttle('n1', 'n3', SLOW_LINK_BYTES_PER_MS);
     cluster.start('n3');
     // The follower first applies the entries of its own log that follow its last checkpoint.
     await cluster.until(

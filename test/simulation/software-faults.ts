@@ -37,7 +37,7 @@ export class SoftwareFaults {
   }
 
   /** Makes the operation throw on the given nodes from now on, after it has changed the state. */
-  throwIn(operation: OperationName, ...ids: readonly string[]): void {
+  makeOperationThrow(operation: OperationName, ...ids: readonly string[]): void {
     for (const id of ids) this.#throwingOperations.set(id, OPERATIONS[operation].number);
   }
 
@@ -58,7 +58,7 @@ export class SoftwareFaults {
     await this.cluster.until(() => this.stoppedNodes(group).join() === ids.join(), STEP_TIMEOUT_MS);
   }
 
-  async compare(group: string): Promise<ComparisonResult> {
+  async compareReplicas(group: string): Promise<ComparisonResult> {
     const node = await waitForLeader(this.cluster, group);
     const receipt = await this.cluster.result(
       this.client.admin('compare', { group }, { node }).catch((error: ConcordError) => error),
@@ -67,11 +67,11 @@ export class SoftwareFaults {
     // Retry if the leader has changed, because the cluster rebalances leaders automatically.
     if (receipt.code !== 'NOT_LEADER' && receipt.code !== 'NO_LEADER') throw receipt;
     await this.cluster.advance(100);
-    return this.compare(group);
+    return this.compareReplicas(group);
   }
 
   /** Waits for the stopped replica on `node` to poll the other replicas, and then skips the entry that stopped it. */
-  async skip(group: string, node: string, force = false): Promise<void> {
+  async skipFailedEntry(group: string, node: string, force = false): Promise<void> {
     await this.cluster.advance(3000);
     const index = this.status(node, group)?.stopped?.index;
     await this.cluster.result(this.client.admin('skip', { group, index, force }, { node }));

@@ -19,7 +19,7 @@ describe('a node restored from an older copy of its data directory', () => {
     load = new EnqueueLoad(cluster, client);
     await load.waitForAcks(20);
     cluster.kill('n1');
-    restoreCopy = cluster.machine('n1').snapshot();
+    restoreCopy = cluster.machine('n1').snapshotData();
     cluster.start('n1');
     await load.waitForAcks(50);
     // Restart every node that exits with an error, as a supervisor would.
@@ -85,7 +85,7 @@ describe('a node restored from an older copy of its data directory', () => {
       fiveNodes.time.schedule(100, () => fiveNodes.start(id), null);
     };
     fiveNodes.kill('n1');
-    const restoreOldData = fiveNodes.machine('n1').snapshot();
+    const restoreOldData = fiveNodes.machine('n1').snapshotData();
     fiveNodes.start('n1');
     await fiveNodes.advance(2000);
     fiveNodes.kill('n1');

@@ -18,27 +18,27 @@ import { type DiskFaults, SimulatedFileError } from './disk-faults.js';
 import {
   applyChanges,
   bytesOf,
+  type ChecksummedRow,
   lowerBound,
-  type RowChange,
-  type SealedRow,
+  readVerifiedValue,
+  type SimulatedRowChange,
   type StoreContent,
-  unsealValue,
 } from './store-content.js';
 
 /** Runs a completion callback in the calling process: immediately, later if it is paused, or never if it has died. */
 export type DeliverCallback = (task: () => void) => void;
 
 /** Maximum time to write a transaction, in ms. */
-const WRITE_MS_MAX = 40;
-const FLUSH_MS_MAX = 20;
+const WRITE_LATENCY_MS_MAX = 40;
+const FLUSH_LATENCY_MS_MAX = 20;
 
 /** Delay before a transaction is retried while the disk is full, in ms. */
-const RETRY_MS = 250;
+const DISK_FULL_RETRY_MS = 250;
 
 /**
  * Maximum number of rows that `drop` deletes per transaction. It is low so that power failures can interrupt a drop.
  */
-const DROP_ROWS = 16;
+const DROP_BATCH_ROWS = 16;
 
 /** The on-disk content of one state store. */
 export interface StoreFile {
@@ -83,10 +83,10 @@ export class SimulatedStateStore implements StateStore {
   readonly #file: StoreFile;
   readonly #spaces: readonly number[];
   readonly #readers = new Set<SimulatedRowReader>();
-  readonly #jobs: QueuedTransaction[] = [];
+  readonly #transactions: QueuedTransaction[] = [];
   /** The content that reads return, which includes only transactions that were flushed. */
-  #state: StoreContent;
-  #isWorking = false;
+  #visibleContent: StoreContent;
+  #isProcessing = false;
   #fatalError: FileError | null = null;
   #closeCallback: (() => void) | null = null;
   isDiskFull = false;
@@ -94,12 +94,12 @@ export class SimulatedStateStore implements StateStore {
   constructor(host: StoreHost, file: StoreFile) {
     this.#host = host;
     this.#file = file;
-    this.#state = file.flushed;
-    this.#spaces = [...this.#state.spaces.keys()].sort((a, b) => a - b);
+    this.#visibleContent = file.flushed;
+    this.#spaces = [...this.#visibleContent.spaces.keys()].sort((a, b) => a - b);
   }
 
   allMetadata(): ReadonlyMap<string, Buffer> {
-    return this.#state.heads;
+    return this.#visibleContent.metadataByGroup;
   }
 
   spaces(): readonly number[] {
@@ -111,13 +111,13 @@ export class SimulatedStateStore implements StateStore {
   }
 
   get(space: number, key: Buffer): Buffer | undefined {
-    const rows = this.#state.spaces.get(space) ?? [];
+    const rows = this.#visibleContent.spaces.get(space) ?? [];
     const row = rows[lowerBound(rows, key)];
-    return row?.key.equals(key) ? unsealValue(space, row, this.#file.path) : undefined;
+    return row?.key.equals(key) ? readVerifiedValue(space, row, this.#file.path) : undefined;
   }
 
   read(space: number, after: Buffer | null): RowReader {
-    const rows = this.#state.spaces.get(space) ?? [];
+    const rows = this.#visibleContent.spaces.get(space) ?? [];
     const from = after === null ? 0 : lowerBound(rows, Buffer.concat([after, Buffer.alloc(1)]));
     const reader = new SimulatedRowReader(space, rows.slice(from), this.#file.path, () => this.#readers.delete(reader));
     this.#readers.add(reader);
@@ -125,12 +125,12 @@ export class SimulatedStateStore implements StateStore {
   }
 
   begin(): StoreTransaction {
-    const spaces = new Map<number, Map<string, RowChange>>();
+    const spaces = new Map<number, Map<string, SimulatedRowChange>>();
     let bytes = 0;
     return {
       add: (space, packed) => {
         bytes += packed.length;
-        const changes = spaces.get(space) ?? new Map<string, RowChange>();
+        const changes = spaces.get(space) ?? new Map<string, SimulatedRowChange>();
         spaces.set(space, changes);
         forEachPackedRow(detachBuffer(packed), (key, value) => {
           const sealed = value && addChecksum(rowKey(space, key), value);
@@ -150,11 +150,11 @@ export class SimulatedStateStore implements StateStore {
     const apply = (state: StoreContent) => {
       const rows = state.spaces.get(space) ?? [];
       const deletions = rows
-        .slice(0, DROP_ROWS)
+        .slice(0, DROP_BATCH_ROWS)
         .map(({ key }) => [key.toString('latin1'), { key, sealed: null }] as const);
       return {
         next: applyChanges(state, new Map([[space, new Map(deletions)]]), null),
-        isComplete: deletions.length < DROP_ROWS,
+        isComplete: deletions.length < DROP_BATCH_ROWS,
       };
     };
     this.#enqueue({ apply, bytes: 0, metadata: null, done });
@@ -163,7 +163,7 @@ export class SimulatedStateStore implements StateStore {
   close(done: () => void): void {
     this.#closeCallback = done;
     if (this.isDiskFull) this.#abortQueued();
-    if (!this.#isWorking) this.#finishClose();
+    if (!this.#isProcessing) this.#finishClose();
   }
 
   #enqueue(job: QueuedTransaction): void {
@@ -172,21 +172,21 @@ export class SimulatedStateStore implements StateStore {
       this.#host.scheduler.defer(() => this.#deliver(() => job.done(error)));
       return;
     }
-    this.#jobs.push(job);
-    if (!this.#isWorking) this.#processNext();
+    this.#transactions.push(job);
+    if (!this.#isProcessing) this.#processNext();
   }
 
   /** Processes the first queued transaction: writes it, flushes it, and then reports it. */
   #processNext(): void {
-    const [job] = this.#jobs;
-    this.#isWorking = job !== undefined;
+    const [job] = this.#transactions;
+    this.#isProcessing = job !== undefined;
     if (job === undefined) {
       if (this.#closeCallback !== null) this.#finishClose();
       return;
     }
-    runAfterRandomDelay(this.#host, WRITE_MS_MAX, () => {
+    runAfterRandomDelay(this.#host, WRITE_LATENCY_MS_MAX, () => {
       // The transaction may have been aborted during the delay.
-      if (this.#jobs[0] !== job) this.#processNext();
+      if (this.#transactions[0] !== job) this.#processNext();
       else if (this.#fatalError !== null) this.#finish(job, this.#fatalError);
       else if (!this.#allocateSpace(job)) this.#waitForSpace();
       else this.#write(job);
@@ -208,12 +208,12 @@ export class SimulatedStateStore implements StateStore {
     const flush = () => {
       this.#file.flushed = next;
       this.#deliver(() => {
-        this.#state = next;
+        this.#visibleContent = next;
       });
       if (isComplete) this.#finish(job, null);
       else this.#processNext();
     };
-    runAfterRandomDelay(this.#host, FLUSH_MS_MAX, flush, faults.delayOf(call));
+    runAfterRandomDelay(this.#host, FLUSH_LATENCY_MS_MAX, flush, faults.delayOf(call));
     const hook = faults.takeHook(call);
     if (hook !== null) scheduler.after(0, hook);
   }
@@ -238,18 +238,19 @@ export class SimulatedStateStore implements StateStore {
       this.#processNext();
       return;
     }
-    this.#host.scheduler.after(RETRY_MS, () => {
-      if (this.#host.isAlive() && this.#isWorking) this.#processNext();
+    this.#host.scheduler.after(DISK_FULL_RETRY_MS, () => {
+      if (this.#host.isAlive() && this.#isProcessing) this.#processNext();
     });
   }
 
   #abortQueued(): void {
     const error = new SimulatedFileError('ENOSPC', this.#file.path);
-    for (const job of this.#jobs.splice(0)) this.#host.scheduler.defer(() => this.#deliver(() => job.done(error)));
+    for (const job of this.#transactions.splice(0))
+      this.#host.scheduler.defer(() => this.#deliver(() => job.done(error)));
   }
 
   #finish(job: QueuedTransaction, error: FileError | null): void {
-    this.#jobs.shift();
+    this.#transactions.shift();
     this.#deliver(() => job.done(error));
     this.#processNext();
   }
@@ -267,13 +268,13 @@ export class SimulatedStateStore implements StateStore {
 
 class SimulatedRowReader implements RowReader {
   readonly #space: number;
-  readonly #rows: readonly SealedRow[];
+  readonly #rows: readonly ChecksummedRow[];
   readonly #path: string;
   readonly #onClose: () => void;
   #position = 0;
   #isOpen = true;
 
-  constructor(space: number, rows: readonly SealedRow[], path: string, closed: () => void) {
+  constructor(space: number, rows: readonly ChecksummedRow[], path: string, closed: () => void) {
     this.#space = space;
     this.#rows = rows;
     this.#path = path;
@@ -285,7 +286,7 @@ class SimulatedRowReader implements RowReader {
     let bytes = 0;
     let at = this.#position;
     for (let row = this.#rows[at]; this.#isOpen && row !== undefined && bytes < bytes_max; row = this.#rows[at]) {
-      rows.push({ key: Buffer.from(row.key), value: unsealValue(this.#space, row, this.#path) });
+      rows.push({ key: Buffer.from(row.key), value: readVerifiedValue(this.#space, row, this.#path) });
       bytes += row.key.length + row.sealed.length - 4;
       at++;
     }

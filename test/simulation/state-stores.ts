@@ -16,13 +16,13 @@ import {
   type StoreFile,
   type StoreHost,
 } from './state-store.js';
-import { EMPTY_CONTENT, type StoreContent, unsealValue } from './store-content.js';
+import { EMPTY_CONTENT, readVerifiedValue, type StoreContent } from './store-content.js';
 
 /** File name of a state store. Disk faults select the store by this path. */
 const STATE_STORE_FILE = 'data.mdb';
 
 /** Maximum time to open a state store, in ms. */
-const OPEN_MS_MAX = 30;
+const OPEN_LATENCY_MS_MAX = 30;
 
 export interface SimulatedStateStoresOptions {
   readonly scheduler: Scheduler;
@@ -37,7 +37,7 @@ export interface SimulatedStateStoresOptions {
 /** All state stores of one machine. */
 export class SimulatedStateStores {
   readonly #options: SimulatedStateStoresOptions;
-  readonly #files = new Map<string, StoreFile>();
+  readonly #filesByDirectory = new Map<string, StoreFile>();
   /** Incremented whenever the process dies, which invalidates all its open state stores. */
   #generation = 0;
 
@@ -56,13 +56,15 @@ export class SimulatedStateStores {
       },
       verify: (directory, done) => {
         if (isAlive())
-          runAfterRandomDelay(host, OPEN_MS_MAX, () =>
+          runAfterRandomDelay(host, OPEN_LATENCY_MS_MAX, () =>
             host.deliver(() => done(null, isIntact(this.#getOrCreateFile(directory)))),
           );
       },
       quarantine: (directory, done) => {
         if (isAlive())
-          runAfterRandomDelay(host, OPEN_MS_MAX, () => host.deliver(() => done(null, this.#quarantine(directory))));
+          runAfterRandomDelay(host, OPEN_LATENCY_MS_MAX, () =>
+            host.deliver(() => done(null, this.#quarantine(directory))),
+          );
       },
     };
   }
@@ -80,7 +82,7 @@ export class SimulatedStateStores {
    */
   crash({ random, fate }: { readonly random: Random; readonly fate?: 'lost' | 'kept' }): void {
     this.kill();
-    for (const file of this.#files.values()) {
+    for (const file of this.#filesByDirectory.values()) {
       if (file.written === file.flushed) continue;
       const outcome = fate ?? (random.uint32() % 2 === 0 ? 'lost' : 'kept');
       if (outcome === 'lost') this.#options.faults.onFault('un-flushed transaction lost');
@@ -102,12 +104,12 @@ export class SimulatedStateStores {
 
   /** Returns the content of the state store in `directory` that is certain to survive a power failure. */
   flushedContent(directory: string): StoreContent {
-    return this.#files.get(directory)?.flushed ?? EMPTY_CONTENT;
+    return this.#filesByDirectory.get(directory)?.flushed ?? EMPTY_CONTENT;
   }
 
   /** Returns the directories that contain a state store, sorted. */
   directories(): string[] {
-    return [...this.#files.keys()].sort();
+    return [...this.#filesByDirectory.keys()].sort();
   }
 
   /** Copies the state store in `directory`, and returns a function that restores the copy. */
@@ -116,36 +118,36 @@ export class SimulatedStateStores {
     return () => {
       this.erase(directory);
       this.#options.faults.free_bytes -= bytes;
-      this.#files.set(directory, { path, written, flushed: written, bytes });
+      this.#filesByDirectory.set(directory, { path, written, flushed: written, bytes });
     };
   }
 
   /** Deletes the state store in `directory`, and frees its disk space. */
   erase(directory: string): void {
-    const file = this.#files.get(directory);
+    const file = this.#filesByDirectory.get(directory);
     if (file !== undefined) this.#options.faults.free_bytes += file.bytes;
-    this.#files.delete(directory);
+    this.#filesByDirectory.delete(directory);
   }
 
   #quarantine(directory: string): string | null {
-    const file = this.#files.get(directory);
+    const file = this.#filesByDirectory.get(directory);
     if (file === undefined) return null;
     let number = 1;
-    while (this.#files.has(`${directory}.damaged-${number}`)) number++;
+    while (this.#filesByDirectory.has(`${directory}.damaged-${number}`)) number++;
     const path = `${directory}.damaged-${number}`;
-    this.#files.delete(directory);
-    this.#files.set(path, { ...file, path: `${path}/${STATE_STORE_FILE}` });
+    this.#filesByDirectory.delete(directory);
+    this.#filesByDirectory.set(path, { ...file, path: `${path}/${STATE_STORE_FILE}` });
     return path;
   }
 
   #getOrCreateFile(directory: string): StoreFile {
-    const found = this.#files.get(directory) ?? {
+    const found = this.#filesByDirectory.get(directory) ?? {
       path: `${directory}/${STATE_STORE_FILE}`,
       written: EMPTY_CONTENT,
       flushed: EMPTY_CONTENT,
       bytes: 0,
     };
-    this.#files.set(directory, found);
+    this.#filesByDirectory.set(directory, found);
     return found;
   }
 }
@@ -153,7 +155,7 @@ export class SimulatedStateStores {
 /** Opens a state store. Transactions that an earlier process wrote are flushed before the new process sees them. */
 function openStore(host: StoreHost, file: StoreFile, done: Callback<StateStore | null>): void {
   const failure = host.faults.failureOf({ operation: 'open', path: file.path });
-  runAfterRandomDelay(host, OPEN_MS_MAX, () => {
+  runAfterRandomDelay(host, OPEN_LATENCY_MS_MAX, () => {
     if (failure === null) file.flushed = file.written;
     host.deliver(() => (failure ? done(failure, null) : done(null, new SimulatedStateStore(host, file))));
   });
@@ -161,7 +163,7 @@ function openStore(host: StoreHost, file: StoreFile, done: Callback<StateStore |
 
 function isIntact({ path, written }: StoreFile): boolean {
   try {
-    for (const [space, rows] of written.spaces) for (const row of rows) unsealValue(space, row, path);
+    for (const [space, rows] of written.spaces) for (const row of rows) readVerifiedValue(space, row, path);
     return true;
   } catch {
     return false;

@@ -26,7 +26,7 @@ const UNCOMMITTED_ENTRIES_PER_POLL = 20;
  */
 const UNCOMMITTED_SHARE_MAX = 1 / 8;
 /** Size of a log entry that is alone in its entry batch. */
-const ENTRY_BYTES = 8;
+const LOG_ENTRY_BYTES = 8;
 
 export const STORAGE_FAULTS = {
   'failing base': (context) => {
@@ -168,7 +168,7 @@ export const STORAGE_FAULTS = {
     const bit = dice.below(Math.max(1, 4 * end));
     cluster.note(`${corruptibleNode} ${path}: bit ${bit} of ${8 * end} is flipped`);
     cluster.machine(corruptibleNode).recordCorruption();
-    disk.flip(path, bit);
+    disk.flipBit(path, bit);
     return noCleanup;
   },
 
@@ -188,7 +188,7 @@ export const STORAGE_FAULTS = {
   'older copy put back': ({ cluster, dice, config: { corruptibleNode }, after }) => {
     if (!cluster.isUp(corruptibleNode)) return noCleanup;
     cluster.kill(corruptibleNode);
-    const restore = cluster.machine(corruptibleNode).snapshot();
+    const restore = cluster.machine(corruptibleNode).snapshotData();
     const lastBootId = () => cluster.machine(corruptibleNode).identity()?.starts.at(-1);
     const copiedBootId = lastBootId();
     cluster.start(corruptibleNode);
@@ -271,7 +271,7 @@ function appendUncommitted({ cluster, config }: FaultContext, id: string, group:
   const replica = cluster.replica(id, group);
   if (!replica?.raft.isLeader) return;
   const { log, commit } = replica.raft;
-  const capacity = (config.budgets.log_budget * UNCOMMITTED_SHARE_MAX) / ENTRY_BYTES - (log.last - commit);
+  const capacity = (config.budgets.log_budget * UNCOMMITTED_SHARE_MAX) / LOG_ENTRY_BYTES - (log.last - commit);
   for (let i = 0; i < Math.min(UNCOMMITTED_ENTRIES_PER_POLL, capacity); i++)
     replica.propose(toProposal(encodeTickEntry()), null);
 }

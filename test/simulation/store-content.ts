@@ -7,27 +7,27 @@ import type { StoredMetadata } from '../../node/environment/state-store.js';
 import { rowKey, verifyChecksum } from '../../node/storage/store-format.js';
 
 /** A row of the simulated state store. `sealed` is its value with a checksum. */
-export interface SealedRow {
+export interface ChecksummedRow {
   readonly key: Buffer;
   readonly sealed: Buffer;
 }
 
 /** The rows and checkpoint metadata in a state store. The rows of each key space are sorted by key. */
 export interface StoreContent {
-  readonly spaces: ReadonlyMap<number, readonly SealedRow[]>;
-  readonly heads: ReadonlyMap<string, Buffer>;
+  readonly spaces: ReadonlyMap<number, readonly ChecksummedRow[]>;
+  readonly metadataByGroup: ReadonlyMap<string, Buffer>;
 }
 
 /** A change to one row. `sealed` is null if the row is deleted. */
-export interface RowChange {
+export interface SimulatedRowChange {
   readonly key: Buffer;
   readonly sealed: Buffer | null;
 }
 
-export const EMPTY_CONTENT: StoreContent = { spaces: new Map(), heads: new Map() };
+export const EMPTY_CONTENT: StoreContent = { spaces: new Map(), metadataByGroup: new Map() };
 
 /** Returns the index of the first row whose key is not less than `key`. */
-export function lowerBound(rows: readonly SealedRow[], key: Buffer): number {
+export function lowerBound(rows: readonly ChecksummedRow[], key: Buffer): number {
   let low = 0;
   let high = rows.length;
   while (low < high) {
@@ -42,7 +42,7 @@ export function lowerBound(rows: readonly SealedRow[], key: Buffer): number {
 /** Returns new content with the row changes and the checkpoint metadata applied. */
 export function applyChanges(
   content: StoreContent,
-  spaces: ReadonlyMap<number, ReadonlyMap<string, RowChange>>,
+  spaces: ReadonlyMap<number, ReadonlyMap<string, SimulatedRowChange>>,
   metadata: StoredMetadata | null,
 ): StoreContent {
   const next = new Map(content.spaces);
@@ -53,20 +53,22 @@ export function applyChanges(
     if (rows.length > 0) next.set(space, rows);
     else next.delete(space);
   }
-  const heads =
-    metadata === null ? content.heads : new Map(content.heads).set(metadata.group, Buffer.from(metadata.bytes));
-  return { spaces: next, heads };
+  const metadataByGroup =
+    metadata === null
+      ? content.metadataByGroup
+      : new Map(content.metadataByGroup).set(metadata.group, Buffer.from(metadata.bytes));
+  return { spaces: next, metadataByGroup };
 }
 
 /** Returns the total size of all rows and checkpoint metadata, in bytes. */
 export function bytesOf(content: StoreContent): number {
   let bytes = 0;
   for (const rows of content.spaces.values()) for (const { key, sealed } of rows) bytes += key.length + sealed.length;
-  for (const metadata of content.heads.values()) bytes += metadata.length;
+  for (const metadata of content.metadataByGroup.values()) bytes += metadata.length;
   return bytes;
 }
 
 /** Verifies a row's checksum and returns its value. @throws StorageError ROT */
-export function unsealValue(space: number, { key, sealed }: SealedRow, path: string): Buffer {
+export function readVerifiedValue(space: number, { key, sealed }: ChecksummedRow, path: string): Buffer {
   return Buffer.from(verifyChecksum(rowKey(space, key), sealed, path));
 }

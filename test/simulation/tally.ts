@@ -15,34 +15,35 @@ export interface SeedTotals {
 }
 
 export class SeedTally {
-  readonly #failed: { seed: number; promise: string }[] = [];
-  readonly #faults = new Map<string, number>();
-  #seeds = 0;
-  #inconclusive = 0;
+  readonly #failedSeeds: { seed: number; promise: string }[] = [];
+  readonly #faultCounts = new Map<string, number>();
+  #seedCount = 0;
+  #inconclusiveCount = 0;
   #simulated_ms = 0;
-  #commands = 0;
-  #succeeded = 0;
+  #commandCount = 0;
+  #successCount = 0;
 
   add(outcome: SeedOutcome): void {
-    this.#seeds++;
-    if (outcome.broken !== null) this.#failed.push({ seed: outcome.seed, promise: outcome.broken.promise });
-    if (outcome.void) this.#inconclusive++;
+    this.#seedCount++;
+    if (outcome.broken !== null) this.#failedSeeds.push({ seed: outcome.seed, promise: outcome.broken.promise });
+    if (outcome.void) this.#inconclusiveCount++;
     if (outcome.broken !== null || outcome.void) return;
     this.#simulated_ms += outcome.simulated_ms;
-    this.#commands += outcome.commands;
-    this.#succeeded += outcome.succeeded;
-    for (const [fault, count] of outcome.faults) this.#faults.set(fault, (this.#faults.get(fault) ?? 0) + count);
+    this.#commandCount += outcome.commands;
+    this.#successCount += outcome.succeeded;
+    for (const [fault, count] of outcome.faults)
+      this.#faultCounts.set(fault, (this.#faultCounts.get(fault) ?? 0) + count);
   }
 
   get totals(): SeedTotals {
     return {
-      seeds: this.#seeds,
-      void: this.#inconclusive,
-      failed: [...this.#failed].sort((a, b) => a.seed - b.seed),
+      seeds: this.#seedCount,
+      void: this.#inconclusiveCount,
+      failed: [...this.#failedSeeds].sort((a, b) => a.seed - b.seed),
       simulated_hours: this.#simulated_ms / MS_PER_HOUR,
-      commands: this.#commands,
-      succeeded: this.#succeeded,
-      faults: Object.fromEntries([...this.#faults].sort(([a], [b]) => (a < b ? -1 : 1))),
+      commands: this.#commandCount,
+      succeeded: this.#successCount,
+      faults: Object.fromEntries([...this.#faultCounts].sort(([a], [b]) => (a < b ? -1 : 1))),
     };
   }
 }

@@ -140,9 +140,9 @@ export class SimulatedProcess implements Scheduler {
 export class SimulatedTime {
   #now = 0;
   #sequence = 0;
-  readonly #heap: ScheduledEvent[] = [];
+  readonly #eventHeap: ScheduledEvent[] = [];
   /** Number of events that have run. */
-  events = 0;
+  eventCount = 0;
   /** True if a process that uses promises has run, so that promise callbacks may be pending. */
   hasPendingPromises = false;
   /** Processes that have run since this list was last cleared. */
@@ -154,7 +154,7 @@ export class SimulatedTime {
 
   /** The time at which the next event is due, or Infinity if there is none. */
   get nextDue(): number {
-    return this.#heap[0]?.due ?? Number.POSITIVE_INFINITY;
+    return this.#eventHeap[0]?.due ?? Number.POSITIVE_INFINITY;
   }
 
   createProcess(name: string, usesPromises = false, clock = TRUE_CLOCK): SimulatedProcess {
@@ -170,7 +170,7 @@ export class SimulatedTime {
       process,
       kind,
     };
-    this.#push(event);
+    this.#pushEvent(event);
     return {
       cancel() {
         event.task = null;
@@ -180,12 +180,12 @@ export class SimulatedTime {
 
   /** Runs the next event. If none is due by `until`, advances the time to `until` and returns false. */
   step(until: number): boolean {
-    for (let first = this.#heap[0]; first !== undefined && first.due <= until; first = this.#heap[0]) {
-      this.#pop();
+    for (let first = this.#eventHeap[0]; first !== undefined && first.due <= until; first = this.#eventHeap[0]) {
+      this.#popEvent();
       const { task, process, kind } = first;
       if (task === null) continue;
       this.#now = Math.max(this.#now, first.due);
-      this.events++;
+      this.eventCount++;
       if (process === null) task();
       else process.run(task, kind);
       return true;
@@ -194,8 +194,8 @@ export class SimulatedTime {
     return false;
   }
 
-  #push(event: ScheduledEvent): void {
-    const heap = this.#heap;
+  #pushEvent(event: ScheduledEvent): void {
+    const heap = this.#eventHeap;
     let at = heap.push(event) - 1;
     while (at > 0) {
       const parent = (at - 1) >> 1;
@@ -207,8 +207,8 @@ export class SimulatedTime {
     heap[at] = event;
   }
 
-  #pop(): void {
-    const heap = this.#heap;
+  #popEvent(): void {
+    const heap = this.#eventHeap;
     const last = heap.pop();
     if (last === undefined || heap.length === 0) return;
     let at = 0;

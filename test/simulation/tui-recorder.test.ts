@@ -24,7 +24,7 @@ describe('TUI recording of a simulated cluster', () => {
     const unrecorded = await runFailover(() => {});
     const recorded = await runFailover((cluster) => new TuiRecorder(cluster));
     expect(recorded.trace).to.deep.equal(unrecorded.trace);
-    expect(recorded.time.events).to.equal(unrecorded.time.events);
+    expect(recorded.time.eventCount).to.equal(unrecorded.time.eventCount);
   });
 
   it('shows node failures, the failover and messages in flight', async () => {

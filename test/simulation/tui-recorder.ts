@@ -21,9 +21,9 @@ import type { WorkloadName } from './seed-config.js';
 import { runSeed, SeedFailure } from './seed-run.js';
 
 /** Interval between samples of the nodes' status, in ms of simulated time. */
-const STATUS_INTERVAL_MS = 100;
-const LOG_INTERVAL_MS = 1000;
-const LOG_ROWS = 40;
+const STATUS_SAMPLE_INTERVAL_MS = 100;
+const LOG_SAMPLE_INTERVAL_MS = 1000;
+const RECORDED_LOG_ENTRIES = 40;
 /**
  * Matches the trace lines about client calls and replica progress. They are too frequent for the event log, and the TUI
  * shows their effects.
@@ -50,7 +50,7 @@ export class TuiRecorder {
   readonly #cluster: SimulatedCluster;
   readonly #events: TimedAction[] = [];
   /** The status feed of each running node, as a client would receive it. */
-  readonly #feeds = new Map<string, { readonly node: Node; readonly feed: StatusFeed }>();
+  readonly #statusFeeds = new Map<string, { readonly node: Node; readonly feed: StatusFeed }>();
   #lastProcessesJson = '';
   #traceOffset = 0;
   #statusSampledAt = Number.NEGATIVE_INFINITY;
@@ -86,16 +86,16 @@ export class TuiRecorder {
       if (!VERBOSE_TRACE_LINE.test(text)) this.#record({ kind: 'event', event: createEvent('process', text) });
     }
     this.#traceOffset = trace.length;
-    if (time.now() < this.#statusSampledAt + STATUS_INTERVAL_MS) return;
+    if (time.now() < this.#statusSampledAt + STATUS_SAMPLE_INTERVAL_MS) return;
     this.#statusSampledAt = time.now();
     this.#sampleProcesses();
     for (const id of this.#cluster.ids) this.#sampleNode(id);
-    if (time.now() >= this.#logSampledAt + LOG_INTERVAL_MS) this.#sampleLog();
+    if (time.now() >= this.#logSampledAt + LOG_SAMPLE_INTERVAL_MS) this.#sampleLog();
   }
 
   #sampleProcesses(): void {
     const nodes = this.#cluster.ids.map((id): LocalNode => {
-      const state = this.#stateOf(id);
+      const state = this.#processStateOf(id);
       return {
         id,
         address: this.#cluster.address(id),
@@ -110,7 +110,7 @@ export class TuiRecorder {
     this.#lastProcessesJson = text;
   }
 
-  #stateOf(id: string): ProcessState {
+  #processStateOf(id: string): ProcessState {
     const { process, node } = this.#cluster.machine(id);
     if (process === null) return 'killed';
     if (process.stopped) return 'paused';
@@ -119,17 +119,17 @@ export class TuiRecorder {
 
   #sampleNode(id: string): void {
     const { node, process } = this.#cluster.machine(id);
-    const known = this.#feeds.get(id);
+    const known = this.#statusFeeds.get(id);
     const address = this.#cluster.address(id);
     if (known !== undefined && known.node !== node) {
-      this.#feeds.delete(id);
+      this.#statusFeeds.delete(id);
       this.#record({
         kind: 'observation',
         news: { kind: 'down', node: id, address, reason: 'its process has exited' },
       });
     }
     if (node === null || process?.paused) return;
-    const { feed } = this.#feeds.get(id) ?? this.#subscribe(id, node, address);
+    const { feed } = this.#statusFeeds.get(id) ?? this.#subscribe(id, node, address);
     feed.markChanged();
     feed.onIterationEnd(this.#cluster.time.now());
   }
@@ -145,8 +145,8 @@ export class TuiRecorder {
         this.#record({ kind: 'observation', news: { kind: 'status', node: id, whole: message.whole, state } });
       },
     };
-    feed.subscribe(watcher, STATUS_INTERVAL_MS);
-    this.#feeds.set(id, { node, feed });
+    feed.subscribe(watcher, STATUS_SAMPLE_INTERVAL_MS);
+    this.#statusFeeds.set(id, { node, feed });
     return { feed };
   }
 
@@ -158,7 +158,7 @@ export class TuiRecorder {
     const { group } = routeQueue('', cluster.groups.length - 1);
     const rows = cluster.raftChecker
       .entries(group)
-      .slice(-LOG_ROWS)
+      .slice(-RECORDED_LOG_ENTRIES)
       .map(({ entry, at: { index, term } }) => {
         const hasEntry = (id: string) => (cluster.replica(id, group)?.raft.log.durable ?? 0) >= index;
         return { index, term, ...explainEntry(entry), on: cluster.ids.filter(hasEntry) };

@@ -7,7 +7,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import { drainQueue, expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
-const TTL_MS = 2000;
+const SESSION_TTL_MS = 2000;
 
 describe('message delivery before the client confirms receipt', () => {
   let cluster: SimulatedCluster;
@@ -16,7 +16,7 @@ describe('message delivery before the client confirms receipt', () => {
 
   beforeEach(async () => {
     cluster = await startCluster();
-    worker = await cluster.result(cluster.client('worker', { ttl_ms: TTL_MS }));
+    worker = await cluster.result(cluster.client('worker', { ttl_ms: SESSION_TTL_MS }));
     other = await cluster.result(cluster.client('other'));
     await cluster.result(worker.queue('warm').enqueue(0));
   });
@@ -63,7 +63,7 @@ describe('message delivery before the client confirms receipt', () => {
     await cluster.result(other.queue('jobs').enqueue('job'));
     expect(await cluster.result(worker.queue('jobs').dequeue())).to.have.property('body', 'job');
     await cluster.result(worker.close());
-    expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 3 * TTL_MS }))).to.equal(undefined);
+    expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 3 * SESSION_TTL_MS }))).to.equal(undefined);
   });
 
   it("fails a paused consumer's dequeue with SESSION_EXPIRED if the message has gone to another client", async () => {
@@ -84,10 +84,10 @@ describe('message delivery before the client confirms receipt', () => {
     cluster.processOf('worker').pause();
     await cluster.result(other.queue('jobs').enqueue('job'));
     // By the client's clock the session may have expired, but the cluster allows extra time for clock drift.
-    await cluster.advance(0.95 * TTL_MS);
+    await cluster.advance(0.95 * SESSION_TTL_MS);
     cluster.processOf('worker').resume();
     expect(await cluster.result(call)).to.have.property('body', 'job');
-    expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 3 * TTL_MS }))).to.equal(undefined);
+    expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 3 * SESSION_TTL_MS }))).to.equal(undefined);
   });
 
   it('does not redeliver a dequeued message if the consumer blocks its event loop before confirming it', async () => {
@@ -95,7 +95,7 @@ describe('message delivery before the client confirms receipt', () => {
     expect(await cluster.result(worker.queue('jobs').dequeue())).to.have.property('body', 'job');
     cluster.processOf('worker').blockEventLoop();
     expect(countUnconfirmed()).to.equal(1);
-    expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 10 * TTL_MS }))).to.equal(undefined);
+    expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 10 * SESSION_TTL_MS }))).to.equal(undefined);
     cluster.processOf('worker').resume();
     await cluster.until(() => backlog()?.size === 0, STEP_TIMEOUT_MS);
   });
@@ -107,7 +107,7 @@ describe('message delivery before the client confirms receipt', () => {
     const blocked = consumed.then(() => cluster.processOf('worker').blockEventLoop());
     await cluster.result(blocked);
     const [message] = await consumed;
-    expect(await cluster.result(other.queue('jobs').consume({ wait_ms: 20 * TTL_MS }))).to.deep.equal([]);
+    expect(await cluster.result(other.queue('jobs').consume({ wait_ms: 20 * SESSION_TTL_MS }))).to.deep.equal([]);
     cluster.processOf('worker').resume();
     expect(await cluster.result(message?.ack() ?? Promise.reject())).to.deep.equal({ late: false });
   });

@@ -11,11 +11,11 @@ import type { LastingEffect } from '../../protocol/schema/services/service.js';
 import type { PackedPermission } from '../../protocol/schema/services/users.js';
 import { hashSecret } from '../../protocol/secrets/secret.js';
 import { SimulatedCluster } from './cluster.js';
-import { type CaseContext, HOLD_CASES, OTHER_WAIT_CASES, WAIT_CASES } from './lasting-cases.js';
+import { COMPOUND_WAIT_CASES, HOLD_CASES, type PermissionCaseContext, WAIT_CASES } from './lasting-cases.js';
 import { makeLeader, waitForConvergence, waitForLeader } from './scenario-helpers.js';
 
-const ALL_RIGHTS: PackedPermission[] = [['write', 'all', '*']];
-const REDUCED_RIGHTS = RESOURCE_KINDS.map((kind): PackedPermission => ['write', kind, 'kept:*']);
+const ALL_PERMISSIONS: PackedPermission[] = [['write', 'all', '*']];
+const REDUCED_PERMISSIONS = RESOURCE_KINDS.map((kind): PackedPermission => ['write', kind, 'kept:*']);
 const secretOf = (user: string, character = 'x') => `${user}@sim/${character.repeat(43)}`;
 
 /** A three-node cluster with the users ann and bob, who both start with `write all`. */
@@ -32,7 +32,7 @@ class RevocationFixture {
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c');
     this.operator = await cluster.result(cluster.client('operator'));
-    for (const user of ['ann', 'bob']) await this.grant(user, ALL_RIGHTS);
+    for (const user of ['ann', 'bob']) await this.grant(user, ALL_PERMISSIONS);
     this.other = await this.login('bob');
     return this;
   }
@@ -86,11 +86,11 @@ async function observeCases(change: (fixture: RevocationFixture) => Promise<unkn
   ) =>
     Object.entries(cases).flatMap(([title, item], i) =>
       (isRemoval || title === 'lock.news' ? ['lost'] : ['lost', 'kept']).map((side) => {
-        const context: CaseContext = { name: `${side}:${kind}${i}`, user: userOf(title), other };
+        const context: PermissionCaseContext = { name: `${side}:${kind}${i}`, user: userOf(title), other };
         return { key: `${side} ${kind} ${title}`, item, context };
       }),
     );
-  const waits = expandCases({ ...WAIT_CASES, ...OTHER_WAIT_CASES }, 'wait', (title) =>
+  const waits = expandCases({ ...WAIT_CASES, ...COMPOUND_WAIT_CASES }, 'wait', (title) =>
     title === 'lock.news' ? listener : waiter,
   );
   const holds = expandCases(HOLD_CASES, 'hold', () => holder);
@@ -140,11 +140,11 @@ describe('blocking operations and operations that hold a resource', () => {
   describe('after the permission is revoked', () => {
     let observed: Map<string, unknown>;
     before(async () => {
-      observed = await observeCases((fixture) => fixture.grant('ann', REDUCED_RIGHTS), false);
+      observed = await observeCases((fixture) => fixture.grant('ann', REDUCED_PERMISSIONS), false);
     });
     const undisturbed = { afterOneSecond: 'waiting', finally: 'done', isLeft: true };
 
-    for (const [title, { isAlwaysPermitted }] of Object.entries({ ...WAIT_CASES, ...OTHER_WAIT_CASES }))
+    for (const [title, { isAlwaysPermitted }] of Object.entries({ ...WAIT_CASES, ...COMPOUND_WAIT_CASES }))
       if (isAlwaysPermitted)
         it(`keeps a blocked ${title} call waiting, because it needs no permission`, () => {
           expect(observed.get(`lost wait ${title}`)).to.deep.equal(undisturbed);
@@ -166,14 +166,14 @@ describe('blocking operations and operations that hold a resource', () => {
     before(async () => {
       observed = await observeCases(({ cluster, operator }) => {
         const removed = operator.command('user.remove', ['ann']);
-        const created = operator.command('user.set', ['ann', ALL_RIGHTS, 0, hashSecret(secretOf('ann', 'y')), 0]);
+        const created = operator.command('user.set', ['ann', ALL_PERMISSIONS, 0, hashSecret(secretOf('ann', 'y')), 0]);
         return cluster.result(Promise.all([removed, created]));
       }, true);
     });
 
     for (const [title, { isAlwaysPermitted, onRemoval = 'FORBIDDEN' }] of Object.entries({
       ...WAIT_CASES,
-      ...OTHER_WAIT_CASES,
+      ...COMPOUND_WAIT_CASES,
     }))
       if (isAlwaysPermitted)
         it(`ends a waiting ${title} by closing its session`, () => {
@@ -206,9 +206,9 @@ describe('revocation of a user, permission or secret', () => {
   });
 
   for (const [kind, change] of [
-    ['permission', () => fixture.grant('ann', REDUCED_RIGHTS)],
+    ['permission', () => fixture.grant('ann', REDUCED_PERMISSIONS)],
     ['user', () => fixture.remove('ann')],
-    ['secret', () => fixture.grant('ann', ALL_RIGHTS, secretOf('ann', 'y'))],
+    ['secret', () => fixture.grant('ann', ALL_PERMISSIONS, secretOf('ann', 'y'))],
   ] as const)
     it(`ends status subscriptions and reports each node as down if the ${kind} is revoked`, async () => {
       const events: string[] = [];
@@ -251,7 +251,7 @@ describe('revocation of a user, permission or secret', () => {
     await cluster.result(ann.queue('jobs').enqueue(1));
     await cluster.advance(200);
     await fixture.remove('ann');
-    await fixture.grant('ann', ALL_RIGHTS);
+    await fixture.grant('ann', ALL_PERMISSIONS);
     // The old session has ended by then, but the old connections are closed only after 300 ms.
     await cluster.advance(200);
     const oldSession = ann.session.id;
@@ -266,7 +266,7 @@ describe('revocation of a user, permission or secret', () => {
     const waiting = trackCall(ann.command('queue.dequeue', [60_000], { queue: 'jobs', timeout_ms: 60_000 }));
     await cluster.advance(200);
     fixture.annSecret = secretOf('ann', 'y');
-    await fixture.grant('ann', ALL_RIGHTS, fixture.annSecret);
+    await fixture.grant('ann', ALL_PERMISSIONS, fixture.annSecret);
     await cluster.result(ann.cache().set('key', 1));
     await cluster.advance(1000);
     await cluster.result(fixture.other.queue('jobs').enqueue(1));
@@ -275,7 +275,7 @@ describe('revocation of a user, permission or secret', () => {
   });
 
   for (const [kind, change] of [
-    ['permission', () => fixture.grant('ann', REDUCED_RIGHTS)],
+    ['permission', () => fixture.grant('ann', REDUCED_PERMISSIONS)],
     ['user', () => fixture.remove('ann')],
   ] as const)
     it(`makes a shard's new leader apply the revocation of a ${kind} before delivering messages, if the previous leader missed it`, async () => {

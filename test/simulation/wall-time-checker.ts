@@ -19,7 +19,7 @@ export class WallTimeChecker {
    */
   #lag_max = Number.NEGATIVE_INFINITY;
   #lag_min = Number.POSITIVE_INFINITY;
-  #isKnown = true;
+  #isWallTimeKnown = true;
 
   /**
    * Checks an entry that was applied at wall-clock time `wallTime`. `createdAt` is the true time at which the leader
@@ -33,15 +33,15 @@ export class WallTimeChecker {
     if (entry?.kind === 'date') {
       // A nonzero spread means that the clocks disagree, and the wall-clock time can lag by that much.
       const isKnown = entry.wall !== 0 && (entry.spread ?? 0) === 0;
-      if (!this.#isKnown || !isKnown || entry.isClockReset) this.#lag_min = Number.POSITIVE_INFINITY;
-      this.#isKnown = isKnown;
+      if (!this.#isWallTimeKnown || !isKnown || entry.isClockReset) this.#lag_min = Number.POSITIVE_INFINITY;
+      this.#isWallTimeKnown = isKnown;
     }
     if (createdAt === undefined) return;
     const lag = createdAt - wallTime;
     const early = this.#lag_max - lag;
     if (early > EARLY_MS_MAX) throw new InvariantViolation(`timed events fire ${early.toFixed(0)} ms early`);
     const late = lag - this.#lag_min;
-    if (this.#isKnown && late > LATE_MS_MAX)
+    if (this.#isWallTimeKnown && late > LATE_MS_MAX)
       throw new InvariantViolation(
         `timed events fire ${late.toFixed(0)} ms late although the wall-clock time was known`,
       );

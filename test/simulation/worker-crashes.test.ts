@@ -7,13 +7,13 @@ import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import { STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
-const TTL_MS = 2000;
+const SESSION_TTL_MS = 2000;
 const HOUR_MS = 3_600_000;
 
 /**
  * Simulated processes get no signals, and a worker that never ends would leak its signal listeners on the real process.
  */
-const NO_SIGNALS = { signals: false };
+const NO_SIGNAL_HANDLERS = { signals: false };
 
 describe('jobs after worker crashes and downtime', () => {
   let cluster: SimulatedCluster;
@@ -34,15 +34,15 @@ describe('jobs after worker crashes and downtime', () => {
 
   it('delivers a job to the live worker without counting a failure, after several idle workers have died', async () => {
     for (let i = 0; i < 8; i++) {
-      const idle = await cluster.result(cluster.client(`idle${i}`, { ttl_ms: TTL_MS + 500 * i }));
-      void idle.queue('jobs').work(() => {}, NO_SIGNALS);
+      const idle = await cluster.result(cluster.client(`idle${i}`, { ttl_ms: SESSION_TTL_MS + 500 * i }));
+      void idle.queue('jobs').work(() => {}, NO_SIGNAL_HANDLERS);
       await cluster.advance(100);
     }
     const survivor = await cluster.result(cluster.client('living'));
     let failures: number | undefined;
     void survivor.queue('jobs').work((_, task) => {
       failures = task.failures;
-    }, NO_SIGNALS);
+    }, NO_SIGNAL_HANDLERS);
     await cluster.advance(100);
     for (let i = 0; i < 8; i++) cluster.killClient(`idle${i}`);
     await cluster.result(producer.queue('jobs').produce('job'));
@@ -55,7 +55,7 @@ describe('jobs after worker crashes and downtime', () => {
     const done = new Set<string>();
     for (let i = 0; i < 12 && (await peekJobs('')).some(({ is }) => is !== 'dead'); i++) {
       const name = `worker${i}`;
-      const worker = await cluster.result(cluster.client(name, { ttl_ms: TTL_MS }));
+      const worker = await cluster.result(cluster.client(name, { ttl_ms: SESSION_TTL_MS }));
       let isDead = false;
       void worker.queue<string>('jobs').work(
         async (job) => {
@@ -66,10 +66,10 @@ describe('jobs after worker crashes and downtime', () => {
           }
           done.add(job);
         },
-        { ...NO_SIGNALS, concurrency: 5 },
+        { ...NO_SIGNAL_HANDLERS, concurrency: 5 },
       );
       await cluster.until(() => isDead || done.size === 4, 30_000).catch(() => undefined);
-      await cluster.advance(2 * TTL_MS);
+      await cluster.advance(2 * SESSION_TTL_MS);
     }
     expect([...done]).to.have.members(['a', 'b', 'c', 'd']);
     expect(await peekJobs('')).to.deep.equal([{ is: 'dead', deliveries: 6, failures: 5 }]);

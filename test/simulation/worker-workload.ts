@@ -35,9 +35,9 @@ export class WorkerWorkload implements ClientWorkload {
   readonly #cluster: SimulatedCluster;
   readonly #env: JobClientEnvironment;
   readonly #journal = new JobJournal();
-  readonly #clients = new Map<Cluster, JobClient>();
+  readonly #jobClients = new Map<Cluster, JobClient>();
   /** The concurrency limit that the next action sets on the first queue, or 0 if there is none to set. */
-  #pendingLimit: number;
+  #pendingConcurrencyLimit: number;
   /** Number of poison messages that can still be produced. */
   #poisonRemaining: number;
   /**
@@ -50,7 +50,7 @@ export class WorkerWorkload implements ClientWorkload {
 
   constructor(cluster: SimulatedCluster, { body_bytes }: SeedConfig, dice: Dice) {
     this.#cluster = cluster;
-    this.#pendingLimit = dice.pick([0, 0, 1, 4]);
+    this.#pendingConcurrencyLimit = dice.pick([0, 0, 1, 4]);
     this.#poisonRemaining = dice.pick([0, 1, 3]);
     this.calls = new CallChecker(cluster);
     this.#env = {
@@ -80,8 +80,8 @@ export class WorkerWorkload implements ClientWorkload {
 
   async runRandomAction(client: Cluster): Promise<void> {
     if (this.#env.dice.happens(HOST_FAILURE_PROBABILITY)) this.#killHost(client);
-    const limit = this.#pendingLimit;
-    this.#pendingLimit = 0;
+    const limit = this.#pendingConcurrencyLimit;
+    this.#pendingConcurrencyLimit = 0;
     if (limit > 0) await this.#jobClientFor(client).setConcurrency(JOB_QUEUES[0], limit);
     else await this.#jobClientFor(client).runRandomAction();
   }
@@ -96,7 +96,7 @@ export class WorkerWorkload implements ClientWorkload {
 
   #killHost(client: Cluster): void {
     this.#cluster.count('host of clients killed');
-    const others = [...this.#clients.keys()].filter((other) => other !== client && this.#env.dice.happens(0.5));
+    const others = [...this.#jobClients.keys()].filter((other) => other !== client && this.#env.dice.happens(0.5));
     for (const other of [client, ...others]) this.kill(other);
   }
 
@@ -145,8 +145,8 @@ export class WorkerWorkload implements ClientWorkload {
   }
 
   #jobClientFor(client: Cluster): JobClient {
-    const known = this.#clients.get(client) ?? new JobClient(client, this.#env);
-    this.#clients.set(client, known);
+    const known = this.#jobClients.get(client) ?? new JobClient(client, this.#env);
+    this.#jobClients.set(client, known);
     return known;
   }
 

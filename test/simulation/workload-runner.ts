@@ -50,11 +50,11 @@ const TRANSFER_TIMEOUT_MS = 6000;
 /** Time that a resumed client gets to notice that its lease has expired, in ms. */
 const RESUME_GRACE_MS = 5;
 /** Probability that a client is killed after a burst of actions. */
-const KILL_PROBABILITY = 0.002;
+const CLIENT_KILL_PROBABILITY = 0.002;
 /** Share of new clients that are paused during their first command. */
-const STALL_PROBABILITY = 0.2;
+const CLIENT_PAUSE_PROBABILITY = 0.2;
 /** Probability that a client requests a leadership transfer after a burst of actions. */
-const TRANSFER_PROBABILITY = 0.005;
+const LEADER_TRANSFER_PROBABILITY = 0.005;
 
 /** The name of the client that runs `ClientWorkload.prepare`. */
 const SETUP_CLIENT = 'admin';
@@ -68,7 +68,7 @@ export class WorkloadRunner {
   readonly #workload: ClientWorkload;
   /** Number of actions in flight for each live client. A killed client's entry is removed. */
   readonly #inFlightByClient = new Map<string, number>();
-  readonly #connected = new Map<string, Cluster>();
+  readonly #connectedClients = new Map<string, Cluster>();
   /** The coordination group's applied index at the last check of the sessions. */
   #checkedIndex = 0;
   #clientCount = 0;
@@ -81,11 +81,11 @@ export class WorkloadRunner {
     this.#dice = dice;
     this.#workload = workload;
     workload.kill = (client) => {
-      if (this.#inFlightByClient.has(client.clientId)) this.#kill(client);
+      if (this.#inFlightByClient.has(client.clientId)) this.#killClient(client);
     };
     cluster.onNodeActivity = (node, id) => this.#checkSessions(node, id);
     cluster.onClientActivity = (name) => {
-      const client = this.#connected.get(name);
+      const client = this.#connectedClients.get(name);
       if (client !== undefined) workload.onClientActivity?.(client);
     };
   }
@@ -110,14 +110,14 @@ export class WorkloadRunner {
   /** Kills all clients, and waits until their sessions have ended. Afterwards the nodes receive no client traffic. */
   async killAllClients(): Promise<void> {
     const cluster = this.#cluster;
-    const names = [...this.#connected.keys(), ...(this.#workload.prepare === undefined ? [] : [SETUP_CLIENT])];
-    this.#connected.clear();
+    const names = [...this.#connectedClients.keys(), ...(this.#workload.prepare === undefined ? [] : [SETUP_CLIENT])];
+    this.#connectedClients.clear();
     for (const name of names) cluster.killClient(name);
     await cluster.advance(SESSION_CLEANUP_MS);
   }
 
   start(): void {
-    for (let i = 0; i < this.#config.clients; i++) this.#spawn(false);
+    for (let i = 0; i < this.#config.clients; i++) this.#spawnClient(false);
   }
 
   /** Stops the clients from starting new actions. */
@@ -132,14 +132,15 @@ export class WorkloadRunner {
   killStrandedClients(reachable: readonly string[]): void {
     const { map } = this.#cluster;
     const isReachable = ({ id }: Member) => reachable.includes(id) && map?.member(id)?.state === 'member';
-    for (const client of [...this.#connected.values()]) if (!client.members.some(isReachable)) this.#kill(client);
+    for (const client of [...this.#connectedClients.values()])
+      if (!client.members.some(isReachable)) this.#killClient(client);
   }
 
   /** Checks that a command from a new client eventually succeeds. @throws InvariantViolation */
   async probe(timeout_ms: number): Promise<void> {
     const { time } = this.#cluster;
     const end = time.now() + timeout_ms;
-    const client = await this.#cluster.client(this.#newName(), { timeout_ms });
+    const client = await this.#cluster.client(this.#nextClientName(), { timeout_ms });
     for (;;) {
       const code = await this.#workload.probe(client, timeout_ms);
       if (code === 'ok') break;
@@ -153,18 +154,18 @@ export class WorkloadRunner {
 
   /** Connects a new client, and runs the workload's `drain` with it. */
   async drain(timeout_ms: number): Promise<void> {
-    const client = await this.#cluster.client(this.#newName(), { timeout_ms });
+    const client = await this.#cluster.client(this.#nextClientName(), { timeout_ms });
     await this.#workload.drain(client, timeout_ms);
     await client.close();
   }
 
-  #newName(): string {
+  #nextClientName(): string {
     return `w${this.#clientCount++}`;
   }
 
   // Starts a client. During faults, it may need several attempts to find a node that responds.
-  #spawn(isReplacement: boolean): void {
-    const name = this.#newName();
+  #spawnClient(isReplacement: boolean): void {
+    const name = this.#nextClientName();
     this.#inFlightByClient.set(name, 0);
     void this.#runClient(name).catch((error) => {
       this.#failure ??= error;
@@ -176,23 +177,23 @@ export class WorkloadRunner {
     const { burst, clients, ttl_ms } = this.#config;
     const client = await this.#connect(name, ttl_ms);
     if (client === null) return;
-    this.#connected.set(name, client);
+    this.#connectedClients.set(name, client);
     const process = this.#cluster.processOf(name);
     const { concurrency_max } = this.#workload;
-    if (this.#dice.happens(STALL_PROBABILITY)) await this.#stall(client, ttl_ms);
+    if (this.#dice.happens(CLIENT_PAUSE_PROBABILITY)) await this.#pauseDuringFirstCommand(client, ttl_ms);
     while (!this.#stopped && this.#inFlightByClient.has(name)) {
       await this.#sleep(2 * this.#dice.fraction() * ACTION_INTERVAL_MS * clients * burst);
       if (process.paused) continue;
       for (let i = 0; i < burst && (this.#inFlightByClient.get(name) ?? 0) < concurrency_max; i++)
         this.#trackAction(name, this.#workload.runRandomAction(client));
-      if (this.#dice.happens(TRANSFER_PROBABILITY)) this.#requestTransfer(client);
-      if (this.#dice.happens(KILL_PROBABILITY)) this.#kill(client);
+      if (this.#dice.happens(LEADER_TRANSFER_PROBABILITY)) this.#requestLeaderTransfer(client);
+      if (this.#dice.happens(CLIENT_KILL_PROBABILITY)) this.#killClient(client);
     }
   }
 
   // Pauses a client during its first command, so that its session can expire before any shard knows of it. A retry of
   // the command must not revive the session.
-  async #stall(client: Cluster, ttl_ms: number): Promise<void> {
+  async #pauseDuringFirstCommand(client: Cluster, ttl_ms: number): Promise<void> {
     const dice = this.#dice;
     const { network, time } = this.#cluster;
     const name = client.clientId;
@@ -219,7 +220,7 @@ export class WorkloadRunner {
     return null;
   }
 
-  #requestTransfer(client: Cluster): void {
+  #requestLeaderTransfer(client: Cluster): void {
     const dice = this.#dice;
     const [group, to] = [dice.pick(this.#cluster.groups), dice.pick(['', ...this.#cluster.ids])];
     this.#cluster.note(`${client.clientId} requests a leadership transfer of ${group} to ${to || 'any node'}`);
@@ -233,14 +234,14 @@ export class WorkloadRunner {
   }
 
   // The calls of a killed client never complete, so their outcomes stay unknown.
-  #kill(client: Cluster): void {
+  #killClient(client: Cluster): void {
     const name = client.clientId;
     this.#inFlightByClient.delete(name);
-    this.#connected.delete(name);
+    this.#connectedClients.delete(name);
     this.#workload.onClientKilled?.(client);
     this.#cluster.killClient(name);
     this.#cluster.count('client killed');
-    this.#spawn(true);
+    this.#spawnClient(true);
   }
 
   #sleep(ms: number): Promise<void> {
@@ -255,7 +256,7 @@ export class WorkloadRunner {
     const { coordination, sessions } = node.groups;
     if (coordination.applied <= this.#checkedIndex) return;
     this.#checkedIndex = coordination.applied;
-    for (const [name, client] of this.#connected) {
+    for (const [name, client] of this.#connectedClients) {
       const { id, state } = client.session;
       const process = this.#cluster.processOf(name);
       // A client with a blocked event loop still holds its lease, because its keepalive thread renews it.

@@ -9,7 +9,7 @@ import { EARLY_MS_MAX } from './wall-time-checker.js';
 
 const HOUR_MS = 3_600_000;
 /** Longer than a starting node waits for its peers' clocks, and longer than the interval between two clock readings. */
-const SETTLE_MS = 5500;
+const CLOCK_SYNC_WAIT_MS = 5500;
 
 describe('a cluster with one wrong wall clock', () => {
   let cluster: SimulatedCluster;
@@ -130,7 +130,7 @@ describe('a cluster with one wrong wall clock', () => {
       await setUp(size, -20_000);
       for (const wrong_ms of [20_000, 0, 2000]) {
         cluster.machine('n1').clockError_ms = wrong_ms;
-        await cluster.advance(SETTLE_MS);
+        await cluster.advance(CLOCK_SYNC_WAIT_MS);
         await probe();
       }
     });

@@ -36,13 +36,13 @@ const SEEDS_BEFORE_ZONES: ReadonlySet<number> = new Set([
 
 export const ZONE_FAULTS = {
   'a zone loses power': (context) => {
-    const ids = pickZone(context);
+    const ids = pickNodesOfOneZone(context);
     for (const id of ids) context.cluster.cutPower(id);
     return () => context.cluster.start(...ids);
   },
 
   'a zone is partitioned': (context) => {
-    const ids = pickZone(context);
+    const ids = pickNodesOfOneZone(context);
     const others = context.cluster.ids.filter((id) => !ids.includes(id));
     return blockLinks(
       context.cluster,
@@ -80,7 +80,7 @@ export function drawZones(seed: number, dice: Dice, config: SeedConfig): SeedCon
 }
 
 /** Returns all nodes in the zone of a random node. */
-function pickZone(context: FaultContext): string[] {
+function pickNodesOfOneZone(context: FaultContext): string[] {
   const { ids, zones } = context.cluster;
   const picked = pickNode(context);
   return ids.filter((id) => id === picked || (zones.get(id) && zones.get(id) === zones.get(picked)));

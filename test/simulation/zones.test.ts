@@ -10,12 +10,12 @@ import { generateSeedConfig, runSeed } from './seed-run.js';
 const FIVE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
 /** Zone assignment in which one zone has a majority of the members. */
 const UNEVEN_ZONES = { n1: 'a', n2: 'a', n3: 'a', n4: 'b', n5: 'c' };
-const MOVE_TIMEOUT_MS = 120_000;
+const SHARD_MOVE_TIMEOUT_MS = 120_000;
 const LONG_TIMEOUT = { timeout_ms: 30_000 };
 
 async function waitForPlacement(cluster: SimulatedCluster, replicas: number): Promise<void> {
   const placementProblem = () => findPlacementProblem(cluster, replicas);
-  await cluster.until(() => placementProblem() === '', MOVE_TIMEOUT_MS, placementProblem);
+  await cluster.until(() => placementProblem() === '', SHARD_MOVE_TIMEOUT_MS, placementProblem);
 }
 
 async function startPlacedCluster(options: SimulationOptions) {
@@ -52,7 +52,7 @@ describe('replication factor', () => {
     const shards = cluster.groups.slice(1);
     await cluster.until(
       () => shards.every((group) => cluster.groupMembers(group).join() === 'n1,n4,n5'),
-      MOVE_TIMEOUT_MS,
+      SHARD_MOVE_TIMEOUT_MS,
     );
     await load.stop();
     expect(load.failures).to.deep.equal([]);
@@ -62,7 +62,7 @@ describe('replication factor', () => {
   it('grows each shard to the configured five replicas as nodes join a one-node cluster @long', async () => {
     const { cluster } = await startPlacedCluster({ ids: ['n1'], copies: 5 });
     for (const id of FIVE_NODES.slice(1)) cluster.join(id);
-    await cluster.until(() => cluster.groupMembers('s1').length === 5, MOVE_TIMEOUT_MS);
+    await cluster.until(() => cluster.groupMembers('s1').length === 5, SHARD_MOVE_TIMEOUT_MS);
     await waitForPlacement(cluster, 5);
   });
 

@@ -4,7 +4,7 @@
  */
 import type { Cluster } from '../../protocol/client/index.js';
 import { TestCluster } from '../support/processes/cluster.js';
-import { evaluateMemory, evaluateRate } from './large-queue.js';
+import { evaluatePeakMemory, evaluateThroughput } from './large-queue.js';
 import { formatCount, formatSeconds, MIB } from './measurements.js';
 import { PeakUsage } from './peak-usage.js';
 import type { CriterionResult } from './soak-report.js';
@@ -28,18 +28,18 @@ export const BACKLOG_DEFAULTS: BacklogConfig = {
   rounds: 5,
 };
 
-const QUEUE = 'jobs';
+const QUEUE_NAME = 'jobs';
 /**
  * A second queue in the same shard takes part of the backlog, because a queue holds at most a million messages and the
  * measurement needs free capacity.
  */
-const OVERFLOW_QUEUE = `{${QUEUE}} others`;
-const RESERVED_CAPACITY = 50_000;
+const OVERFLOW_QUEUE_NAME = `{${QUEUE_NAME}} others`;
+const RESERVED_MESSAGE_CAPACITY = 50_000;
 /** Messages per produce command. */
 const BATCH_SIZE = 500;
 const CONCURRENCY = 64;
 /** One delayed batch is produced for every `READY_PER_DELAYED` batches of ready messages. */
-const READY_PER_DELAYED = 10;
+const READY_BATCHES_PER_DELAYED = 10;
 const HOUR_MS = 3_600_000;
 /** The number of jobs that recur every second during the measurement. */
 const RECURRING_JOBS = 20;
@@ -56,10 +56,11 @@ export async function runBacklog(config: BacklogConfig, report: (line: string) =
     bare: new BacklogClient(await bare.client(), bytes),
     full: new BacklogClient(await full.client(), bytes),
   };
-  const readyShareOf = (count: number) => (Math.max(0, count) * READY_PER_DELAYED) / (READY_PER_DELAYED + 1);
+  const readyShareOf = (count: number) =>
+    (Math.max(0, count) * READY_BATCHES_PER_DELAYED) / (READY_BATCHES_PER_DELAYED + 1);
   const fill_ms =
-    (await clients.full.produce(readyShareOf(messages - RESERVED_CAPACITY))) +
-    (await clients.full.produce(readyShareOf(Math.min(messages, RESERVED_CAPACITY)), OVERFLOW_QUEUE));
+    (await clients.full.produce(readyShareOf(messages - RESERVED_MESSAGE_CAPACITY))) +
+    (await clients.full.produce(readyShareOf(Math.min(messages, RESERVED_MESSAGE_CAPACITY)), OVERFLOW_QUEUE_NAME));
   await clients.full.addRecurringJobs();
   report(`${formatCount(messages)} messages in ${formatSeconds(fill_ms)}; peak RssAnon ${memory}`);
   const produceRates = { bare: [] as number[], full: [] as number[] };
@@ -79,9 +80,9 @@ export async function runBacklog(config: BacklogConfig, report: (line: string) =
   }
   const label = `${formatCount(messages)} messages of ${bytes} B, with priorities, delays and TTLs`;
   return [
-    evaluateMemory(label, memory.max, memory_budget),
-    evaluateRate('produce', produceRates),
-    evaluateRate('consume and acknowledge', consumeRates),
+    evaluatePeakMemory(label, memory.max, memory_budget),
+    evaluateThroughput('produce', produceRates),
+    evaluateThroughput('consume and acknowledge', consumeRates),
   ];
 }
 
@@ -97,7 +98,7 @@ class BacklogClient {
   }
 
   /** Produces `count` ready messages, plus a tenth as many delayed messages. Returns the elapsed time in ms. */
-  async produce(count: number, name = QUEUE): Promise<number> {
+  async produce(count: number, name = QUEUE_NAME): Promise<number> {
     const queue = this.#client.queue(name);
     const startedAt = performance.now();
     const bodies = new Array<Buffer>(BATCH_SIZE).fill(this.#body);
@@ -105,7 +106,8 @@ class BacklogClient {
       const batch = this.#batchCount++;
       const options = { priority: batch % 10, ...(batch % 3 === 0 && { expire_ms: HOUR_MS + batch }) };
       await queue.produceMany(bodies, options);
-      if (batch % READY_PER_DELAYED === 0) await queue.produceMany(bodies, { ...options, delay_ms: HOUR_MS + batch });
+      if (batch % READY_BATCHES_PER_DELAYED === 0)
+        await queue.produceMany(bodies, { ...options, delay_ms: HOUR_MS + batch });
     }
     return performance.now() - startedAt;
   }
@@ -113,7 +115,7 @@ class BacklogClient {
   /** Adds jobs that recur every second and expire after two seconds. */
   async addRecurringJobs(): Promise<void> {
     const bodies = new Array<Buffer>(RECURRING_JOBS).fill(this.#body);
-    await this.#client.queue(QUEUE).produceMany(bodies, { every_ms: 1000, expire_ms: 2000 });
+    await this.#client.queue(QUEUE_NAME).produceMany(bodies, { every_ms: 1000, expire_ms: 2000 });
   }
 
   /** Consumes and acknowledges `count` messages. Returns the elapsed time in ms. */
@@ -126,7 +128,7 @@ class BacklogClient {
       endedAt = performance.now();
       stop.abort();
     };
-    await this.#client.queue(QUEUE).work(() => {}, { concurrency: CONCURRENCY, signal: stop.signal, onProgress });
+    await this.#client.queue(QUEUE_NAME).work(() => {}, { concurrency: CONCURRENCY, signal: stop.signal, onProgress });
     return endedAt - startedAt;
   }
 }

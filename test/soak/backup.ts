@@ -25,14 +25,14 @@ export interface BackupSoakConfig {
 export const BACKUP_DEFAULTS: BackupSoakConfig = { bytes: 512 * MIB };
 
 const CLI_PATH = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
-const SHARDS = 4;
+const SHARD_COUNT = 4;
 const FILE_BYTES = 4 * MIB;
 const MESSAGE_BYTES = 256 << 10;
-const IN_FLIGHT = 8;
+const WRITES_IN_FLIGHT = 8;
 /** The number of concurrent writers for each Raft group. */
 const WRITERS_PER_GROUP = 2;
 const WRITE_INTERVAL_MS = 5;
-const LOAD_MARGIN_MS = 1000;
+const LOAD_AROUND_BACKUP_MS = 1000;
 
 /** A write that was acknowledged during the run, with the times of its request and its response. */
 interface AcknowledgedWrite {
@@ -47,14 +47,14 @@ export async function runBackup(
   report: (line: string) => void,
 ): Promise<CriterionResult[]> {
   const flags = ['--segment-bytes', `${16 * MIB}`];
-  await using cluster = await TestCluster.make({ election_ms: null, shards: SHARDS, flags });
+  await using cluster = await TestCluster.make({ election_ms: null, shards: SHARD_COUNT, flags });
   await cluster.start();
   const client = await cluster.client({ timeout_ms: 60_000 });
   const hashes = await fillCluster(client, bytes);
   report(`stored ${formatMib(bytes)} of files and the same amount of messages`);
 
   const load = new BackupWriteLoad(client);
-  await sleep(LOAD_MARGIN_MS);
+  await sleep(LOAD_AROUND_BACKUP_MS);
   const file = join(cluster.directory, 'all.backup');
   const startedAt = performance.now();
   const backup = new ChildProgram(CLI_PATH, '--connect', cluster.addresses.join(), 'backup', file);
@@ -64,7 +64,7 @@ export async function runBackup(
   // Copy in a separate process, so that the clients in this process keep running.
   await promisify(execFile)('sh', ['-c', 'cp "$0" "$1" && sync "$1"', file, copy]);
   const copiedAt = performance.now();
-  await sleep(LOAD_MARGIN_MS);
+  await sleep(LOAD_AROUND_BACKUP_MS);
   const writes = await load.stop();
   report(
     `backup of ${formatMib(statSync(file).size)}: ${formatSeconds(backedUpAt - startedAt)}; a plain copy of it: ${formatSeconds(copiedAt - backedUpAt)}`,
@@ -110,12 +110,12 @@ export async function runBackup(
 /** Fills the cluster with files and messages. Returns the hash of each file by its path. */
 async function fillCluster(client: Cluster, bytes: number): Promise<ReadonlyMap<string, string>> {
   const hashes = new Map<string, string>();
-  await runConcurrently(Math.ceil(bytes / FILE_BYTES), IN_FLIGHT / 2, async (i) => {
+  await runConcurrently(Math.ceil(bytes / FILE_BYTES), WRITES_IN_FLIGHT / 2, async (i) => {
     const data = randomBytes(FILE_BYTES);
     hashes.set(`large/${i}`, hashOf(data));
     await client.files.put(`large/${i}`, data, { timeout_ms: 60_000 });
   });
-  await runConcurrently(Math.ceil(bytes / MESSAGE_BYTES), IN_FLIGHT, async (i) => {
+  await runConcurrently(Math.ceil(bytes / MESSAGE_BYTES), WRITES_IN_FLIGHT, async (i) => {
     await client.queue(`large-${i % 16}`).produce(randomBytes(MESSAGE_BYTES));
   });
   return hashes;
@@ -125,23 +125,23 @@ async function fillCluster(client: Cluster, bytes: number): Promise<ReadonlyMap<
 class BackupWriteLoad {
   readonly #writes: AcknowledgedWrite[] = [];
   #isStopped = false;
-  readonly #finished: Promise<unknown>;
+  readonly #writersDone: Promise<unknown>;
 
   constructor(client: Cluster) {
     const shards = new Map<string, string>();
-    for (let i = 0; shards.size < SHARDS; i++) shards.set(client.groupOf(`{${i}}`), `{${i}}`);
+    for (let i = 0; shards.size < SHARD_COUNT; i++) shards.set(client.groupOf(`{${i}}`), `{${i}}`);
     const writers: Promise<void>[] = [];
     for (let writer = 0; writer < WRITERS_PER_GROUP; writer++) {
       for (const [group, tag] of shards)
         writers.push(this.#writeRepeatedly(group, `${tag}${writer}`, (name) => client.queue(tag).produce(name)));
       writers.push(this.#writeRepeatedly('c', `new/${writer}`, (name) => client.files.put(name, Buffer.alloc(0))));
     }
-    this.#finished = Promise.all(writers);
+    this.#writersDone = Promise.all(writers);
   }
 
   async stop(): Promise<readonly AcknowledgedWrite[]> {
     this.#isStopped = true;
-    await this.#finished;
+    await this.#writersDone;
     return this.#writes;
   }
 
@@ -161,7 +161,7 @@ async function readWrittenNames(cluster: Cluster): Promise<ReadonlySet<string>> 
   const names = new Set<string>();
   for await (const { path } of cluster.files.list('new/')) names.add(path);
   const queues = new Map<string, string>();
-  for (let i = 0; queues.size < SHARDS; i++) queues.set(cluster.groupOf(`{${i}}`), `{${i}}`);
+  for (let i = 0; queues.size < SHARD_COUNT; i++) queues.set(cluster.groupOf(`{${i}}`), `{${i}}`);
   for (const tag of queues.values())
     for (;;) {
       const message = await cluster.queue<string>(tag).dequeue();

@@ -23,7 +23,7 @@ export interface CacheSoakConfig {
 
 export const CACHE_SOAK_DEFAULTS: CacheSoakConfig = { rounds: 10, seed: 1 };
 
-const SHARDS = 8;
+const SHARD_COUNT = 8;
 const CLIENT_COUNT = 4;
 /** Each round uses new keys, to keep the history of each key short. */
 const KEYS_PER_ROUND = 4;
@@ -39,9 +39,12 @@ const CALL_TIMEOUT_MS = 8000;
 /** Timeout of the calls that probe for recovery. It is short because a paused node does not respond. */
 const PROBE_TIMEOUT_MS = 1000;
 
-const ROLES = ['owner', 'backup', 'sharer', 'leader'] as const;
+const FAULT_TARGET_ROLES = ['owner', 'backup', 'sharer', 'leader'] as const;
 const FAULT_ACTIONS = ['kill', 'pause'] as const;
-type CacheFault = { readonly role: (typeof ROLES)[number]; readonly action: (typeof FAULT_ACTIONS)[number] };
+type CacheFault = {
+  readonly role: (typeof FAULT_TARGET_ROLES)[number];
+  readonly action: (typeof FAULT_ACTIONS)[number];
+};
 
 export interface CacheSoakResult {
   readonly calls: number;
@@ -57,7 +60,7 @@ export async function runCacheSoak(
   { rounds, seed }: CacheSoakConfig,
   report: (line: string) => void,
 ): Promise<CacheSoakResult> {
-  await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', shards: SHARDS });
+  await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', shards: SHARD_COUNT });
   await cluster.start();
   const random = new SoakRandom(seed);
   const control = await cluster.client({ clientId: 'control', timeout_ms: PROBE_TIMEOUT_MS });
@@ -67,7 +70,7 @@ export async function runCacheSoak(
       cluster.client({ clientId: `user-${i}`, timeout_ms: CALL_TIMEOUT_MS }),
     ),
   );
-  const kinds = FAULT_ACTIONS.flatMap((action) => ROLES.map((role): CacheFault => ({ role, action })));
+  const kinds = FAULT_ACTIONS.flatMap((action) => FAULT_TARGET_ROLES.map((role): CacheFault => ({ role, action })));
   const faults = kinds.flatMap((kind) => Array.from({ length: rounds }, () => kind));
   const outages: { fault: string; ms: number }[] = [];
   let [calls, unknown, violation] = [0, 0, ''];
@@ -79,7 +82,7 @@ export async function runCacheSoak(
     const [key = ''] = keys;
     const exitedNodes = [...cluster.nodes].filter(([, { isActive }]) => !isActive).map(([id]) => id);
     if (exitedNodes.length > 0) throw new Error(`${exitedNodes.join(' ')} exited unexpectedly\n${cluster.tail()}`);
-    const { group } = routeOperation('line.find', key, SHARDS);
+    const { group } = routeOperation('line.find', key, SHARD_COUNT);
     const node =
       fault.role === 'leader' ? await cluster.leader(group) : await findNodeWithRole(control, key, fault.role);
     const faultAt = performance.now();
@@ -192,7 +195,7 @@ async function describeKeyState(control: Cluster, key: string): Promise<string> 
       ({ value }) => value,
       (error: Error) => error.message,
     );
-  const { group } = routeOperation('line.find', key, SHARDS);
+  const { group } = routeOperation('line.find', key, SHARD_COUNT);
   const lines = control.members.map(({ id }) => valueOrError(control.admin('lines', { key }, { node: id })));
   const told = await Promise.all([
     valueOrError(control.read('line.find', [], { queue: key })),

@@ -6,7 +6,7 @@ import { until } from '../support/until.js';
 import type { MessageBodies } from './message-bodies.js';
 
 /** The call timeout is longer than any fault. */
-const TIMEOUT_MS = 60_000;
+const CALL_TIMEOUT_MS = 60_000;
 const CONCURRENT_ENQUEUES = 32;
 const CONCURRENT_DEQUEUES = 32;
 /** The delay before an idle client polls again. */
@@ -33,7 +33,7 @@ export class CheckedQueueLoad {
   #lastNumber = 0;
   #dequeuedCount = 0;
   #isStopped = false;
-  readonly #finished: Promise<unknown>;
+  readonly #loopsDone: Promise<unknown>;
 
   constructor(producer: Cluster, consumer: Cluster, bodies: MessageBodies) {
     this.#bodies = bodies;
@@ -41,7 +41,7 @@ export class CheckedQueueLoad {
     const queue = producer.queue();
     const enqueueLoops = Array.from({ length: CONCURRENT_ENQUEUES }, () => this.#enqueueUntilStopped(queue));
     const dequeueLoops = Array.from({ length: CONCURRENT_DEQUEUES }, () => this.#dequeueUntilStopped());
-    this.#finished = Promise.all([...enqueueLoops, ...dequeueLoops]);
+    this.#loopsDone = Promise.all([...enqueueLoops, ...dequeueLoops]);
   }
 
   get dequeuedCount(): number {
@@ -63,7 +63,7 @@ export class CheckedQueueLoad {
   /** Stops sending commands, and waits until all pending commands have completed. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await this.#finished;
+    await this.#loopsDone;
   }
 
   /** Dequeues `count` messages, or all remaining messages. Call this after `stop`. */
@@ -119,7 +119,10 @@ export class CheckedQueueLoad {
     while (!this.#isStopped) {
       const number = ++this.#lastNumber;
       try {
-        this.acknowledged.set(number, await queue.enqueue(this.#bodies.generate(number), { timeout_ms: TIMEOUT_MS }));
+        this.acknowledged.set(
+          number,
+          await queue.enqueue(this.#bodies.generate(number), { timeout_ms: CALL_TIMEOUT_MS }),
+        );
       } catch (error) {
         this.#enqueueErrors.set(number, toConcordError(error));
         await sleep(POLL_INTERVAL_MS);
@@ -146,7 +149,7 @@ export class CheckedQueueLoad {
 
   async #dequeue(): Promise<DequeueOutcome> {
     try {
-      const message = await this.#consumer.dequeue({ timeout_ms: TIMEOUT_MS });
+      const message = await this.#consumer.dequeue({ timeout_ms: CALL_TIMEOUT_MS });
       return message === undefined ? 'empty' : { number: this.#verifyBody(message.body), id: message.id };
     } catch (error) {
       return toConcordError(error).definite ? 'refused' : 'unknown';

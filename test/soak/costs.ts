@@ -36,23 +36,23 @@ export const RESOURCE_KINDS = Object.keys(RESOURCE_CREATORS) as readonly Resourc
 export const COSTS_DEFAULTS: CostsConfig = { kinds: RESOURCE_KINDS, levels: [10, 1000, 100_000], samples: 200 };
 
 /** Maximum levels, set just below the cluster's limits to leave capacity for the samples. */
-const LEVEL_MAX: { readonly [kind in ResourceKind]?: number } = { client: 900, file: 99_000, lock: 99_000 };
-const IN_FLIGHT = 64;
+const RESOURCE_COUNT_MAX: { readonly [kind in ResourceKind]?: number } = { client: 900, file: 99_000, lock: 99_000 };
+const CALLS_IN_FLIGHT = 64;
 /** Idle time before a measurement, so that nodes write checkpoints and free memory. */
-const IDLE_MS = 10_000;
+const IDLE_BEFORE_MEASUREMENT_MS = 10_000;
 
 /** The measurements for one kind of resource at one level. */
 interface CostMeasurement {
   readonly kind: ResourceKind;
   readonly count: number;
   /** The median latency of adding one resource. */
-  readonly ms: number;
+  readonly latency_ms: number;
   /** The CPU time to add one resource, summed over all nodes. */
   readonly cpu_ms: number;
   /** The highest RssAnon of any node, in bytes. */
-  readonly memory: number;
+  readonly memory_bytes: number;
   /** The disk use of one node, in bytes. */
-  readonly disk: number;
+  readonly disk_bytes: number;
   /** The time from a node's restart until it is listening, and until it has caught up. */
   readonly start_ms: number;
   readonly caughtUp_ms: number;
@@ -82,17 +82,17 @@ async function* measureCosts(kind: ResourceKind, { levels, samples }: CostsConfi
   const add = RESOURCE_CREATORS[kind];
   let created = 0;
   for (const level of levels) {
-    const count = Math.min(level, LEVEL_MAX[kind] ?? level);
+    const count = Math.min(level, RESOURCE_COUNT_MAX[kind] ?? level);
     const from = created;
     await runConcurrently(
       Math.max(0, count - from),
-      IN_FLIGHT,
+      CALLS_IN_FLIGHT,
       async (i) => void (await add(client, from + i, cluster)),
     );
     created = Math.max(created, count);
-    await sleep(IDLE_MS);
-    const memory = Math.max(...[...cluster.nodes.values()].map(({ pid }) => readRssAnon(pid) ?? 0));
-    const disk = diskUsageOf(cluster.node('n2').plan.data);
+    await sleep(IDLE_BEFORE_MEASUREMENT_MS);
+    const memory_bytes = Math.max(...[...cluster.nodes.values()].map(({ pid }) => readRssAnon(pid) ?? 0));
+    const disk_bytes = diskUsageOf(cluster.node('n2').plan.data);
     const cpuBefore = totalCpuTime(cluster);
     const latencies: number[] = [];
     for (let i = 0; i < samples && (kind !== 'client' || i < 10); i++) {
@@ -107,7 +107,16 @@ async function* measureCosts(kind: ResourceKind, { levels, samples }: CostsConfi
     const start_ms = performance.now() - startedAt;
     await until('n2 has caught up', () => hasNodeCaughtUp(client, 'n2'));
     const caughtUp_ms = performance.now() - startedAt;
-    yield { kind, count, ms: percentile(latencies, 50), cpu_ms, memory, disk, start_ms, caughtUp_ms };
+    yield {
+      kind,
+      count,
+      latency_ms: percentile(latencies, 50),
+      cpu_ms,
+      memory_bytes,
+      disk_bytes,
+      start_ms,
+      caughtUp_ms,
+    };
   }
 }
 
@@ -120,14 +129,23 @@ function totalCpuTime({ nodes }: TestCluster): number {
   return used_us / 1000;
 }
 
-function formatRow({ kind, count, ms, cpu_ms, memory, disk, start_ms, caughtUp_ms }: CostMeasurement): string {
+function formatRow({
+  kind,
+  count,
+  latency_ms,
+  cpu_ms,
+  memory_bytes,
+  disk_bytes,
+  start_ms,
+  caughtUp_ms,
+}: CostMeasurement): string {
   const cells = [
     kind,
     formatCount(count),
-    `${ms.toFixed(1)} ms`,
+    `${latency_ms.toFixed(1)} ms`,
     `${cpu_ms.toFixed(1)} ms`,
-    `${Math.round(memory / MIB)} MB`,
-    `${Math.round(disk / MIB)} MB`,
+    `${Math.round(memory_bytes / MIB)} MB`,
+    `${Math.round(disk_bytes / MIB)} MB`,
     `${(start_ms / 1000).toFixed(1)} s`,
     `${(caughtUp_ms / 1000).toFixed(1)} s`,
   ];

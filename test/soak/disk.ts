@@ -17,8 +17,8 @@ export interface DiskSoakConfig {
 }
 
 /** The number of enqueue-dequeue pairs in flight. */
-const IN_FLIGHT = 512;
-const LOG_BUDGET_FACTOR_MAX = 3;
+const PAIRS_IN_FLIGHT = 512;
+const DISK_TO_LOG_BUDGET_RATIO_MAX = 3;
 
 /** Runs the soak test and reports its progress. */
 export async function runDiskSoak(config: DiskSoakConfig, report: (line: string) => void): Promise<CriterionResult[]> {
@@ -30,21 +30,21 @@ export async function runDiskSoak(config: DiskSoakConfig, report: (line: string)
   await cluster.start();
   await cluster.leader('s0');
   const stream = new MessageStream(await cluster.client({ clientId: 'stream' }), new MessageBodies(bytes, bytes));
-  if (messages > 0) await stream.putMany(messages, IN_FLIGHT);
+  if (messages > 0) await stream.putMany(messages, PAIRS_IN_FLIGHT);
   const pairs = Math.ceil(commands / 2);
   const startedAt = performance.now();
   const progress = (done: number) => {
     const rate = (2 * done) / ((performance.now() - startedAt) / 1000);
     report(`${formatCount(2 * done)} commands, ${formatCount(rate)}/s; peak disk use ${disk}; peak RssAnon ${memory}`);
   };
-  const ms = await stream.putAndTakeMany(pairs, IN_FLIGHT, progress);
+  const ms = await stream.putAndTakeMany(pairs, PAIRS_IN_FLIGHT, progress);
   const replicas = await Promise.all([...cluster.nodes.keys()].map((id) => cluster.replica('s0', id)));
   report(`first retained entries: ${replicas.map(({ first }) => first).join(', ')}; last entry: ${replicas[0]?.last}`);
-  await stream.takeMany(stream.length, IN_FLIGHT);
-  const allowedBytes = LOG_BUDGET_FACTOR_MAX * log_budget + messages * bytes;
+  await stream.takeMany(stream.length, PAIRS_IN_FLIGHT);
+  const allowedBytes = DISK_TO_LOG_BUDGET_RATIO_MAX * log_budget + messages * bytes;
   return [
     {
-      criterion: `disk use during ${formatCount(2 * pairs)} small commands stays under ${LOG_BUDGET_FACTOR_MAX} x log_budget (${formatMib(log_budget)}) + live state`,
+      criterion: `disk use during ${formatCount(2 * pairs)} small commands stays under ${DISK_TO_LOG_BUDGET_RATIO_MAX} x log_budget (${formatMib(log_budget)}) + live state`,
       observed: `peak ${formatMib(disk.max)}, ${formatCount((2 * pairs) / (ms / 1000))} commands/s; log starts at entry ${formatCount(replicas[0]?.first ?? 0)}`,
       passed: disk.max > 0 && disk.max < allowedBytes,
     },

@@ -16,8 +16,8 @@ export type CounterReply = number | null;
 export class ExternalCounter {
   readonly #isFenced: boolean;
   #value = 0;
-  #writes = 0;
-  #rejections = 0;
+  #writeCount = 0;
+  #rejectedRequestCount = 0;
   /** The highest fencing token of any read or write so far. */
   #highestToken = 0;
 
@@ -27,27 +27,27 @@ export class ExternalCounter {
 
   handle({ token, value }: CounterRequest): CounterReply {
     if (this.#isFenced && token < this.#highestToken) {
-      this.#rejections++;
+      this.#rejectedRequestCount++;
       return null;
     }
     this.#highestToken = Math.max(this.#highestToken, token);
     if (value !== null) {
       this.#value = value;
-      this.#writes++;
+      this.#writeCount++;
     }
     return this.#value;
   }
 
   get writes(): number {
-    return this.#writes;
+    return this.#writeCount;
   }
 
   get rejections(): number {
-    return this.#rejections;
+    return this.#rejectedRequestCount;
   }
 
   /** The number of lost updates: writes that another client overwrote without having read them. */
   get lostUpdates(): number {
-    return this.#writes - this.#value;
+    return this.#writeCount - this.#value;
   }
 }

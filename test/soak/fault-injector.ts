@@ -42,13 +42,13 @@ export class SoakFaultInjector {
   /** One timestamped line for each injected or removed fault. */
   readonly faultLog: string[] = [];
   readonly #cluster: TestCluster;
-  readonly #control: Cluster;
+  readonly #adminClient: Cluster;
   readonly #workers: WorkerProcesses;
 
   /** `control` is the client that sends the admin requests. */
   constructor(cluster: TestCluster, control: Cluster, workers: WorkerProcesses) {
     this.#cluster = cluster;
-    this.#control = control;
+    this.#adminClient = control;
     this.#workers = workers;
   }
 
@@ -73,16 +73,16 @@ export class SoakFaultInjector {
 
   /** Injects a fault, and undoes it after `ms` or as soon as `signal` is aborted. */
   async inject(fault: SoakFault, ms: number, signal?: AbortSignal): Promise<void> {
-    this.#record(`${JSON.stringify(fault)} for ${ms} ms`);
-    const undo = await this.#apply(fault);
+    this.#logFault(`${JSON.stringify(fault)} for ${ms} ms`);
+    const undo = await this.#applyFault(fault);
     await sleepUnlessAborted(ms, signal);
     await undo();
-    this.#record(`${fault.kind} ended`);
+    this.#logFault(`${fault.kind} ended`);
   }
 
   #pickNodeFault(random: SoakRandom): SoakFault {
     const all = [...this.#cluster.nodes.keys()];
-    const leader = this.#control.leaderOf('c') || random.pick(all);
+    const leader = this.#adminClient.leaderOf('c') || random.pick(all);
     const targets = [random.percentChance(60) ? leader : random.pick(all)];
     const roll = random.below(100);
     if (roll < 6) return { kind: 'kill', nodes: all };
@@ -99,7 +99,7 @@ export class SoakFaultInjector {
   }
 
   /** Applies a fault, and returns a function that undoes it. */
-  async #apply(fault: SoakFault): Promise<() => Promise<void>> {
+  async #applyFault(fault: SoakFault): Promise<() => Promise<void>> {
     const cluster = this.#cluster;
     const { kind } = fault;
     switch (kind) {
@@ -141,16 +141,16 @@ export class SoakFaultInjector {
   async #sendAdmin(node: string, request: string, argument: object): Promise<void> {
     for (;;) {
       try {
-        await this.#control.admin(request, argument, { node, timeout_ms: ADMIN_TIMEOUT_MS });
+        await this.#adminClient.admin(request, argument, { node, timeout_ms: ADMIN_TIMEOUT_MS });
         return;
       } catch (error) {
-        this.#record(`admin request ${request} failed on ${node}: ${(error as Error).message}`);
+        this.#logFault(`admin request ${request} failed on ${node}: ${(error as Error).message}`);
         await sleep(ADMIN_RETRY_DELAY_MS);
       }
     }
   }
 
-  #record(message: string): void {
+  #logFault(message: string): void {
     this.faultLog.push(`${now().toFixed(3)} ${message}`);
   }
 }

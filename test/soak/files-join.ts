@@ -63,9 +63,9 @@ interface FilesJoinResult {
   /** The number of files that have the correct hash when read from the new node. */
   readonly intactFiles: number;
   /** The number of chunks that the new node verified, and the number that were missing or corrupt. */
-  readonly checked: number;
-  readonly bad: number;
-  readonly memory: number;
+  readonly checkedChunks: number;
+  readonly badChunks: number;
+  readonly peakMemory: number;
 }
 
 /** Runs the soak test and reports its progress. */
@@ -101,7 +101,7 @@ export async function runFilesJoin(config: FilesJoinConfig, report: (line: strin
   report(`during the join: files ${during[0]}, messages ${during[1]}`);
   const failures = await Promise.all(loads.map((load) => load.stop().then(() => '', String)));
   const { fetched, pushed, stored: storedBytes } = await readFileMetrics(client, 'n4');
-  const { checked, bad } = await verifyChunks(client, 'n4');
+  const { checked: checkedChunks, bad: badChunks } = await verifyChunks(client, 'n4');
   let intactFiles = 0;
   const all = [...hashes];
   await runConcurrently(all.length, CONCURRENT_GETS, async (i) => {
@@ -120,16 +120,27 @@ export async function runFilesJoin(config: FilesJoinConfig, report: (line: strin
     before,
     during,
     intactFiles,
-    checked,
-    bad,
-    memory: memory.max,
+    checkedChunks,
+    badChunks,
+    peakMemory: memory.max,
   };
 }
 
 /** Evaluates a run against the pass criteria, with one result for each criterion. */
 export function evaluateFilesJoin({ bytes }: FilesJoinConfig, run: FilesJoinResult): CriterionResult[] {
-  const { files, receivedBytes, storedBytes, joined_ms, failure, before, during, intactFiles, checked, bad, memory } =
-    run;
+  const {
+    files,
+    receivedBytes,
+    storedBytes,
+    joined_ms,
+    failure,
+    before,
+    during,
+    intactFiles,
+    checkedChunks,
+    badChunks,
+    peakMemory,
+  } = run;
   const p99 = (latencies: readonly PhaseLatencies[]) =>
     latencies.map(({ histogram }) => histogram.quantile(0.99).toFixed(1)).join(' and ');
   const commands = during.reduce((sum, { histogram }) => sum + histogram.count, 0);
@@ -148,13 +159,13 @@ export function evaluateFilesJoin({ bytes }: FilesJoinConfig, run: FilesJoinResu
     },
     {
       criterion: 'every file is intact on the new node',
-      observed: `${formatCount(intactFiles)} of ${formatCount(files)} files read correctly; ${formatCount(bad)} of ${formatCount(checked)} chunks are missing or corrupt`,
-      passed: intactFiles === files && bad === 0,
+      observed: `${formatCount(intactFiles)} of ${formatCount(files)} files read correctly; ${formatCount(badChunks)} of ${formatCount(checkedChunks)} chunks are missing or corrupt`,
+      passed: intactFiles === files && badChunks === 0,
     },
     {
       criterion: `no node uses more than ${formatMib(MEMORY_BYTES_MAX)} of memory`,
-      observed: `peak ${formatMib(memory)}`,
-      passed: memory > 0 && memory <= MEMORY_BYTES_MAX,
+      observed: `peak ${formatMib(peakMemory)}`,
+      passed: peakMemory > 0 && peakMemory <= MEMORY_BYTES_MAX,
     },
   ];
 }
@@ -232,7 +243,7 @@ class SmallFileLoad {
   readonly #client: Cluster;
   #lastNumber = 0;
   /** The indexes of the files that were written and not yet read. */
-  readonly #unread: number[] = [];
+  readonly #unreadFileIndexes: number[] = [];
 
   constructor(client: Cluster) {
     this.#client = client;
@@ -242,11 +253,11 @@ class SmallFileLoad {
     const number = ++this.#lastNumber;
     const fileIndex = number % SMALL_FILE_COUNT;
     await this.#client.files.put(`load/${fileIndex}`, this.#bodies.generate(number), { timeout_ms: CALL_TIMEOUT_MS });
-    this.#unread.push(fileIndex);
+    this.#unreadFileIndexes.push(fileIndex);
   }
 
   async take(): Promise<void> {
-    const fileIndex = this.#unread.shift();
+    const fileIndex = this.#unreadFileIndexes.shift();
     const pieces: Buffer[] = [];
     for await (const piece of this.#client.files.get(`load/${fileIndex}`, { timeout_ms: CALL_TIMEOUT_MS }))
       pieces.push(piece);

@@ -31,14 +31,14 @@ export interface CatchUpConfig {
 }
 
 /** Commands in flight while the queue is filled or drained, and while the follower is down. */
-const IN_FLIGHT = 256;
+const COMMANDS_IN_FLIGHT = 256;
 const POLL_INTERVAL_MS = 20;
 /** How long the load runs before its latency is measured. */
 const WARM_UP_MS = 1000;
 const CATCH_UP_TIMEOUT_MS = 600_000;
 /** Pass criteria: a node's maximum memory in bytes, and the maximum factor by which p99 latency can grow. */
 const MEMORY_BYTES_MAX = 150e6;
-const LATENCY_FACTOR_MAX = 2;
+const P99_GROWTH_FACTOR_MAX = 2;
 
 export interface CatchUpResult {
   /** The snapshot that the follower installed, or null if it installed none. */
@@ -85,7 +85,7 @@ export async function runCatchUp(config: CatchUpConfig, report: (line: string) =
     report(`${label}: ${((done / total) * 100).toFixed(0)} %; peak RssAnon ${memory}`);
 
   report(`budgets: memory ${formatMib(memory_budget)}, log ${formatMib(log_budget)}; leader ${leader}`);
-  await stream.putMany(count, IN_FLIGHT, progress(`enqueuing ${formatMib(config.live)}`, count));
+  await stream.putMany(count, COMMANDS_IN_FLIGHT, progress(`enqueuing ${formatMib(config.live)}`, count));
   const initialLoad = new SteadyLoad(stream, config.commands_per_s);
   await warmUp();
   const before = await measurePhase('before', initialLoad, waitForMeasurement());
@@ -94,7 +94,11 @@ export async function runCatchUp(config: CatchUpConfig, report: (line: string) =
   if (config.kill) await cluster.kill(follower);
   else await cluster.stop(follower);
   report(`${follower} is down`);
-  await stream.putAndTakeMany(pairs, IN_FLIGHT, progress(`passing ${formatMib(config.log)} through the queue`, pairs));
+  await stream.putAndTakeMany(
+    pairs,
+    COMMANDS_IN_FLIGHT,
+    progress(`passing ${formatMib(config.log)} through the queue`, pairs),
+  );
   const load = new SteadyLoad(stream, config.commands_per_s);
   await warmUp();
   await measurePhase('with the follower down', load, waitForMeasurement());
@@ -118,7 +122,7 @@ export async function runCatchUp(config: CatchUpConfig, report: (line: string) =
 
   await makeLeader(cluster, follower);
   const intactMessages = stream.length;
-  await stream.takeMany(intactMessages, IN_FLIGHT, progress('draining the queue', intactMessages));
+  await stream.takeMany(intactMessages, COMMANDS_IN_FLIGHT, progress('draining the queue', intactMessages));
   const remaining = await (await cluster.client()).queue().size();
   if (remaining > 0) throw new Error(`${remaining} unexpected messages remain in the queue`);
   report(`peak RssAnon since ${follower} restarted: ${memory}`);
@@ -130,7 +134,7 @@ export function evaluateCatchUp(config: CatchUpConfig, run: CatchUpResult): Crit
   const { installed, caughtUp_ms, peakMemory, before, during, after, intactMessages } = run;
   const p99 = ({ histogram }: PhaseLatencies) => histogram.quantile(0.99);
   const isWithinLimit = (phase: PhaseLatencies) =>
-    phase.skipped === 0 && p99(phase) <= p99(before) * LATENCY_FACTOR_MAX;
+    phase.skipped === 0 && p99(phase) <= p99(before) * P99_GROWTH_FACTOR_MAX;
   const [baselineP99, ...laterP99s] = [before, during, after].map((phase) => p99(phase).toFixed(1));
   return [
     {
@@ -147,7 +151,7 @@ export function evaluateCatchUp(config: CatchUpConfig, run: CatchUpResult): Crit
       passed: peakMemory > 0 && peakMemory < MEMORY_BYTES_MAX,
     },
     {
-      criterion: `p99 latency at ${formatCount(config.commands_per_s)} commands/s stays within ${LATENCY_FACTOR_MAX}x of the baseline`,
+      criterion: `p99 latency at ${formatCount(config.commands_per_s)} commands/s stays within ${P99_GROWTH_FACTOR_MAX}x of the baseline`,
       observed: `${baselineP99} ms before, ${laterP99s.join(' and ')} ms during and after catch-up`,
       passed: isWithinLimit(during) && isWithinLimit(after),
     },

@@ -27,7 +27,7 @@ export interface InterruptedPutsResult {
   readonly violations: readonly string[];
 }
 
-const PATH = 'x';
+const FILE_PATH = 'x';
 /** The number of initial puts that measure how long a put takes. */
 const CALIBRATION_PUTS = 5;
 const KILL_WINDOW_FACTOR = 1.2;
@@ -48,7 +48,7 @@ export async function runInterruptedPuts(
   for (let i = 0; i < CALIBRATION_PUTS; i++) {
     const data = randomBytes(bytes);
     const startedAt = performance.now();
-    await client.files.put(PATH, data);
+    await client.files.put(FILE_PATH, data);
     durations.push(performance.now() - startedAt);
     previousHash = hashOf(data);
   }
@@ -59,7 +59,7 @@ export async function runInterruptedPuts(
     const data = randomBytes(bytes);
     const after_ms = (put_ms * KILL_WINDOW_FACTOR * kill) / kills;
     const node = nodes[kill % nodes.length] ?? '';
-    const putOutcome = client.files.put(PATH, data, { node, timeout_ms: CALL_TIMEOUT_MS }).then(
+    const putOutcome = client.files.put(FILE_PATH, data, { node, timeout_ms: CALL_TIMEOUT_MS }).then(
       () => 'ok',
       (error: unknown) => (error instanceof ConcordError ? error.code : String(error)),
     );
@@ -68,7 +68,7 @@ export async function runInterruptedPuts(
     const outcome = await putOutcome;
     await cluster.start(node);
     const hashes = new Set<string>();
-    for (const id of nodes) hashes.add(await readFileHash(client, PATH, id));
+    for (const id of nodes) hashes.add(await readFileHash(client, FILE_PATH, id));
     const [currentHash = '', ...others] = hashes;
     const isNew = currentHash === hashOf(data);
     const isConsistent = others.length === 0 && (isNew || (currentHash === previousHash && outcome !== 'ok'));

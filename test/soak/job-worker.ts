@@ -15,9 +15,9 @@ import type { MessageFromWorker, MessageToWorker, WorkerProcessConfig } from './
 /** The timeout for the first connection is long, because nodes may be down for a while. */
 const CONNECT_TIMEOUT_MS = 60_000;
 /** The number of concurrent operations of each client. */
-const CONCURRENCY = 8;
+const OPERATIONS_PER_CLIENT = 8;
 /** The maximum random delay between two operations. */
-const DELAY_MS_MAX = 200;
+const OPERATION_DELAY_MS_MAX = 200;
 
 async function runWorker({ nodes, ttl_ms, clients, seed, journal: path }: WorkerProcessConfig): Promise<void> {
   const journal = new Journal<JobJournalLine>(path);
@@ -39,10 +39,10 @@ async function runWorker({ nodes, ttl_ms, clients, seed, journal: path }: Worker
     const loop = async () => {
       while (!isStopped) {
         await client.runRandomAction();
-        await sleep(random.below(DELAY_MS_MAX));
+        await sleep(random.below(OPERATION_DELAY_MS_MAX));
       }
     };
-    await Promise.all(Array.from({ length: CONCURRENCY }, loop));
+    await Promise.all(Array.from({ length: OPERATIONS_PER_CLIENT }, loop));
   };
   sendToParent({ say: 'ready' });
   await Promise.all(clusters.map(runClient));

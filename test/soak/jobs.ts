@@ -41,11 +41,11 @@ export interface JobSoakResult extends JobCheckResult {
   readonly gap_ms: number;
 }
 
-const SHARDS = 8;
+const SHARD_COUNT = 8;
 const PROCESS_COUNT = 4;
 const CLIENTS_PER_PROCESS = 2;
 /** The TTL of the clients' sessions. */
-const TTL_MS = 2000;
+const SESSION_TTL_MS = 2000;
 /** The ranges for the duration of a fault, and for the fault-free interval after it. */
 const FAULT_DURATION_MS = [1000, 4000] as const;
 const FAULT_FREE_MS = [1000, 3000] as const;
@@ -58,7 +58,7 @@ const POLL_INTERVAL_MS = 100;
 const SESSION_POLL_INTERVAL_MS = 300;
 
 /** The inputs for choosing a fault: a random source, the leader of a queue's shard, and all nodes. */
-interface FaultContext {
+interface FaultChoiceInputs {
   readonly random: SoakRandom;
   readonly leader: string;
   readonly nodes: readonly string[];
@@ -66,23 +66,23 @@ interface FaultContext {
 
 /** For each kind of fault, a function that picks the next fault. Null means that a member is replaced instead. */
 const FAULT_GENERATORS = {
-  'leader killed': ({ leader }: FaultContext): SoakFault => ({ kind: 'kill', nodes: [leader] }),
-  'follower cut off': ({ random, leader, nodes }: FaultContext): SoakFault => ({
+  'leader killed': ({ leader }: FaultChoiceInputs): SoakFault => ({ kind: 'kill', nodes: [leader] }),
+  'follower cut off': ({ random, leader, nodes }: FaultChoiceInputs): SoakFault => ({
     kind: 'cut',
     nodes: [random.pick(nodes.filter((id) => id !== leader))],
     way: 'both',
   }),
-  halves: ({ random, nodes }: FaultContext): SoakFault => {
+  halves: ({ random, nodes }: FaultChoiceInputs): SoakFault => {
     const half = nodes.toSorted(() => random.below(3) - 1).slice(0, Math.floor(nodes.length / 2));
     return { kind: 'cut', nodes: half, peers: nodes.filter((id) => !half.includes(id)), way: 'both' };
   },
-  'one-way cut': ({ random, leader }: FaultContext): SoakFault => ({
+  'one-way cut': ({ random, leader }: FaultChoiceInputs): SoakFault => ({
     kind: 'cut',
     nodes: [leader],
     way: random.pick(['in', 'out']),
   }),
-  pause: ({ random, nodes }: FaultContext): SoakFault => ({ kind: 'pause', nodes: [random.pick(nodes)] }),
-  'power cut of all': ({ nodes }: FaultContext): SoakFault => ({ kind: 'kill', nodes }),
+  pause: ({ random, nodes }: FaultChoiceInputs): SoakFault => ({ kind: 'pause', nodes: [random.pick(nodes)] }),
+  'power cut of all': ({ nodes }: FaultChoiceInputs): SoakFault => ({ kind: 'kill', nodes }),
   'join and leave': null,
 } as const;
 export type JobFault = keyof typeof FAULT_GENERATORS;
@@ -96,12 +96,12 @@ export async function runJobSoak(
   const flags = ['--faults', ...(fault === 'power cut of all' ? ['--faults-hold-writes'] : [])];
   const nodes = fault === 'halves' ? 5 : 3;
   const failures: string[] = [];
-  await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', nodes, shards: SHARDS, flags });
+  await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', nodes, shards: SHARD_COUNT, flags });
   await cluster.start();
   const control = await cluster.client({ clientId: 'control', timeout_ms: CALL_TIMEOUT_MS });
   await cluster.leader('c');
   await using workers = new WorkerProcesses(
-    { nodes: cluster.addresses, ttl_ms: TTL_MS, locks: [], seed: seed * 1000 },
+    { nodes: cluster.addresses, ttl_ms: SESSION_TTL_MS, locks: [], seed: seed * 1000 },
     cluster.directory,
     CLIENTS_PER_PROCESS,
     (what) => failures.push(what),
@@ -123,7 +123,7 @@ export async function runJobSoak(
   for (await sleepBetween(FAULT_FREE_MS); !deadline.aborted; await sleepBetween(FAULT_FREE_MS)) {
     faultCount++;
     const ids = [...cluster.nodes.keys()];
-    const leader = control.leaderOf(routeQueue(random.pick(JOB_QUEUES), SHARDS).group) || random.pick(ids);
+    const leader = control.leaderOf(routeQueue(random.pick(JOB_QUEUES), SHARD_COUNT).group) || random.pick(ids);
     const nextFault = FAULT_GENERATORS[fault];
     if (nextFault === null) report(await replaceMember(cluster, control, random));
     else {
@@ -149,7 +149,7 @@ export async function runJobSoak(
   });
   const violations = [...failures, ...verdict.violations];
   if (violations.length > 0)
-    report(`the full history is in ${saveEvidence({ ...history, emptied: drainedAt }, nemesis, cluster)}`);
+    report(`the full history is in ${saveFailureReport({ ...history, emptied: drainedAt }, nemesis, cluster)}`);
   const acks = history.actions.filter(({ what, ending }) => what === 'ack' && ending === 'ok').map(({ told }) => told);
   acks.sort((a, b) => a - b);
   return {
@@ -186,7 +186,7 @@ export function evaluateJobSoak({
 }
 
 /** Writes the history, the injected faults and the node logs to a file for debugging. Returns the file's path. */
-function saveEvidence(facts: object, { faultLog }: SoakFaultInjector, cluster: TestCluster): string {
+function saveFailureReport(facts: object, { faultLog }: SoakFaultInjector, cluster: TestCluster): string {
   const path = join(tmpdir(), `concord-soak-workers-${process.pid}.json`);
   writeFileSync(path, JSON.stringify({ ...facts, deeds: faultLog, nodes: cluster.tail().split('\n') }, null, 1));
   return path;
@@ -232,11 +232,11 @@ async function drainQueues(control: Cluster, record: JobJournal): Promise<number
 
 /** Records when each session was last known to be alive. */
 class SessionTracker {
-  readonly #control: Cluster;
+  readonly #client: Cluster;
   readonly #lastSeenAt = new Map<number, number>();
 
   constructor(control: Cluster) {
-    this.#control = control;
+    this.#client = control;
   }
 
   /** Polls the session list until `signal` is aborted. A failed poll records nothing. */
@@ -249,7 +249,7 @@ class SessionTracker {
 
   async poll(timeout_ms: number): Promise<void> {
     const requestedAt = now();
-    const { value } = await this.#control.read('session.list', [], { timeout_ms });
+    const { value } = await this.#client.read('session.list', [], { timeout_ms });
     for (const [id] of value as [number][]) this.#lastSeenAt.set(id, requestedAt);
   }
 

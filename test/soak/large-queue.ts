@@ -33,20 +33,20 @@ export interface LargeQueueConfig {
   readonly commands_per_s: number;
 }
 
-const IN_FLIGHT = 512;
+const COMMANDS_IN_FLIGHT = 512;
 /**
  * Pass criteria: memory above the budget, restart time, throughput relative to an empty queue, and event loop delay.
  */
 const MEMORY_OVERHEAD_BYTES = 150e6;
 const RESTART_MS_MAX = 5000;
-const RATE_RATIO_MIN = 0.7;
-const DELAY_MS_MAX = 50;
-const DELAY_FACTOR_MAX = 2;
+const THROUGHPUT_RATIO_MIN = 0.7;
+const LOOP_DELAY_MS_MAX = 50;
+const LOOP_DELAY_FACTOR_MAX = 2;
 /** The minimum number of delay samples for a valid result. With fewer than 1,000 samples, p99.9 is the maximum. */
 const DELAY_SAMPLES_MIN = 100;
 
 /** Commands per second in each round. */
-interface Rates {
+interface ThroughputByRound {
   readonly produce: number[];
   readonly dequeue: number[];
 }
@@ -75,7 +75,7 @@ export async function runLargeQueueSoak(
     report(`${formatCount(done)} messages ${label}; peak RssAnon ${memory}`);
 
   await full.leader('s0');
-  const fill_ms = await stream.putMany(messages, IN_FLIGHT, progress('enqueued'));
+  const fill_ms = await stream.putMany(messages, COMMANDS_IN_FLIGHT, progress('enqueued'));
   report(`filled in ${formatSeconds(fill_ms)}`);
   const produce = { bare: [], full: [] } as Record<'bare' | 'full', number[]>;
   const dequeue = { bare: [], full: [] } as Record<'bare' | 'full', number[]>;
@@ -84,10 +84,12 @@ export async function runLargeQueueSoak(
   for (let round = 0; round <= config.rounds; round++) {
     const isCounted = round > 0;
     const measurements = [
-      async () => recordRate(produce.bare, isCounted, rate(await baselineStream.putMany(config.commands, IN_FLIGHT))),
-      async () => recordRate(dequeue.full, isCounted, rate(await stream.takeMany(config.commands, IN_FLIGHT))),
-      async () => recordRate(produce.full, isCounted, rate(await stream.putMany(config.commands, IN_FLIGHT))),
-      async () => recordRate(dequeue.bare, isCounted, rate(await baselineStream.takeMany(config.commands, IN_FLIGHT))),
+      async () =>
+        recordRate(produce.bare, isCounted, rate(await baselineStream.putMany(config.commands, COMMANDS_IN_FLIGHT))),
+      async () => recordRate(dequeue.full, isCounted, rate(await stream.takeMany(config.commands, COMMANDS_IN_FLIGHT))),
+      async () => recordRate(produce.full, isCounted, rate(await stream.putMany(config.commands, COMMANDS_IN_FLIGHT))),
+      async () =>
+        recordRate(dequeue.bare, isCounted, rate(await baselineStream.takeMany(config.commands, COMMANDS_IN_FLIGHT))),
     ] as const;
     const order = round % 2 === 0 ? [0, 1, 2, 3] : [1, 0, 3, 2];
     for (const index of order) await measurements[index as 0 | 1 | 2 | 3]();
@@ -98,13 +100,13 @@ export async function runLargeQueueSoak(
   const leader = await full.leader('s0');
   const checkpointTracker = new CheckpointTracker(await full.client({ clientId: 'onlooker' }), leader);
   // Make space in the full queue for the enqueues that will be in flight.
-  await stream.takeMany(PAIRS_IN_FLIGHT_MAX, IN_FLIGHT);
+  await stream.takeMany(PAIRS_IN_FLIGHT_MAX, COMMANDS_IN_FLIGHT);
   const load = new SteadyLoad(stream, config.commands_per_s);
   const latencies = load.startPhase();
   await sleep(config.seconds * 1000);
   await checkpointTracker.stop();
   await load.stop();
-  await stream.putMany(PAIRS_IN_FLIGHT_MAX, IN_FLIGHT);
+  await stream.putMany(PAIRS_IN_FLIGHT_MAX, COMMANDS_IN_FLIGHT);
   const [during, otherwise] = readLoopDelays(delayFileOf(leader, full.directory), checkpointTracker);
   report(
     `${formatCount(config.commands_per_s)} commands/s: ${latencies}; ${checkpointTracker.spans.length} checkpoints on ${leader}`,
@@ -126,17 +128,17 @@ export async function runLargeQueueSoak(
   report(
     `after killing all nodes: listening after ${formatSeconds(listening_ms)}, serving after ${formatSeconds(serving_ms)}; peak RssAnon ${memory}`,
   );
-  await stream.takeMany(stream.length, IN_FLIGHT, progress('dequeued'));
+  await stream.takeMany(stream.length, COMMANDS_IN_FLIGHT, progress('dequeued'));
   await client.close();
   return [
-    evaluateMemory(`${formatCount(messages)} queued messages of ${bytes} B`, peak, memory_budget, memory.max),
+    evaluatePeakMemory(`${formatCount(messages)} queued messages of ${bytes} B`, peak, memory_budget, memory.max),
     {
       criterion: 'the cluster serves requests within 5 s of restarting after kill -9 of all nodes',
       observed: formatSeconds(serving_ms),
       passed: serving_ms < RESTART_MS_MAX,
     },
-    evaluateRate('produce', produce),
-    evaluateRate('dequeue', dequeue),
+    evaluateThroughput('produce', produce),
+    evaluateThroughput('dequeue', dequeue),
     ...evaluateLoopDelay(config.commands_per_s, checkpointTracker.spans.length, during, otherwise),
   ];
 }
@@ -150,12 +152,15 @@ function recordRate(rates: number[], isCounted: boolean, rate: number): void {
   if (isCounted) rates.push(rate);
 }
 
-function formatRates(label: keyof Rates, { bare, full }: Record<'bare' | 'full', readonly number[]>): string {
+function formatRates(
+  label: keyof ThroughputByRound,
+  { bare, full }: Record<'bare' | 'full', readonly number[]>,
+): string {
   return `${label} ${formatCount(full.at(-1) ?? 0)}/s (empty ${formatCount(bare.at(-1) ?? 0)}/s)`;
 }
 
 /** Checks peak memory against the budget. `peakAfterRestart` is 0 if there was no restart. */
-export function evaluateMemory(
+export function evaluatePeakMemory(
   label: string,
   peak: number,
   memory_budget: number,
@@ -169,7 +174,7 @@ export function evaluateMemory(
   };
 }
 
-export function evaluateRate(
+export function evaluateThroughput(
   label: string,
   { bare, full }: Record<'bare' | 'full', readonly number[]>,
 ): CriterionResult {
@@ -177,7 +182,7 @@ export function evaluateRate(
   return {
     criterion: `${label} rate within 30 % of the empty queue's`,
     observed: `${formatCount(fullRate)}/s, empty ${formatCount(emptyRate)}/s: ${((fullRate / emptyRate) * 100).toFixed(0)} % (medians of ${full.length})`,
-    passed: fullRate / emptyRate >= RATE_RATIO_MIN,
+    passed: fullRate / emptyRate >= THROUGHPUT_RATIO_MIN,
   };
 }
 
@@ -193,12 +198,12 @@ function evaluateLoopDelay(
     {
       criterion: `p99.9 event loop delay during a checkpoint is at most 50 ms (${formatCount(rate)} commands/s)`,
       observed,
-      passed: hasEnoughSamples && during.p999 <= DELAY_MS_MAX,
+      passed: hasEnoughSamples && during.p999 <= LOOP_DELAY_MS_MAX,
     },
     {
       criterion: 'p99.9 event loop delay during a checkpoint is at most 2x the delay at other times',
       observed: `${(during.p999 / otherwise.p999).toFixed(1)}x`,
-      passed: hasEnoughSamples && during.p999 <= DELAY_FACTOR_MAX * otherwise.p999,
+      passed: hasEnoughSamples && during.p999 <= LOOP_DELAY_FACTOR_MAX * otherwise.p999,
     },
   ];
 }

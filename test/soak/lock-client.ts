@@ -15,7 +15,7 @@ const HANDLE_CHECK_INTERVAL_MS = 15;
 const RELEASE_ATTEMPTS_MAX = 50;
 const RELEASE_RETRY_DELAY_MS = 200;
 const RELEASE_TIMEOUT_MS = 5000;
-const MODES: readonly LockMode[] = ['x', 'x', 'u', 's', 's'];
+const WEIGHTED_LOCK_MODES: readonly LockMode[] = ['x', 'x', 'u', 's', 's'];
 
 export interface LockClientConfig {
   readonly cluster: Cluster;
@@ -69,8 +69,8 @@ export class SoakLockClient {
     const first = random.pick(locks);
     const second = random.pick(locks.filter((name) => name !== first));
     const roll = random.below(100);
-    const firstRequest = [first, random.pick(MODES)] as const;
-    const secondRequest = [second, random.pick(MODES)] as const;
+    const firstRequest = [first, random.pick(WEIGHTED_LOCK_MODES)] as const;
+    const secondRequest = [second, random.pick(WEIGHTED_LOCK_MODES)] as const;
     if (roll < 12) return this.#acquire(owner, [firstRequest, secondRequest]);
     if (!(await this.#acquire(owner, [firstRequest]))) return false;
     if (roll < 24) return this.#acquire(owner, [secondRequest]);
@@ -101,13 +101,13 @@ export class SoakLockClient {
     const { random } = this.#config;
     if (!this.#observeLocks(owner)) return;
     const lock = random.pick(owner.held);
-    if (random.percentChance(25)) await this.#convert(owner, lock, random.pick(['x', 'x', 's', 'u'] as const));
+    if (random.percentChance(25)) await this.#convertLockMode(owner, lock, random.pick(['x', 'x', 's', 'u'] as const));
     if (!this.#observeLocks(owner)) return;
     if (lock.mode === 'x' && random.percentChance(80)) await this.#incrementCounters(owner, lock);
     else await this.#simulateWork(owner, this.#pickWorkTime());
   }
 
-  async #convert(owner: SoakLockOwner, lock: Lock, mode: LockMode): Promise<void> {
+  async #convertLockMode(owner: SoakLockOwner, lock: Lock, mode: LockMode): Promise<void> {
     const wait_ms = this.#config.random.between(0, 2000);
     await this.#runJournaled(owner, 'convert', [[lock.name, mode]], 0, async () => {
       await lock.convert(mode, { timeout_ms: this.#pickTimeout(), wait_ms });

@@ -83,7 +83,7 @@ export function splitByOwnerAndLock({ operations, observations }: LockHistory): 
  */
 export function toHoldOperations(parts: readonly OwnerLockHistory[]): HoldOperation[] {
   return parts.flatMap((part) => [
-    ...part.operations.flatMap((operation) => convertOperation(part, operation)),
+    ...part.operations.flatMap((operation) => toCheckerOperations(part, operation)),
     ...impliedReleases(part),
   ]);
 }
@@ -100,12 +100,12 @@ function toLockOperation(
   return { ...base, respondedAt: response.at, code, ending, tokens };
 }
 
-function convertOperation(part: OwnerLockHistory, operation: LockOperation): HoldOperation[] {
+function toCheckerOperations(part: OwnerLockHistory, operation: LockOperation): HoldOperation[] {
   const index = operation.locks.findIndex(([lock]) => lock === part.lock);
   const [, mode] = operation.locks[index] ?? [part.lock, 'x' as const];
   const { owner, verb, requestedAt, respondedAt, ending } = operation;
   const input: HoldInput = verb === 'release' ? { op: 'release', owner } : { op: verb, owner, mode };
-  if (ending === 'unknown') return convertUnknownOutcome(part, operation, input);
+  if (ending === 'unknown') return expandUnknownOutcome(part, operation, input);
   const base = {
     client: operation.client,
     object: part.lock,
@@ -122,7 +122,7 @@ function convertOperation(part: OwnerLockHistory, operation: LockOperation): Hol
 /**
  * Models an unknown outcome: the operation may have taken effect, and been undone by the library or the session's end.
  */
-function convertUnknownOutcome(part: OwnerLockHistory, operation: LockOperation, input: HoldInput): HoldOperation[] {
+function expandUnknownOutcome(part: OwnerLockHistory, operation: LockOperation, input: HoldInput): HoldOperation[] {
   const { owner, verb, requestedAt } = operation;
   const inputs: HoldInput[] = [input, { op: 'end', owner }];
   if (verb === 'convert')

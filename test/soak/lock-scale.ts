@@ -12,12 +12,12 @@ import { formatSeconds, MIB, percentile, runConcurrently } from './measurements.
 const LOCKS_PER_SESSION = 25_000;
 const WAITERS_PER_SESSION = 800;
 /** Commands in flight per session while the locks are acquired and released. */
-const IN_FLIGHT = 128;
+const COMMANDS_IN_FLIGHT = 128;
 /** The number of acquire-release cycles in one latency measurement. */
-const LATENCY_CYCLES = 500;
-const WAIT_MS = 600_000;
-const TIMEOUT_MS = 60_000;
-const TTL_MS = 30_000;
+const LATENCY_SAMPLE_COUNT = 500;
+const LOCK_WAIT_MS = 600_000;
+const CALL_TIMEOUT_MS = 60_000;
+const SESSION_TTL_MS = 30_000;
 const CONTENDED_LOCK = 'crowd';
 
 /** Runs the soak test and reports each measurement. */
@@ -27,7 +27,7 @@ export async function runLockScale(locks: number, waiters: number, report: (line
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', flags });
   await cluster.start();
   await cluster.leader('c');
-  const options = { ttl_ms: TTL_MS, timeout_ms: TIMEOUT_MS };
+  const options = { ttl_ms: SESSION_TTL_MS, timeout_ms: CALL_TIMEOUT_MS };
   const connectClients = (name: string, count: number) =>
     Promise.all(Array.from({ length: count }, (_, i) => cluster.client({ ...options, clientId: `${name}${i + 1}` })));
   const probeClient = await cluster.client({ ...options, clientId: 'other' });
@@ -43,7 +43,7 @@ export async function runLockScale(locks: number, waiters: number, report: (line
   const acquireTiming = await timeByQuarters(locks, async (onDone) => {
     await Promise.all(
       holders.map((client, h) =>
-        runConcurrently(Math.min(LOCKS_PER_SESSION, locks - h * LOCKS_PER_SESSION), IN_FLIGHT, async (i) => {
+        runConcurrently(Math.min(LOCKS_PER_SESSION, locks - h * LOCKS_PER_SESSION), COMMANDS_IN_FLIGHT, async (i) => {
           held[h]?.push(await client.lock(`lock-${h}-${i}`).acquire({ wait_ms: 0 }));
           onDone();
         }),
@@ -59,7 +59,7 @@ export async function runLockScale(locks: number, waiters: number, report: (line
   const startedAt = now();
   const all = waiterClients.map((client, c) =>
     Array.from({ length: Math.min(WAITERS_PER_SESSION, waiters - c * WAITERS_PER_SESSION) }, async () => {
-      const lock = await client.lock(CONTENDED_LOCK).acquire({ wait_ms: WAIT_MS });
+      const lock = await client.lock(CONTENDED_LOCK).acquire({ wait_ms: LOCK_WAIT_MS });
       grants.recordGrant(lock.token);
       await lock.release();
     }),
@@ -104,7 +104,7 @@ export async function runLockScale(locks: number, waiters: number, report: (line
   const releaseTiming = await timeByQuarters(locks, async (onDone) => {
     await Promise.all(
       held.map((own) =>
-        runConcurrently(own.length, IN_FLIGHT, async (i) => {
+        runConcurrently(own.length, COMMANDS_IN_FLIGHT, async (i) => {
           await own[i]?.release();
           onDone();
         }),
@@ -120,7 +120,7 @@ export async function runLockScale(locks: number, waiters: number, report: (line
 class GrantRecorder {
   isInTokenOrder = true;
   readonly #expectedCount: number;
-  readonly #times: number[] = [];
+  readonly #grantTimes: number[] = [];
   #lastToken = 0;
   #startedAt = 0;
 
@@ -135,11 +135,11 @@ class GrantRecorder {
   recordGrant(token: number): void {
     if (token <= this.#lastToken) this.isInTokenOrder = false;
     this.#lastToken = token;
-    this.#times.push(now());
+    this.#grantTimes.push(now());
   }
 
   formatTiming(): string {
-    return formatQuarters(this.#startedAt, this.#times, this.#expectedCount);
+    return formatQuarters(this.#startedAt, this.#grantTimes, this.#expectedCount);
   }
 }
 
@@ -164,7 +164,7 @@ function formatQuarters(startedAt: number, times: readonly number[], count: numb
 /** Measures the latency of sequential acquire-release cycles on an uncontended lock. */
 async function measureLatency(client: Cluster): Promise<string> {
   const times: number[] = [];
-  for (let i = 0; i < LATENCY_CYCLES; i++) {
+  for (let i = 0; i < LATENCY_SAMPLE_COUNT; i++) {
     const startedAt = now();
     await acquireAndRelease(client);
     times.push(now() - startedAt);

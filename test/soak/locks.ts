@@ -15,7 +15,7 @@ import { type LockHistory, mergeJournals } from './lock-history.js';
 import { WorkerProcesses } from './worker-processes.js';
 
 /** The TTL of the clients' sessions. */
-export const TTL_MS = 2000;
+export const SESSION_TTL_MS = 2000;
 const LOCK_NAMES = ['alpha', 'beta', 'gamma', 'delta'];
 const PROCESS_COUNT = 4;
 const CLIENTS_PER_PROCESS = 2;
@@ -24,7 +24,7 @@ const LEAK_GRACE_MS = 2000;
 /** Maximum wait for the clients to finish. It is longer than any call can take. */
 const STOP_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 50;
-const LIST_MAX = 100;
+const LISTED_LOCKS_MAX = 100;
 
 export interface LockSoakResult {
   readonly operationCount: number;
@@ -57,7 +57,7 @@ export async function runLockSoak(
   await cluster.leader('c');
   const control = await cluster.client({ clientId: 'control' });
   await using workers = new WorkerProcesses(
-    { nodes: cluster.addresses, ttl_ms: TTL_MS, locks: LOCK_NAMES, seed: seed * 1000 },
+    { nodes: cluster.addresses, ttl_ms: SESSION_TTL_MS, locks: LOCK_NAMES, seed: seed * 1000 },
     cluster.directory,
     CLIENTS_PER_PROCESS,
     onProcessFailure,
@@ -72,7 +72,7 @@ export async function runLockSoak(
   const history = mergeJournals(workers.journals.map(readJournal));
   violations.push(...checkLockHistory(history));
   const counterTotals = sumCounters(workers, violations);
-  const evidencePath = saveEvidence(seed, history, nemesis, cluster, violations);
+  const evidencePath = saveFailureReport(seed, history, nemesis, cluster, violations);
   return {
     ...summarizeHistory(history),
     faultCounts: nemesis.faultCounts,
@@ -87,12 +87,12 @@ export async function runLockSoak(
 async function waitUntilAllFree(control: Cluster, violations: LockViolation[]): Promise<number> {
   const startedAt = now();
   for (;;) {
-    const { value } = await control.read('lock.list', ['*', 0, LIST_MAX], { timeout_ms: 30_000 });
+    const { value } = await control.read('lock.list', ['*', 0, LISTED_LOCKS_MAX], { timeout_ms: 30_000 });
     const waited = now() - startedAt;
     const rows = value as readonly (readonly [string, ...unknown[]])[];
     const [first] = rows;
     if (first === undefined) return waited;
-    if (waited > TTL_MS + LEAK_GRACE_MS) {
+    if (waited > SESSION_TTL_MS + LEAK_GRACE_MS) {
       const details = await control.read('lock.find', [first[0]]);
       const description = `${waited.toFixed(0)} ms after all locks were released: ${JSON.stringify(rows)}, ${JSON.stringify(details.value)}`;
       violations.push({ guarantee: 'leak', description, lock: first[0], at: null });
@@ -134,7 +134,7 @@ function summarizeHistory({ operations }: LockHistory): Pick<LockSoakResult, 'op
 }
 
 /** Writes the history around each violation to a file, and returns its path. */
-function saveEvidence(
+function saveFailureReport(
   seed: number,
   history: LockHistory,
   { faultLog }: SoakFaultInjector,

@@ -6,7 +6,7 @@ import type { MetricRow } from '../../protocol/schema/metrics.js';
 import { type DelaySamples, SAMPLE_INTERVAL_MS } from './loop-probe.js';
 import { percentile } from './measurements.js';
 
-const PROBE_URL = new URL('./loop-probe.js', import.meta.url);
+const LOOP_PROBE_URL = new URL('./loop-probe.js', import.meta.url);
 const METRICS_POLL_INTERVAL_MS = 50;
 
 /** An interval in Unix time, in ms. */
@@ -25,7 +25,7 @@ export interface DelayPercentiles {
 
 /** Returns the Node.js flags that make a node write its event loop delays to `path`. */
 export function loopProbeFlags(path: string): string[] {
-  return ['--import', `${PROBE_URL.href}?to=${encodeURIComponent(path)}`];
+  return ['--import', `${LOOP_PROBE_URL.href}?to=${encodeURIComponent(path)}`];
 }
 
 /** Infers from a node's metrics when it wrote checkpoints. Polling makes each interval slightly too long. */
@@ -35,18 +35,18 @@ export class CheckpointTracker {
   readonly #node: string;
   readonly #startedAt = now();
   #isStopped = false;
-  readonly #finished: Promise<void>;
+  readonly #pollingDone: Promise<void>;
 
   constructor(client: Cluster, node: string) {
     this.#client = client;
     this.#node = node;
-    this.#finished = this.#run();
+    this.#pollingDone = this.#pollMetrics();
   }
 
   /** Stops polling, and waits for the last poll to finish. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await this.#finished;
+    await this.#pollingDone;
   }
 
   /** The observed period. It ends with the last completed checkpoint, because another one may have started since. */
@@ -54,7 +54,7 @@ export class CheckpointTracker {
     return { from: this.#startedAt, to: this.spans.at(-1)?.to ?? this.#startedAt };
   }
 
-  async #run(): Promise<void> {
+  async #pollMetrics(): Promise<void> {
     let before = await this.#readMetrics();
     while (!this.#isStopped) {
       await sleep(METRICS_POLL_INTERVAL_MS);

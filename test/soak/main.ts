@@ -6,7 +6,7 @@ import { Command } from 'commander';
 import { parseDurationOption, parsePositiveInteger } from './arguments.js';
 import { formatLockSoakResult } from './lock-report.js';
 import { runLockScale } from './lock-scale.js';
-import { runLockSoak, TTL_MS } from './locks.js';
+import { runLockSoak, SESSION_TTL_MS } from './locks.js';
 import { SoakRandom } from './soak-random.js';
 import { formatStuckHoldersResult, GRANT_DELAY_MS_MAX, runStuckHolders } from './stuck-holders.js';
 
@@ -21,7 +21,7 @@ program
   .action(async ({ runs, seconds, seed }: { runs: number; seconds: number; seed: number }) => {
     for (let runSeed = seed; runSeed < seed + runs; runSeed++) {
       const result = await runLockSoak(runSeed, (nemesis) =>
-        nemesis.injectRandomFaults(new SoakRandom(runSeed), TTL_MS, AbortSignal.timeout(seconds * 1000)),
+        nemesis.injectRandomFaults(new SoakRandom(runSeed), SESSION_TTL_MS, AbortSignal.timeout(seconds * 1000)),
       );
       console.log(formatLockSoakResult(runSeed, result));
       if (result.violations.length > 0) process.exitCode = 1;

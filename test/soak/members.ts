@@ -71,7 +71,7 @@ export async function runMembershipSoak(
     await change();
     await until(
       `${label}: shards are on ${members.join(' ')}`,
-      () => isSettled(control, members),
+      () => isPlacementSettled(control, members),
       () => cluster.tail(),
       SETTLE_TIMEOUT_MS,
     );
@@ -140,7 +140,7 @@ export function evaluateMembershipSoak({
 }
 
 /** True if the cluster has exactly these members, each has replicas, and every shard has its planned placement. */
-async function isSettled(control: Cluster, members: readonly string[]): Promise<boolean> {
+async function isPlacementSettled(control: Cluster, members: readonly string[]): Promise<boolean> {
   await sleep(POLL_INTERVAL_MS);
   const { value } = await control.read('member.list', []);
   const current = (value as [string, string, string, string][]).filter(([, , , state]) => state !== 'removed');

@@ -4,15 +4,15 @@
 import { randomFillSync } from 'node:crypto';
 
 /** The size of the number at the start of each body. */
-const NUMBER_BYTES = 6;
-const POOL_BYTES = 1 << 20;
+const MESSAGE_NUMBER_BYTES = 6;
+const RANDOM_POOL_BYTES = 1 << 20;
 /** Gives adjacent numbers unrelated lengths and contents. It is odd, and close to 2^32 divided by the golden ratio. */
 const HASH_MULTIPLIER = 0x9e3779b1;
 
 export class MessageBodies {
   readonly #minBytes: number;
   readonly #maxBytes: number;
-  readonly #pool = randomFillSync(Buffer.alloc(POOL_BYTES));
+  readonly #randomPool = randomFillSync(Buffer.alloc(RANDOM_POOL_BYTES));
 
   /** Bodies have `minBytes` to `maxBytes` bytes. Both must be at least 6 and less than 1 MiB. */
   constructor(minBytes: number, maxBytes: number) {
@@ -22,17 +22,17 @@ export class MessageBodies {
 
   generate(number: number): Buffer {
     const body = Buffer.allocUnsafe(this.#lengthOf(number));
-    body.writeUIntBE(number, 0, NUMBER_BYTES);
-    this.#contentOf(number).copy(body, NUMBER_BYTES);
+    body.writeUIntBE(number, 0, MESSAGE_NUMBER_BYTES);
+    this.#contentOf(number).copy(body, MESSAGE_NUMBER_BYTES);
     return body;
   }
 
   /** Checks a dequeued body and returns its number. @throws Error if the body differs from the generated one */
   verify(body: unknown): number {
-    if (!Buffer.isBuffer(body) || body.length < NUMBER_BYTES)
+    if (!Buffer.isBuffer(body) || body.length < MESSAGE_NUMBER_BYTES)
       throw new Error(`dequeued a body that was never enqueued: ${body}`);
-    const number = body.readUIntBE(0, NUMBER_BYTES);
-    if (!body.subarray(NUMBER_BYTES).equals(this.#contentOf(number)))
+    const number = body.readUIntBE(0, MESSAGE_NUMBER_BYTES);
+    if (!body.subarray(MESSAGE_NUMBER_BYTES).equals(this.#contentOf(number)))
       throw new Error(`message ${number} is corrupt: ${body.length} bytes`);
     return number;
   }
@@ -42,9 +42,9 @@ export class MessageBodies {
   }
 
   #contentOf(number: number): Buffer {
-    const length = this.#lengthOf(number) - NUMBER_BYTES;
-    const offset = hashNumber(number + this.#maxBytes) % (POOL_BYTES - length);
-    return this.#pool.subarray(offset, offset + length);
+    const length = this.#lengthOf(number) - MESSAGE_NUMBER_BYTES;
+    const offset = hashNumber(number + this.#maxBytes) % (RANDOM_POOL_BYTES - length);
+    return this.#randomPool.subarray(offset, offset + length);
   }
 }
 

@@ -4,7 +4,7 @@ import { runConcurrently } from './measurements.js';
 import type { MessageBodies } from './message-bodies.js';
 
 /** The call timeout is longer than any delay that a soak test causes. */
-const TIMEOUT_MS = 120_000;
+const CALL_TIMEOUT_MS = 120_000;
 const PROGRESS_INTERVAL_MS = 5000;
 
 /** Receives the number of operations completed so far. */
@@ -16,19 +16,19 @@ export class MessageStream {
   enqueueCount = 0;
   dequeueCount = 0;
   readonly #bodies: MessageBodies;
-  readonly #name: string | undefined;
+  readonly #queueName: string | undefined;
   #queue: Queue;
 
   /** `name` is the name of the queue. If it is omitted, the default queue is used. */
   constructor(client: Cluster, bodies: MessageBodies, name?: string) {
-    this.#name = name;
+    this.#queueName = name;
     this.#queue = client.queue(name);
     this.#bodies = bodies;
   }
 
   /** Switches to another client. No command may be in flight. */
   setClient(client: Cluster): void {
-    this.#queue = client.queue(this.#name);
+    this.#queue = client.queue(this.#queueName);
   }
 
   /** The number of messages in the queue. It is exact only while no command is in flight. */
@@ -38,13 +38,13 @@ export class MessageStream {
 
   /** Enqueues the next message. */
   async put(): Promise<void> {
-    await this.#queue.enqueue(this.#bodies.generate(++this.enqueueCount), { timeout_ms: TIMEOUT_MS });
+    await this.#queue.enqueue(this.#bodies.generate(++this.enqueueCount), { timeout_ms: CALL_TIMEOUT_MS });
   }
 
   /** Dequeues the next message. @throws Error if the queue is empty or the message is not the expected one */
   async take(): Promise<void> {
     const expected = ++this.dequeueCount;
-    const message = await this.#queue.dequeue({ timeout_ms: TIMEOUT_MS });
+    const message = await this.#queue.dequeue({ timeout_ms: CALL_TIMEOUT_MS });
     if (message === undefined) throw new Error(`message ${expected} is lost: the queue is empty`);
     const number = this.#bodies.verify(message.body);
     if (number !== expected) throw new Error(`dequeued message ${number}, expected ${expected}`);

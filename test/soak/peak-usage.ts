@@ -12,11 +12,11 @@ const BLOCK_BYTES = 512;
 
 /** Samples a value periodically, and keeps each node's maximum since the last `clear`. */
 export class PeakUsage implements Disposable {
-  readonly #peaks = new Map<string, number>();
+  readonly #peaksByNode = new Map<string, number>();
   readonly #timer: NodeJS.Timeout;
 
   private constructor(sample: (peaks: Map<string, number>) => void, interval_ms: number) {
-    this.#timer = setInterval(() => sample(this.#peaks), interval_ms);
+    this.#timer = setInterval(() => sample(this.#peaksByNode), interval_ms);
   }
 
   /** Tracks RssAnon: the resident memory that a process has allocated, excluding mapped files. */
@@ -34,19 +34,19 @@ export class PeakUsage implements Disposable {
   }
 
   peakOf(node: string): number {
-    return this.#peaks.get(node) ?? 0;
+    return this.#peaksByNode.get(node) ?? 0;
   }
 
   get max(): number {
-    return Math.max(0, ...this.#peaks.values());
+    return Math.max(0, ...this.#peaksByNode.values());
   }
 
   clear(): void {
-    this.#peaks.clear();
+    this.#peaksByNode.clear();
   }
 
   toString(): string {
-    return [...this.#peaks].map(([id, bytes]) => `${id} ${formatMib(bytes)}`).join(', ');
+    return [...this.#peaksByNode].map(([id, bytes]) => `${id} ${formatMib(bytes)}`).join(', ');
   }
 
   [Symbol.dispose](): void {

@@ -58,7 +58,7 @@ const QUEUE_LENGTH_MAX = 3000;
 /** Acknowledgements to wait for after most power failures, because a run with less traffic would be inconclusive. */
 const ACKS_BETWEEN_FAILURES = 100;
 /** The session TTL is long enough for sessions to survive every outage. */
-const TTL_MS = 120_000;
+const SESSION_TTL_MS = 120_000;
 
 /** Runs the soak test and reports each power failure. */
 export async function runPowerFailures(
@@ -69,7 +69,7 @@ export async function runPowerFailures(
   await using cluster = await TestCluster.make({ election_ms: 300, name: 'soak', flags: NODE_FLAGS });
   await cluster.start();
   await cluster.leader('s0');
-  const connectClient = (clientId: string) => cluster.client({ clientId, ttl_ms: TTL_MS });
+  const connectClient = (clientId: string) => cluster.client({ clientId, ttl_ms: SESSION_TTL_MS });
   const [producer, consumer, control] = await Promise.all([
     connectClient('producer'),
     connectClient('consumer'),

@@ -27,18 +27,18 @@ export const ROLLING_RESTART_DEFAULTS: RollingRestartConfig = {
   rounds: 2,
 };
 
-const IN_FLIGHT = 64;
-const BATCH_SIZE = 500;
+const PUTS_IN_FLIGHT = 64;
+const KEYS_PER_BATCH = 500;
 /** Pass criterion: no call may take longer than this. */
 const LATENCY_MS_MAX = 1000;
 /** The delay between two calls of one loop, and the number of concurrent loops for each kind of call. */
 const CALL_INTERVAL_MS = 20;
-const CONCURRENCY = 4;
+const LOOPS_PER_CALL_KIND = 4;
 /** The delay between two restarts, in which an operator would check that the restarted node works. */
 const RESTART_INTERVAL_MS = 3000;
 
 /** The calls that make up the load. `n` is different for each call. */
-const CALLS: Readonly<Record<string, (client: Cluster, n: number) => Promise<unknown>>> = {
+const LOAD_CALLS: Readonly<Record<string, (client: Cluster, n: number) => Promise<unknown>>> = {
   enqueue: (client, n) => client.queue().enqueue(n),
   dequeue: (client) => client.queue().dequeue(),
   lock: async (client, n) => (await client.lock(`lock-${n % 9}`).acquire()).release(),
@@ -58,7 +58,7 @@ export async function runRollingRestart(
   const client = await cluster.client({ timeout_ms: 30_000 });
   await fillCluster(client, config, report);
   using memory = PeakUsage.ofMemory(cluster);
-  const loads = Object.entries(CALLS).map(([name, call]) => new RepeatedCall(name, client, call));
+  const loads = Object.entries(LOAD_CALLS).map(([name, call]) => new RepeatedCall(name, client, call));
   await sleep(RESTART_INTERVAL_MS);
   for (let round = 0; round < config.rounds; round++)
     for (const node of cluster.nodes.values()) {
@@ -88,11 +88,11 @@ async function fillCluster(
   report: (line: string) => void,
 ): Promise<void> {
   const cache = client.cache();
-  await runConcurrently(Math.ceil(keys / BATCH_SIZE), 2, async (i) => {
-    await cache.setMany(Array.from({ length: BATCH_SIZE }, (_, k) => [`key-${i * BATCH_SIZE + k}`, i]));
+  await runConcurrently(Math.ceil(keys / KEYS_PER_BATCH), 2, async (i) => {
+    await cache.setMany(Array.from({ length: KEYS_PER_BATCH }, (_, k) => [`key-${i * KEYS_PER_BATCH + k}`, i]));
   });
   report(`${formatCount(keys)} keys`);
-  await runConcurrently(files, IN_FLIGHT, async (i) => {
+  await runConcurrently(files, PUTS_IN_FLIGHT, async (i) => {
     await client.files.put(`some/${i}`, Buffer.from(`file ${i}`));
   });
   report(`${formatCount(files)} files`);
@@ -116,7 +116,7 @@ class RepeatedCall {
   readonly latencies = new LatencyHistogram();
   readonly failures: string[] = [];
   #isStopped = false;
-  readonly #finished: Promise<void>;
+  readonly #loopsDone: Promise<void>;
 
   constructor(name: string, client: Cluster, call: (client: Cluster, n: number) => Promise<unknown>) {
     this.name = name;
@@ -129,11 +129,11 @@ class RepeatedCall {
         await sleep(CALL_INTERVAL_MS);
       }
     };
-    this.#finished = Promise.all(Array.from({ length: CONCURRENCY }, run)).then(() => {});
+    this.#loopsDone = Promise.all(Array.from({ length: LOOPS_PER_CALL_KIND }, run)).then(() => {});
   }
 
   stop(): Promise<void> {
     this.#isStopped = true;
-    return this.#finished;
+    return this.#loopsDone;
   }
 }

@@ -16,11 +16,11 @@ export interface ScheduleSoakConfig {
 
 export const SCHEDULE_SOAK_DEFAULTS: ScheduleSoakConfig = { schedules: 2000, seconds: 300, period: 10 };
 
-const LATE_MS_MAX = 1000;
+const JOB_LATENESS_MS_MAX = 1000;
 /** Runs that are due within this time after the kill can be delayed by the election. */
 const FAILOVER_MS = 5000;
 /** The leader is killed this long before a run, so that the run is due while the shard has no leader. */
-const KILL_BEFORE_MS = 50;
+const KILL_BEFORE_DUE_MS = 50;
 const POLL_INTERVAL_MS = 25;
 const CONCURRENCY = 500;
 
@@ -51,7 +51,7 @@ export async function runScheduleSoak(
   const idleTimeAfter = (run: number) => firstRunAt + run * period_ms + period_ms - Math.min(period_ms / 10, 500);
   await sleep(idleTimeAfter(-1) - Date.now());
   const initialSize = await jobs.size();
-  const killedAt = firstRunAt + (runs >> 1) * period_ms - KILL_BEFORE_MS;
+  const killedAt = firstRunAt + (runs >> 1) * period_ms - KILL_BEFORE_DUE_MS;
   const killing = sleep(killedAt - 500 - Date.now()).then(async () => {
     const victim = await cluster.leader(client.groupOf('jobs'));
     await sleep(Math.max(0, killedAt - Date.now()));
@@ -79,7 +79,7 @@ export async function runScheduleSoak(
     counts[schedule] = run + 1;
     while ((samples[sample]?.[1] ?? position) < position) sample++;
     const dueAt = firstRunAt + run * period_ms;
-    const isInFailover = dueAt > killedAt - LATE_MS_MAX && dueAt < killedAt + FAILOVER_MS;
+    const isInFailover = dueAt > killedAt - JOB_LATENESS_MS_MAX && dueAt < killedAt + FAILOVER_MS;
     (isInFailover ? failover : steady).push((samples[sample]?.[0] ?? Number.NaN) - dueAt);
   }
   const duplicates = counts.reduce((sum, count) => sum + Math.max(0, count - runs), 0);
@@ -90,7 +90,7 @@ export async function runScheduleSoak(
       observed: `due ${due}, produced ${produced}, duplicates ${duplicates}, missing ${missing}`,
       passed: duplicates === 0 && missing === 0,
     },
-    evaluateLateness('due while there is a leader', steady, LATE_MS_MAX),
+    evaluateLateness('due while there is a leader', steady, JOB_LATENESS_MS_MAX),
     evaluateLateness('due during the failover', failover, FAILOVER_MS),
   ];
 }

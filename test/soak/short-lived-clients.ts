@@ -22,13 +22,13 @@ const MEMORY_OVERHEAD_BYTES = 100 * MIB;
 /**
  * The maximum ratio of a run's last third to its second third. The first third is ignored because buffers fill in it.
  */
-const GROWTH_MAX = 1.1;
+const GROWTH_FACTOR_MAX = 1.1;
 /** The number of messages, and of locks, that each client uses. */
 const ITEMS_PER_CLIENT = 10;
 /** Two commands for each message and each lock, plus opening and closing the session. */
 const COMMANDS_PER_CLIENT = 4 * ITEMS_PER_CLIENT + 2;
 const CONCURRENT_CLIENTS_MAX = 100;
-const TIMEOUT_MS = 60_000;
+const CALL_TIMEOUT_MS = 60_000;
 
 /** The measurements of one minute of the run. */
 interface MinuteSample {
@@ -89,7 +89,7 @@ export async function runClientChurn(
 /** Runs one short-lived client from connect to close. */
 async function runClient(nodes: readonly string[], number: number, latencies: number[]): Promise<void> {
   const client = await connect({ nodes: [...nodes], clientId: `guest-${number}`, cluster: 'guests' });
-  const options = { timeout_ms: TIMEOUT_MS };
+  const options = { timeout_ms: CALL_TIMEOUT_MS };
   try {
     const queue = client.queue<number>(`jobs-${number}`);
     for (let i = 0; i < ITEMS_PER_CLIENT; i++) {
@@ -124,7 +124,7 @@ export function evaluateClientChurn(
     return {
       criterion: `${label} does not grow from the second third of the run to the last`,
       observed: `${format(before)}, then ${format(after)}`,
-      passed: after <= before * GROWTH_MAX,
+      passed: after <= before * GROWTH_FACTOR_MAX,
     };
   };
   const memory = maxOf(minutes, (minute) => minute.memory);

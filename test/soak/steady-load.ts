@@ -25,32 +25,32 @@ export class PhaseLatencies {
 export class SteadyLoad {
   readonly #stream: Pick<MessageStream, 'put' | 'take'>;
   readonly #commands_per_ms: number;
-  #phase = new PhaseLatencies();
-  #inFlight = 0;
+  #phaseLatencies = new PhaseLatencies();
+  #pairsInFlight = 0;
   #isStopped = false;
   #failure: Error | null = null;
-  readonly #finished: Promise<void>;
+  readonly #loopDone: Promise<void>;
 
   constructor(stream: Pick<MessageStream, 'put' | 'take'>, commands_per_s: number) {
     this.#stream = stream;
     this.#commands_per_ms = commands_per_s / 1000;
-    this.#finished = this.#run();
+    this.#loopDone = this.#sendAtFixedRate();
   }
 
   /** Starts a new phase, and returns the object that collects the latencies of commands sent from now on. */
   startPhase(): PhaseLatencies {
-    this.#phase = new PhaseLatencies();
-    return this.#phase;
+    this.#phaseLatencies = new PhaseLatencies();
+    return this.#phaseLatencies;
   }
 
   /** Stops sending, and waits for all pending commands. @throws the first failure */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await this.#finished;
+    await this.#loopDone;
     if (this.#failure !== null) throw this.#failure;
   }
 
-  async #run(): Promise<void> {
+  async #sendAtFixedRate(): Promise<void> {
     const startedAt = performance.now();
     let scheduledPairs = 0;
     while (!this.#isStopped && this.#failure === null) {
@@ -58,22 +58,22 @@ export class SteadyLoad {
       // Each pair is two commands.
       const duePairs = ((performance.now() - startedAt) * this.#commands_per_ms) / 2;
       for (; scheduledPairs < duePairs; scheduledPairs++)
-        if (this.#inFlight < PAIRS_IN_FLIGHT_MAX) void this.#runPair();
-        else this.#phase.skipped += 2;
+        if (this.#pairsInFlight < PAIRS_IN_FLIGHT_MAX) void this.#runPair();
+        else this.#phaseLatencies.skipped += 2;
     }
-    while (this.#inFlight > 0) await sleep(TICK_INTERVAL_MS);
+    while (this.#pairsInFlight > 0) await sleep(TICK_INTERVAL_MS);
   }
 
   async #runPair(): Promise<void> {
-    const phase = this.#phase;
-    this.#inFlight++;
+    const phase = this.#phaseLatencies;
+    this.#pairsInFlight++;
     try {
       await recordLatency(phase, this.#stream.put());
       await recordLatency(phase, this.#stream.take());
     } catch (error) {
       this.#failure ??= error as Error;
     }
-    this.#inFlight--;
+    this.#pairsInFlight--;
   }
 }
 

@@ -8,7 +8,7 @@ import { formatPercentiles } from './measurements.js';
 /** The number of holder sessions, and of waiter sessions. A session is notified of at most 500 lost locks at a time. */
 const SESSION_COUNT = 4;
 const WAITERS_PER_LOCK = 2;
-const WAIT_MS = 60_000;
+const LOCK_WAIT_MS = 60_000;
 /** Pass criterion: the maximum delay from the end of a hold to the next grant. */
 export const GRANT_DELAY_MS_MAX = 1000;
 /** How often to check whether all holders have been notified. */
@@ -49,7 +49,7 @@ export async function runStuckHolders(holders: number, hold_ms: number): Promise
     Array.from({ length: holders }, async (_, i) => {
       const name = `stuck-${i}`;
       const requestedAt = now();
-      const lock = await clientAt(holderClients, i).lock(name).acquire({ hold_ms, wait_ms: WAIT_MS });
+      const lock = await clientAt(holderClients, i).lock(name).acquire({ hold_ms, wait_ms: LOCK_WAIT_MS });
       const grantedAt = now();
       lock.signal.addEventListener('abort', () => aborted++);
       const nextGrantTimes = await Promise.all(
@@ -67,7 +67,7 @@ export async function runStuckHolders(holders: number, hold_ms: number): Promise
 
 /** Waits for the lock and then releases it. Resolves with the time of the grant. */
 async function awaitGrant(client: Cluster, name: string): Promise<number> {
-  const lock = await client.lock(name).acquire({ wait_ms: WAIT_MS });
+  const lock = await client.lock(name).acquire({ wait_ms: LOCK_WAIT_MS });
   const grantedAt = now();
   await lock.release();
   return grantedAt;
@@ -75,24 +75,24 @@ async function awaitGrant(client: Cluster, name: string): Promise<number> {
 
 /** Acquires and releases uncontended locks until it is stopped. */
 class BackgroundLockLoad {
-  #cycles = 0;
+  #completedCycles = 0;
   #isStopped = false;
-  readonly #workers: readonly Promise<void>[];
+  readonly #loops: readonly Promise<void>[];
 
   constructor(client: Cluster) {
-    this.#workers = Array.from({ length: BACKGROUND_LOOPS }, (_, i) => this.#runLoop(client, `load-${i}`));
+    this.#loops = Array.from({ length: BACKGROUND_LOOPS }, (_, i) => this.#runLoop(client, `load-${i}`));
   }
 
   async stop(): Promise<number> {
     this.#isStopped = true;
-    await Promise.all(this.#workers);
-    return this.#cycles;
+    await Promise.all(this.#loops);
+    return this.#completedCycles;
   }
 
   async #runLoop(client: Cluster, name: string): Promise<void> {
     while (!this.#isStopped) {
       await client.withLock(name, () => {});
-      this.#cycles++;
+      this.#completedCycles++;
     }
   }
 }

@@ -6,10 +6,10 @@ import { der, derObjectId, derString, toCertificatePem } from '../../protocol/tl
 const DAY_MS = 86_400_000;
 const DER_SEQUENCE = 0x30;
 const DER_TRUE = Buffer.from('0101ff', 'hex');
-const PURPOSES = { serverAuth: '2b06010505070301', clientAuth: '2b06010505070302' } as const;
+const EXTENDED_KEY_USAGE_OIDS = { serverAuth: '2b06010505070301', clientAuth: '2b06010505070302' } as const;
 /** The DER bit string of each X.509 key usage, in hex. */
-const USAGES = { digitalSignature: '0780', keyEncipherment: '0520', keyCertSign: '0204' } as const;
-const SIGNATURES = { sha256: '2a8648ce3d040302', sha1: '2a8648ce3d0401' } as const;
+const KEY_USAGE_BITS = { digitalSignature: '0780', keyEncipherment: '0520', keyCertSign: '0204' } as const;
+const SIGNATURE_ALGORITHM_OIDS = { sha256: '2a8648ce3d040302', sha1: '2a8648ce3d0401' } as const;
 
 export interface CertificateOptions {
   /** The start and the end of the certificate's validity, in days from now. */
@@ -17,10 +17,10 @@ export interface CertificateOptions {
   readonly days?: number;
   /** The extended key usages, separated by commas, such as `serverAuth,clientAuth`. */
   readonly purposes?: string;
-  readonly usage?: keyof typeof USAGES;
+  readonly usage?: keyof typeof KEY_USAGE_BITS;
   /** A name constraint: the only permitted DNS domain. */
   readonly permittedDomain?: string;
-  readonly digest?: keyof typeof SIGNATURES;
+  readonly digest?: keyof typeof SIGNATURE_ALGORITHM_OIDS;
   readonly keys?: KeyPairKeyObjectResult;
 }
 
@@ -41,7 +41,7 @@ export class TestCertificateAuthority {
   ) {
     this.name = name;
     this.keys = options.keys ?? generateKeys();
-    this.ca = (options.issuer ?? this).#issue(name, this.keys, true, { usage: 'keyCertSign', ...options });
+    this.ca = (options.issuer ?? this).#issueCertificate(name, this.keys, true, { usage: 'keyCertSign', ...options });
   }
 
   /**
@@ -61,18 +61,20 @@ export class TestCertificateAuthority {
   ): PemFiles {
     const { keys = generateKeys(), viaIntermediate = false } = options;
     const issuer = viaIntermediate ? new TestCertificateAuthority('Example Issuing', { issuer: this }) : this;
-    const cert = issuer.#issue(name, keys, false, { purposes: 'serverAuth,clientAuth', ...options });
+    const cert = issuer.#issueCertificate(name, keys, false, { purposes: 'serverAuth,clientAuth', ...options });
     const key = keys.privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
     return { cert: viaIntermediate ? cert + issuer.ca : cert, key, ca: this.ca };
   }
 
-  #issue(name: string, keys: KeyPairKeyObjectResult, isCa: boolean, options: CertificateOptions): string {
+  #issueCertificate(name: string, keys: KeyPairKeyObjectResult, isCa: boolean, options: CertificateOptions): string {
     const { from = -1, days = 30, purposes, usage = 'digitalSignature', permittedDomain, digest = 'sha256' } = options;
-    const algorithm = der(DER_SEQUENCE, derObjectId(SIGNATURES[digest]));
-    const ids = purposes?.split(',').map((purpose) => derObjectId(PURPOSES[purpose as keyof typeof PURPOSES]));
+    const algorithm = der(DER_SEQUENCE, derObjectId(SIGNATURE_ALGORITHM_OIDS[digest]));
+    const ids = purposes
+      ?.split(',')
+      .map((purpose) => derObjectId(EXTENDED_KEY_USAGE_OIDS[purpose as keyof typeof EXTENDED_KEY_USAGE_OIDS]));
     const extensions = [
       encodeExtension('551d13', der(DER_SEQUENCE, ...(isCa ? [DER_TRUE] : []))),
-      encodeExtension('551d0f', der(0x03, Buffer.from(USAGES[usage], 'hex'))),
+      encodeExtension('551d0f', der(0x03, Buffer.from(KEY_USAGE_BITS[usage], 'hex'))),
       encodeExtension('551d0e', der(0x04, keyIdOf(keys))),
       encodeExtension('551d23', der(DER_SEQUENCE, der(0x80, keyIdOf(this.keys)))),
       ...(ids === undefined ? [] : [encodeExtension('551d25', der(DER_SEQUENCE, ...ids))]),

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { PseudoTerminal, type PseudoTerminalOptions } from '../support/tui/pseudo-terminal.js';
 
-const FIXTURE = fileURLToPath(new URL('../support/tui/fixture-dashboard.js', import.meta.url));
+const DASHBOARD_FIXTURE_PATH = fileURLToPath(new URL('../support/tui/fixture-dashboard.js', import.meta.url));
 
 describe('the dashboard in a terminal', () => {
   let terminals: PseudoTerminal[] = [];
@@ -16,7 +16,7 @@ describe('the dashboard in a terminal', () => {
   });
 
   async function startDashboard(size: PseudoTerminalOptions, ...args: string[]): Promise<PseudoTerminal> {
-    const terminal = new PseudoTerminal(FIXTURE, args, size);
+    const terminal = new PseudoTerminal(DASHBOARD_FIXTURE_PATH, args, size);
     terminals.push(terminal);
     await terminal.waitForText('n1 leads');
     return terminal;
@@ -48,7 +48,7 @@ describe('the dashboard in a terminal', () => {
     const terminal = new PseudoTerminal('-i', [], { program: 'sh', columns: 100, env });
     terminals.push(terminal);
     await terminal.waitForText('READY>');
-    terminal.sendKeys(`sh -c '"${process.execPath}" "${FIXTURE}"; :'\r`);
+    terminal.sendKeys(`sh -c '"${process.execPath}" "${DASHBOARD_FIXTURE_PATH}"; :'\r`);
     await terminal.waitForText('n1 leads');
     terminal.sendKeys('\u001a');
     await terminal.until(
@@ -62,6 +62,6 @@ describe('the dashboard in a terminal', () => {
       'the shell',
       (screen) => !screen.isAlternateScreen && screen.text().trimEnd().endsWith('READY>'),
     );
-    for (const kind of '012') expect(terminal.raw, 'a title is set').not.to.include(`\u001b]${kind};`);
+    for (const kind of '012') expect(terminal.rawOutput, 'a title is set').not.to.include(`\u001b]${kind};`);
   });
 });

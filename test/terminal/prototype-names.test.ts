@@ -17,27 +17,27 @@ import { TuiRecorder } from '../simulation/tui-recorder.js';
 import { okReply } from '../support/tui/fake-cluster.js';
 import { RenderedScreen } from '../support/tui/rendered-screen.js';
 
-const NAMES = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'valueOf'];
-const NODES = ['constructor', 'toString', 'valueOf'];
+const PROTOTYPE_NAMES = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'valueOf'];
+const PROTOTYPE_NODE_IDS = ['constructor', 'toString', 'valueOf'];
 const THEME = createTheme({ ascii: false, colour: false });
 
 /** Records a cluster with a client, a queue and a lock of each name, in which one node fails and restarts. */
 async function recordCluster(): Promise<Recording> {
-  const cluster = new SimulatedCluster(1, { ids: NODES });
+  const cluster = new SimulatedCluster(1, { ids: PROTOTYPE_NODE_IDS });
   const recorder = new TuiRecorder(cluster);
-  cluster.start(...NODES);
+  cluster.start(...PROTOTYPE_NODE_IDS);
   const leader = await waitForLeader(cluster);
   cluster.kill(leader);
   await waitForLeader(cluster, 's0', leader);
   cluster.start(leader);
-  for (const name of NAMES) {
+  for (const name of PROTOTYPE_NAMES) {
     const client = await cluster.result(cluster.client(name));
     await cluster.result(client.lock(name).acquire());
     await cluster.result(client.queue(name).produceMany([1, 2]));
   }
   await cluster.advance(1500);
   const client = await cluster.result(cluster.client('worker'));
-  for (const name of NAMES) {
+  for (const name of PROTOTYPE_NAMES) {
     const [message] = await cluster.result(client.queue(name).consume());
     await cluster.result(Promise.resolve(message?.reject()));
   }
@@ -54,12 +54,12 @@ describe('resources named like Object.prototype members', () => {
 
   it('keeps the samples and events of such queues when a recording is saved and reloaded', () => {
     const state = recording.stateAt(recording.endTime);
-    expect(Object.keys(state.queues)).to.have.members(NAMES);
+    expect(Object.keys(state.queues)).to.have.members(PROTOTYPE_NAMES);
     expect(selectQueues(state).map(({ name, ready, dead }) => [name, ready, dead])).to.have.deep.members(
-      NAMES.map((name) => [name, 1, 1]),
+      PROTOTYPE_NAMES.map((name) => [name, 1, 1]),
     );
     const feed = state.feed.map(({ text }) => text).join('\n');
-    for (const name of NAMES) expect(feed).to.include(`dead ${name}`);
+    for (const name of PROTOTYPE_NAMES) expect(feed).to.include(`dead ${name}`);
   });
 
   it('shows such queues, locks and lock holders in the TUI', async () => {
@@ -67,7 +67,7 @@ describe('resources named like Object.prototype members', () => {
     try {
       for (const { action } of recording.actions()) if (action.kind !== 'message') screen.store.dispatch(action);
       const text = await screen.text();
-      for (const name of NAMES) {
+      for (const name of PROTOTYPE_NAMES) {
         expect(text, 'queue').to.match(new RegExp(`${name} +1 `));
         expect(text, 'lock and holder').to.match(new RegExp(`${name} +${name}`));
       }
@@ -81,7 +81,7 @@ describe('resources named like Object.prototype members', () => {
     const measurements = { commits: new Map(), latencies: new Map(), messagesByShard: [], logs: new MergedLogView() };
     const { title, nodes } = buildFrame(recording.stateAt(recording.endTime), THEME, measurements);
     expect(title).to.include(' AVAILABLE');
-    expect(nodes.rows.map(([id]) => id)).to.deep.equal(NODES);
+    expect(nodes.rows.map(([id]) => id)).to.deep.equal(PROTOTYPE_NODE_IDS);
   });
 
   it('leaves a table cell empty if only another row has a key named constructor', () => {

@@ -48,13 +48,13 @@ function createFailedDrillRecording(): Buffer {
   });
   for (let second = 0; second < 5; second++) screen.advance(1000);
   addEvent('warn', 'drill step: size');
-  const told = [...screen.recording.actions()];
-  const killed = told.find((item) => item.action.kind === 'processes' && item.at > 13_000) as TimedAction;
+  const actions = [...screen.recording.actions()];
+  const killed = actions.find((item) => item.action.kind === 'processes' && item.at > 13_000) as TimedAction;
   const failure = createEvent('down', 'message 78 was acknowledged but never delivered');
   const lost: TimedAction = { at: killed.at - 150, wall: killed.wall - 150, action: { kind: 'event', event: failure } };
   const recording = buildRecording(
     'leader-killed',
-    [...told, lost].sort((a, b) => a.at - b.at),
+    [...actions, lost].sort((a, b) => a.at - b.at),
   );
   recording.opensAt = lost.at;
   return encodeRecording(recording);
@@ -95,7 +95,8 @@ describe('replaying a recording in the TUI', () => {
     await terminal.waitForText('the log was not recorded at this time');
     terminal.sendKeys(F9);
     await terminal.waitForText('KILLED 5s ago');
-    for (const code of ['\u202e', '\u0000', 'title\u0007', `${ESC}[31mred`]) expect(terminal.raw).not.to.include(code);
+    for (const code of ['\u202e', '\u0000', 'title\u0007', `${ESC}[31mred`])
+      expect(terminal.rawOutput).not.to.include(code);
     terminal.sendKeys('\u0004');
     expect(await terminal.exited).to.equal(0);
   });
@@ -105,6 +106,6 @@ describe('replaying a recording in the TUI', () => {
     writeFileSync(file, createFailedDrillRecording().subarray(0, 900));
     activeTerminal = new PseudoTerminal(CLI_PROGRAM, ['replay', file]);
     expect(await activeTerminal.exited).to.equal(1);
-    expect(activeTerminal.raw).to.include('half.recording is truncated: copy the file again');
+    expect(activeTerminal.rawOutput).to.include('half.recording is truncated: copy the file again');
   });
 });

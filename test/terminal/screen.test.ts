@@ -333,7 +333,7 @@ describe('TUI rendering', () => {
 
   it('shows a confirmation in place of the prompt', async () => {
     const question = { text: 'kill n1: no goodbye', line: 'kill n1 --yes', lines: [] };
-    const screen = sessionScene(render({ columns: 80, rows: 24 })).showPrompt({ ...question, purpose: 'run' });
+    const screen = sessionScene(render({ columns: 80, rows: 24 })).showConfirmation({ ...question, purpose: 'run' });
     expectGolden('question-80x24', await screen.text());
   });
 

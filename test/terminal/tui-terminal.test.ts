@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { PseudoTerminal, type PseudoTerminalOptions } from '../support/tui/pseudo-terminal.js';
 
-const FIXTURE = fileURLToPath(new URL('../support/tui/fixture-screen.js', import.meta.url));
+const SCREEN_FIXTURE_PATH = fileURLToPath(new URL('../support/tui/fixture-screen.js', import.meta.url));
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const BACKSPACE = '\u007f';
 const ESC = '\u001b';
@@ -30,7 +30,7 @@ describe('the TUI in a pseudo-terminal', () => {
   /** Starts the fixture and waits until it accepts input. */
   async function startFixture(options: PseudoTerminalOptions = {}): Promise<PseudoTerminal> {
     const env = { FIXTURE_LEFT: join(directory, 'left'), ...options.env };
-    const terminal = new PseudoTerminal(FIXTURE, [], { ...options, env });
+    const terminal = new PseudoTerminal(SCREEN_FIXTURE_PATH, [], { ...options, env });
     terminals.push(terminal);
     await terminal.until(
       'the prompt',
@@ -154,7 +154,7 @@ describe('the TUI in a pseudo-terminal', () => {
     terminal.sendKeys('evil\r');
     await terminal.waitForText('宽字');
     for (const row of terminal.rows().slice(1)) expect(row).to.match(/^[╭│├╰].*[╮│┤╯]$/u);
-    expect(terminal.raw).not.to.include('\u202e');
+    expect(terminal.rawOutput).not.to.include('\u202e');
   });
 
   for (const [signal, code] of [
@@ -175,7 +175,7 @@ describe('the TUI in a pseudo-terminal', () => {
         (screen) => !screen.isAlternateScreen && screen.text().includes('added message 1'),
       );
       expect(terminal.text()).to.include('› enqueue(41)');
-      expect(finalModes(terminal.raw)).to.deep.equal({ '1049': 'l', '7': 'h', '2004': 'l', '25': 'h' });
+      expect(finalTerminalModes(terminal.rawOutput)).to.deep.equal({ '1049': 'l', '7': 'h', '2004': 'l', '25': 'h' });
       expect(loggedActions().slice(-2)).to.deep.equal(['left', `code ${code}`]);
     });
   }
@@ -184,7 +184,7 @@ describe('the TUI in a pseudo-terminal', () => {
     const terminal = await startFixture();
     terminal.sendKeys('\u0004');
     expect(await terminal.exited).to.equal(0);
-    expect(finalModes(terminal.raw)).to.deep.equal({ '1049': 'l', '7': 'h', '2004': 'l', '25': 'h' });
+    expect(finalTerminalModes(terminal.rawOutput)).to.deep.equal({ '1049': 'l', '7': 'h', '2004': 'l', '25': 'h' });
     expect(loggedActions()).to.deep.equal(['left', 'code 0']);
   });
 
@@ -193,7 +193,7 @@ describe('the TUI in a pseudo-terminal', () => {
     terminal.sendKeys('warn\rcrash\r');
     expect(await terminal.exited).not.to.equal(0);
     await terminal.until('the defect', (screen) => !screen.isAlternateScreen && screen.text().includes('a defect'));
-    const [before = '', after = ''] = terminal.raw.split(`${ESC}[?1049l`);
+    const [before = '', after = ''] = terminal.rawOutput.split(`${ESC}[?1049l`);
     expect(before).not.to.include('a stray warning');
     expect(after).to.include('a stray warning').and.include('a defect');
   });
@@ -218,7 +218,7 @@ describe('the TUI in a pseudo-terminal', () => {
     const terminal = new PseudoTerminal('-i', [], { program: 'sh', env });
     terminals.push(terminal);
     await terminal.waitForText('READY>');
-    terminal.sendKeys(`sh -c '"${process.execPath}" "${FIXTURE}"; :'\r`);
+    terminal.sendKeys(`sh -c '"${process.execPath}" "${SCREEN_FIXTURE_PATH}"; :'\r`);
     await terminal.until('the screen', (screen) => screen.isAlternateScreen && screen.text().includes(' AVAILABLE'));
     terminal.sendKeys('\u001a');
     await terminal.until(
@@ -248,23 +248,23 @@ describe('the TUI in a pseudo-terminal', () => {
     terminal.sendKeys('\u0004');
     await terminal.exited;
     for (const mode of ['9', '1000', '1002', '1003', '1005', '1006', '1015', '1016']) {
-      expect(terminal.raw).not.to.include(`${ESC}[?${mode}h`);
+      expect(terminal.rawOutput).not.to.include(`${ESC}[?${mode}h`);
     }
-    expect(terminal.raw).not.to.include(`${ESC}[3J`);
+    expect(terminal.rawOutput).not.to.include(`${ESC}[3J`);
   });
 
   it('writes no colours with NO_COLOR, and only ASCII in a non-Unicode locale', async () => {
     const terminal = await startFixture({ env: { NO_COLOR: '1', LANG: 'C' } });
     terminal.sendKeys('nodes\r');
     await terminal.waitForText('ADDRESS');
-    expect(Buffer.from(terminal.raw).every((byte) => byte < 0x80)).to.equal(true);
-    expect(terminal.raw).not.to.match(/\[(?:[\d;]*;)?(?:3\d|4\d|9\d)m/);
+    expect(Buffer.from(terminal.rawOutput).every((byte) => byte < 0x80)).to.equal(true);
+    expect(terminal.rawOutput).not.to.match(/\[(?:[\d;]*;)?(?:3\d|4\d|9\d)m/);
     expect(terminal.text()).to.include('* LEADER').and.include('o follower');
   });
 });
 
 /** Returns the final setting of each terminal mode that the TUI changes. */
-function finalModes(raw: string): Record<string, string> {
+function finalTerminalModes(raw: string): Record<string, string> {
   const last: Record<string, string> = {};
   for (const [, mode = '', set = ''] of raw.matchAll(new RegExp(`${ESC}\\[\\?(1049|7|2004|25)([hl])`, 'g')))
     last[mode] = set;

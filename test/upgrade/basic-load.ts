@@ -7,7 +7,7 @@ import type { Cluster } from '../../protocol/client/index.js';
 
 /** The delay between two calls of one loop. */
 const CALL_INTERVAL_MS = 10;
-const QUEUES = ['jobs', 'mail', 'ships'];
+const QUEUE_NAMES = ['jobs', 'mail', 'ships'];
 
 export interface BasicLoadResult {
   readonly calls: number;
@@ -24,8 +24,8 @@ export class BasicLoad {
   readonly #enqueued = new Set<unknown>();
   readonly #dequeued: unknown[] = [];
   readonly #failures: string[] = [];
-  #calls = 0;
-  #longest_ms = 0;
+  #callCount = 0;
+  #longestCall_ms = 0;
   #isStopped = false;
   readonly #finished: Promise<unknown>;
 
@@ -35,7 +35,7 @@ export class BasicLoad {
       clients.flatMap((client, clientIndex) => [
         this.#repeat(async (n) => {
           const body = `${clientIndex} ${n}`;
-          await client.queue(QUEUES[n % QUEUES.length]).enqueue(body);
+          await client.queue(QUEUE_NAMES[n % QUEUE_NAMES.length]).enqueue(body);
           this.#enqueued.add(body);
         }),
         this.#repeat((n) => this.#dequeue(client, n)),
@@ -49,20 +49,20 @@ export class BasicLoad {
     this.#isStopped = true;
     await this.#finished;
     const [first] = this.#clients;
-    if (first !== undefined) for (const i of QUEUES.keys()) while (await this.#dequeue(first, i));
+    if (first !== undefined) for (const i of QUEUE_NAMES.keys()) while (await this.#dequeue(first, i));
     const seen = new Set(this.#dequeued);
     return {
-      calls: this.#calls,
+      calls: this.#callCount,
       failures: this.#failures,
       missing: [...this.#enqueued].filter((body) => !seen.has(body)).length,
       duplicated: this.#dequeued.length - seen.size,
-      longest_ms: this.#longest_ms,
+      longest_ms: this.#longestCall_ms,
     };
   }
 
   /** Dequeues one message. Resolves with false if the queue is empty. */
   async #dequeue(client: Cluster, n: number): Promise<boolean> {
-    const message = await client.queue(QUEUES[n % QUEUES.length]).dequeue();
+    const message = await client.queue(QUEUE_NAMES[n % QUEUE_NAMES.length]).dequeue();
     if (message !== undefined) this.#dequeued.push(message.body);
     return message !== undefined;
   }
@@ -71,8 +71,8 @@ export class BasicLoad {
     for (let n = 0; !this.#isStopped; n++) {
       const startedAt = performance.now();
       await call(n).catch((error: Error) => this.#failures.push(error.message));
-      this.#longest_ms = Math.max(this.#longest_ms, performance.now() - startedAt);
-      this.#calls++;
+      this.#longestCall_ms = Math.max(this.#longestCall_ms, performance.now() - startedAt);
+      this.#callCount++;
       await sleep(CALL_INTERVAL_MS);
     }
   }

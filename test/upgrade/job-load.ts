@@ -30,9 +30,9 @@ export class JobLoad {
   #isProducing = true;
   #startedAt = 0;
   /** For each message group, the number of jobs produced and the job numbers in delivery order. */
-  readonly #groups = new Map<string, { produced: number; readonly delivered: number[] }>();
+  readonly #progressByGroup = new Map<string, { produced: number; readonly delivered: number[] }>();
   /** The expected result of each job, by job ID. */
-  readonly #results = new Map<number, string>();
+  readonly #expectedResultById = new Map<number, string>();
   readonly #rateLimitedJobs = { produced: new Set<string>(), delivered: [] as string[] };
 
   /** True if the client's release supports message groups, job results, rate limits and schedules. */
@@ -53,9 +53,9 @@ export class JobLoad {
     await this.#schedules.start();
     this.#startedAt = performance.now();
     for (const [i, client] of this.#clients.entries()) {
-      this.#startGroups(client, `client-${i}`);
-      this.#startResults(client, `client-${i}`);
-      this.#startRateLimited(client, `client-${i}`);
+      this.#startGroupLoad(client, `client-${i}`);
+      this.#startResultLoad(client, `client-${i}`);
+      this.#startRateLimitedLoad(client, `client-${i}`);
     }
   }
 
@@ -83,12 +83,12 @@ export class JobLoad {
     ];
   }
 
-  #startGroups(client: Cluster, name: string): void {
+  #startGroupLoad(client: Cluster, name: string): void {
     const queue = client.queue<OrderedJob>('ordered');
     for (let i = 0; i < GROUPS_PER_CLIENT; i++) {
       const group = `${name}-${i}`;
       const record = { produced: 0, delivered: [] };
-      this.#groups.set(group, record);
+      this.#progressByGroup.set(group, record);
       this.#startProducer(async (n) => {
         await queue.produce({ group, n }, { group });
         record.produced++;
@@ -98,23 +98,23 @@ export class JobLoad {
       // Vary the durations, so that if two jobs of a message group were in flight together, the later could finish
       // first.
       await sleep(n % 4 === 0 ? 2 * PRODUCE_INTERVAL_MS : 0);
-      this.#groups.get(group)?.delivered.push(n);
+      this.#progressByGroup.get(group)?.delivered.push(n);
     });
   }
 
-  #startResults(client: Cluster, name: string): void {
+  #startResultLoad(client: Cluster, name: string): void {
     const queue = client.queue<string>('results');
     this.#startProducer(async (n) => {
       const body = `${name} ${n}`;
       const { id } = await queue.produce(body);
-      this.#results.set(id, resultOf(body));
+      this.#expectedResultById.set(id, resultOf(body));
       const report = await queue.result(id, { wait_ms: 20_000 });
       if (report?.kind !== 'completed') throw new Error(`job ${id} has no result: ${JSON.stringify(report)}`);
     });
     this.#startWorker(client, 'results', resultOf);
   }
 
-  #startRateLimited(client: Cluster, name: string): void {
+  #startRateLimitedLoad(client: Cluster, name: string): void {
     this.#startProducer(async (n) => {
       await client.queue('limited').produce(`${name} ${n}`);
       this.#rateLimitedJobs.produced.add(`${name} ${n}`);
@@ -123,7 +123,7 @@ export class JobLoad {
   }
 
   #checkGroups(): LoadCheck {
-    const groups = [...this.#groups.values()];
+    const groups = [...this.#progressByGroup.values()];
     const total = groups.reduce((sum, { produced }) => sum + produced, 0);
     return [
       groups.every(({ produced, delivered }) => delivered.length === produced && delivered.every((n, i) => n === i)),
@@ -133,11 +133,14 @@ export class JobLoad {
 
   async #checkResults(): Promise<LoadCheck> {
     let wrongCount = 0;
-    for (const [id, expected] of this.#results) {
+    for (const [id, expected] of this.#expectedResultById) {
       const report = await this.#admin.queue('results').result(id);
       if (report?.kind !== 'completed' || report.value !== expected) wrongCount++;
     }
-    return [wrongCount === 0, `all ${this.#results.size} job results are retained (missing or wrong: ${wrongCount})`];
+    return [
+      wrongCount === 0,
+      `all ${this.#expectedResultById.size} job results are retained (missing or wrong: ${wrongCount})`,
+    ];
   }
 
   #checkRate(): LoadCheck {

@@ -20,7 +20,7 @@ const NODE_IDS = ['n1', 'n2', 'n3'];
 /** The timeout is generous, to tolerate a busy machine. */
 const READY_TIMEOUT_MS = 120_000;
 /** The load runs this long in each combination of releases, so that each one elects leaders and applies entries. */
-const STEP_MS = 2000;
+const UPGRADE_STEP_MS = 2000;
 /**
  * Matches the error with which an older release rejects newer log entries or checkpoint rows, whichever it reads first.
  */
@@ -57,7 +57,7 @@ async function testUpgradeFrom(release: string): Promise<void> {
   const basicLoad = new BasicLoad([oldClient, newClient]);
   const jobs = JobLoad.isSupportedBy(oldClient) ? new JobLoad(oldClient, [oldClient, newClient]) : null;
   await jobs?.start();
-  await sleep(STEP_MS);
+  await sleep(UPGRADE_STEP_MS);
 
   const startNode = async (id: string, isNew: boolean) => {
     if (isNew) {
@@ -73,7 +73,7 @@ async function testUpgradeFrom(release: string): Promise<void> {
   const replaceNode = async (id: string, isNew: boolean) => {
     await cluster.stop(id);
     await startNode(id, isNew);
-    await sleep(STEP_MS);
+    await sleep(UPGRADE_STEP_MS);
   };
   for (const id of ['n1', 'n2']) await replaceNode(id, true);
   for (const id of ['n2', 'n1']) await replaceNode(id, false);

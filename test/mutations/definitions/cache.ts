@@ -1,11 +1,11 @@
 /** Cache mutations: writes that are visible too early, cache lines with two owners, and writes lost with a node. */
 import type { DirectedTest, Mutation } from '../mutation.js';
 
-const BACKUPS = 'node/cache/backup-records.ts';
-const CONTROLLER = 'protocol/coherence/controller.ts';
-const HOST = 'protocol/client/cache/host.ts';
-const BACKUP_REPLICATION = 'node/cache/backup-replication.ts';
-const LINES = 'node/services/cache/coherence-service.ts';
+const BACKUP_RECORDS_FILE = 'node/cache/backup-records.ts';
+const CONTROLLER_FILE = 'protocol/coherence/controller.ts';
+const CACHE_HOST_FILE = 'protocol/client/cache/host.ts';
+const REPLICATION_FILE = 'node/cache/backup-replication.ts';
+const COHERENCE_FILE = 'node/services/cache/coherence-service.ts';
 
 const directedTest = (title: string): DirectedTest => ({ file: 'test/simulation/cache-coherence.test.ts', title });
 
@@ -43,7 +43,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model",
     edits: [
       {
-        file: LINES,
+        file: COHERENCE_FILE,
         before: 'versionOf(record) > (this.#directory.savedVersions.get(key) ?? 0);',
         after: 'versionOf(record) > 0;',
       },
@@ -55,9 +55,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'Two nodes without a majority acknowledge writes that the Raft log cannot accept, so the writes are lost when both nodes stop.',
     test: directedTest('keeps all writes if the nodes stop one by one while writes continue'),
     source: 'analysis of a shutdown of all nodes',
-    edits: [
-      { file: BACKUP_REPLICATION, before: 'hasQuorum && available.includes(id)', after: 'available.includes(id)' },
-    ],
+    edits: [{ file: REPLICATION_FILE, before: 'hasQuorum && available.includes(id)', after: 'available.includes(id)' }],
   },
   {
     name: 'backup-not-sealed',
@@ -67,7 +65,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       "acknowledges no further write after the owner's session has expired and the backup replica has reported its copies",
     ),
     source: "Concord's cache model",
-    edits: [{ file: BACKUPS, before: 'this.#sealedOwners.has(owner) || ', after: '' }],
+    edits: [{ file: BACKUP_RECORDS_FILE, before: 'this.#sealedOwners.has(owner) || ', after: '' }],
   },
   {
     name: 'cache-write-told-early',
@@ -76,7 +74,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model",
     edits: [
       {
-        file: CONTROLLER,
+        file: CONTROLLER_FILE,
         before: 'const safeVersion = Math.max(line.flushedVersion, line.backupVersion);',
         after: 'const safeVersion = line.newest.version;',
       },
@@ -90,7 +88,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model",
     edits: [
       {
-        file: CONTROLLER,
+        file: CONTROLLER_FILE,
         before: '    line.newest = record;\n    line.copyUntil_ms',
         after: '    line.safe = line.newest = record;\n    line.copyUntil_ms',
       },
@@ -105,7 +103,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       title: 'does not serve later readers from a grant that was requested for rejected readers',
     },
     source: 'a past Concord bug',
-    edits: [{ file: CONTROLLER, before: '    line.readsBeforeTake = 0;\n', after: '' }],
+    edits: [{ file: CONTROLLER_FILE, before: '    line.readsBeforeTake = 0;\n', after: '' }],
   },
   {
     name: 'line-given-without-its-value',
@@ -114,7 +112,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model",
     edits: [
       {
-        file: CONTROLLER,
+        file: CONTROLLER_FILE,
         before: 'const record = line.newest.version > line.flushedVersion ?',
         after: "const record = keep === 'E' && line.newest.version > line.flushedVersion ?",
       },
@@ -127,7 +125,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model",
     edits: [
       {
-        file: LINES,
+        file: COHERENCE_FILE,
         before: '        this.#sendRecalls(key, line, session, request, at, effects);\n        break;\n',
         after: '        this.#sendRecalls(key, line, session, request, at, effects);\n',
       },
@@ -139,7 +137,11 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'A relinquish request that crossed with a new grant is applied to the new grant, so the cache keeps using a cache line that others hold.',
     source: "Concord's cache model",
     edits: [
-      { file: LINES, before: 'holdOf(line, session)?.grant !== grant', after: 'holdOf(line, session) === undefined' },
+      {
+        file: COHERENCE_FILE,
+        before: 'holdOf(line, session)?.grant !== grant',
+        after: 'holdOf(line, session) === undefined',
+      },
     ],
   },
   {
@@ -149,7 +151,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model",
     edits: [
       {
-        file: CONTROLLER,
+        file: CONTROLLER_FILE,
         before: "|| (line.takeMode === '' && grant !== line.grant))",
         after: '|| grant !== line.grant)',
       },
@@ -161,12 +163,12 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model; Raft thesis 6.4.1: leases and clocks",
     edits: [
       {
-        file: HOST,
+        file: CACHE_HOST_FILE,
         before: 'return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms) : undefined;',
         after: 'return this.controller.tryHit(key, now_ms);',
       },
       {
-        file: CONTROLLER,
+        file: CONTROLLER_FILE,
         before: 'now_ms >= line.safe.until_ms || !this.#hasLease)',
         after: 'now_ms >= line.safe.until_ms)',
       },
@@ -192,7 +194,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model: held locks are released in this situation",
     edits: [
       {
-        file: CONTROLLER,
+        file: CONTROLLER_FILE,
         before: '  onLeaseUncertain(): void {\n    this.#hasLease = false;\n',
         after: `  onLeaseUncertain(): void {
     this.#hasLease = false;
@@ -211,7 +213,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     description:
       "A dead owner's cache line is freed before its backup replica has responded, so writes that only the backup replica had are lost.",
     source: "Concord's cache model",
-    edits: [{ file: LINES, before: 'else if (line.backup === 0) {', after: 'else if (line.backup >= 0) {' }],
+    edits: [{ file: COHERENCE_FILE, before: 'else if (line.backup === 0) {', after: 'else if (line.backup >= 0) {' }],
   },
   {
     name: 'old-record-written',
@@ -219,7 +221,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       "A backup replica's record of a dead owner's write is stored although the row is newer, which undoes acknowledged writes.",
     test: directedTest('keeps a write that reached the Raft log but not the backup replica'),
     source: "Concord's cache model",
-    edits: [{ file: LINES, before: ' || versionOf(record) <= this.#keys.versionOf(key)', after: '' }],
+    edits: [{ file: COHERENCE_FILE, before: ' || versionOf(record) <= this.#keys.versionOf(key)', after: '' }],
   },
   {
     name: 'cache-write-done-again',
@@ -253,7 +255,11 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     test: directedTest('keeps the latest write if writes are reordered on the way to the backup replica'),
     source: "Concord's cache model",
     edits: [
-      { file: BACKUPS, before: 'existing.version >= record.version', after: 'existing.version === record.version' },
+      {
+        file: BACKUP_RECORDS_FILE,
+        before: 'existing.version >= record.version',
+        after: 'existing.version === record.version',
+      },
     ],
   },
   {
@@ -264,7 +270,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'does not acknowledge writes if the owner returns to its old backup replica while a new one is being registered',
     ),
     source: "Concord's cache model",
-    edits: [{ file: CONTROLLER, before: '    if (!hasBackup) line.backup = 0;\n', after: '' }],
+    edits: [{ file: CONTROLLER_FILE, before: '    if (!hasBackup) line.backup = 0;\n', after: '' }],
   },
   {
     name: 'records-of-a-former-life-taken',
@@ -272,7 +278,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'A restarted node accepts backup writes that were addressed to its previous session, which no row refers to any more.',
     test: directedTest('does not acknowledge a write if the backup replica has restarted and lost its earlier copies'),
     source: "Concord's cache model",
-    edits: [{ file: BACKUP_REPLICATION, before: 'backup !== this.#host.session.id || ', after: '' }],
+    edits: [{ file: REPLICATION_FILE, before: 'backup !== this.#host.session.id || ', after: '' }],
   },
   {
     name: 'backup-beyond-its-session',
@@ -282,7 +288,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       "does not acknowledge a write if the backup replica's session has expired without the owner's knowledge",
     ),
     source: "Concord's cache model",
-    edits: [{ file: BACKUP_REPLICATION, before: ' || !this.#host.hasLease()) return;', after: ') return;' }],
+    edits: [{ file: REPLICATION_FILE, before: ' || !this.#host.hasLease()) return;', after: ') return;' }],
   },
   {
     name: 'backup-hears-of-its-own-shards-only',
@@ -290,7 +296,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'A backup replica is notified of dead owners only by shards in which it held a cache line, so cache lines in other shards stay blocked forever.',
     test: directedTest('recovers the cache lines of a dead owner whose backup replica has never used their shard'),
     source: 'a past Concord bug',
-    edits: [{ file: BACKUP_REPLICATION, before: '    this.#host.watchAll();\n', after: '' }],
+    edits: [{ file: REPLICATION_FILE, before: '    this.#host.watchAll();\n', after: '' }],
   },
   {
     name: 'cache-closed-before-it-is-known',
@@ -315,7 +321,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'When notified that a write was flushed, a backup replica also discards a newer write, which is then lost if the owner dies.',
     test: directedTest('keeps a write that arrives while the previous write is being flushed'),
     source: "Concord's cache model: a write is retained until it is flushed",
-    edits: [{ file: BACKUPS, before: ' || existing.version > version) return;', after: ') return;' }],
+    edits: [{ file: BACKUP_RECORDS_FILE, before: ' || existing.version > version) return;', after: ') return;' }],
   },
   {
     name: 'lost-versions-come-back',
@@ -325,7 +331,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'records the loss and reverts to the last flushed value if the owner and its backup replica die together',
     ),
     source: "Concord's cache model: versions that clients may have seen",
-    edits: [{ file: LINES, before: '    this.#keys.skipVersions(key, LOST_VERSIONS);\n', after: '' }],
+    edits: [{ file: COHERENCE_FILE, before: '    this.#keys.skipVersions(key, LOST_VERSIONS);\n', after: '' }],
   },
   {
     name: 'version-forgotten-with-its-key',

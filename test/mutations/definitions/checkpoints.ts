@@ -3,14 +3,14 @@
  */
 import type { Mutation } from '../mutation.js';
 
-const CHECKPOINTS = 'node/checkpoints/checkpoints.ts';
-const MESSAGE_PAGE = 'node/services/messages/message-page.ts';
-const LANES = 'node/engine/lanes.ts';
-const LOG = 'node/storage/write-ahead-log.ts';
-const MACHINE = 'node/state-machine/group-machine.ts';
-const REPLAY = 'node/storage/log-replay.ts';
-const STATE = 'node/raft/state.ts';
-const TABLE = 'node/engine/tables/stored-table.ts';
+const CHECKPOINTS_FILE = 'node/checkpoints/checkpoints.ts';
+const MESSAGE_PAGE_FILE = 'node/services/messages/message-page.ts';
+const LANES_FILE = 'node/engine/lanes.ts';
+const WAL_FILE = 'node/storage/write-ahead-log.ts';
+const GROUP_MACHINE_FILE = 'node/state-machine/group-machine.ts';
+const LOG_REPLAY_FILE = 'node/storage/log-replay.ts';
+const RAFT_STATE_FILE = 'node/raft/state.ts';
+const STORED_TABLE_FILE = 'node/engine/tables/stored-table.ts';
 
 export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
   {
@@ -20,7 +20,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "etcd: a snapshot is saved and synced before the log is released; Concord's checklist",
     edits: [
       {
-        file: CHECKPOINTS,
+        file: CHECKPOINTS_FILE,
         before: '    checkpoint.isCommitting = true;\n',
         after: '    checkpoint.isCommitting = true;\n    this.#latest.set(replica.raft.id, metadata);\n',
       },
@@ -33,7 +33,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: 'etcd 3.5: the consistent index ran ahead of the data it was committed with (issue 13766)',
     edits: [
       {
-        file: CHECKPOINTS,
+        file: CHECKPOINTS_FILE,
         before: 'bytes: encodeCheckpointMetadata(metadata) }',
         after:
           'bytes: encodeCheckpointMetadata({ ...metadata, index: replica.applied, term: replica.raft.log.termAt(replica.applied) ?? 0 }) }',
@@ -47,7 +47,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: one ordering rule keeps the log and the state store consistent",
     edits: [
       {
-        file: CHECKPOINTS,
+        file: CHECKPOINTS_FILE,
         before: '    if (replica.raft.durableTerm < checkpoint.term) return false;\n',
         after: '',
       },
@@ -60,7 +60,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: 'Raft thesis 5.1: a snapshot contains the latest configuration as of its last included index',
     edits: [
       {
-        file: CHECKPOINTS,
+        file: CHECKPOINTS_FILE,
         before: 'configuration: raft.configurationAt(index),',
         after: 'configuration: raft.view().configuration,',
       },
@@ -73,7 +73,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: 'TigerBeetle and every copy-on-write snapshot: the old version is kept until it is written',
     edits: [
       {
-        file: TABLE,
+        file: STORED_TABLE_FILE,
         before: '    this.#preserved.put(block.keys[row] as K, this.#pack(block.values[row] as V));\n',
         after: '',
       },
@@ -84,7 +84,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     description:
       'A message that is removed while a checkpoint is written is missing from that checkpoint, so the replayed entry removes the next message instead.',
     source: "Concord's checklist: a checkpoint contains the rows as they were when it began",
-    edits: [{ file: MESSAGE_PAGE, before: '      this.#pendingChanges?.captureStates();\n', after: '' }],
+    edits: [{ file: MESSAGE_PAGE_FILE, before: '      this.#pendingChanges?.captureStates();\n', after: '' }],
   },
   {
     name: 'deleted-row-left-in-the-base',
@@ -92,7 +92,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: 'LSM trees: a deletion is stored as a tombstone',
     edits: [
       {
-        file: TABLE,
+        file: STORED_TABLE_FILE,
         before: 'this.#deletedKeys.put(key, null);',
         after: '',
       },
@@ -103,7 +103,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     description:
       'Consuming a message of an already stored message page is not recorded in the next checkpoint, so a restart redelivers the message.',
     source: 'NATS and RabbitMQ: acknowledged messages that reappear after a restart',
-    edits: [{ file: MESSAGE_PAGE, before: '      this.#hasChangedStates = true;\n', after: '' }],
+    edits: [{ file: MESSAGE_PAGE_FILE, before: '      this.#hasChangedStates = true;\n', after: '' }],
   },
   {
     name: 'states-of-an-older-row-left-behind',
@@ -112,7 +112,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: related rows must change together",
     edits: [
       {
-        file: MESSAGE_PAGE,
+        file: MESSAGE_PAGE_FILE,
         before: "const emptyStatesChange = this.#hasStatesRow ? 'delete' : 'none';",
         after: "const emptyStatesChange = 'none';",
       },
@@ -125,7 +125,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a dirty mark is valid for one checkpoint generation",
     edits: [
       {
-        file: LANES,
+        file: LANES_FILE,
         before: 'if (lane.touchedGeneration === generation) return;',
         after: 'if (lane.touchedGeneration > 0) return;',
       },
@@ -149,14 +149,14 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     description:
       'Lane rows are restored but their derived state is not, so a command that was waiting before the restart is reported as unknown.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
-    edits: [{ file: MACHINE, before: '    this.#lanes.onRestored();\n', after: '' }],
+    edits: [{ file: GROUP_MACHINE_FILE, before: '    this.#lanes.onRestored();\n', after: '' }],
   },
   {
     name: 'fence-marks-not-ordered-again',
     description:
       'Fencing tokens are restored but their order is not, so this replica discards different tokens than the other replicas, and later none.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
-    edits: [{ file: MACHINE, before: '    this.fences.onRestored();\n', after: '' }],
+    edits: [{ file: GROUP_MACHINE_FILE, before: '    this.fences.onRestored();\n', after: '' }],
   },
   {
     name: 'hard-state-given-back-with-its-segment',
@@ -164,7 +164,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       "A new log segment does not start with every Raft group's hard state, so deleting the oldest segment loses the term and vote of an idle group.",
     source: 'etcd: each segment of the log starts with the hard state',
     edits: [
-      { file: LOG, before: 'hardStates: [...this.#hardStates.values()],\n      endMarkers', after: 'endMarkers' },
+      { file: WAL_FILE, before: 'hardStates: [...this.#hardStates.values()],\n      endMarkers', after: 'endMarkers' },
     ],
   },
   {
@@ -174,7 +174,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: 'Raft thesis 5.1: the log is discarded unless it has the last included entry',
     edits: [
       {
-        file: REPLAY,
+        file: LOG_REPLAY_FILE,
         before: 'if (extent.last >= index && (extent.termAt(index) ?? term) === term)',
         after: 'if (extent.last >= index)',
       },
@@ -187,7 +187,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: cluster time can run late, but never early",
     edits: [
       {
-        file: STATE,
+        file: RAFT_STATE_FILE,
         before: 's.time = term === s.timeTerm ? Math.max(s.time, time) : time;',
         after: 's.time = Math.max(s.time, time);',
       },

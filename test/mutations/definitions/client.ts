@@ -1,10 +1,10 @@
 /** Client library mutations: sequence numbers, retries, indefinite errors, and the duration of a session's lease. */
 import type { Mutation } from '../mutation.js';
 
-const LANE = 'protocol/client/session/lane.ts';
-const PIPELINE = 'protocol/client/session/pipeline.ts';
-const SESSION = 'protocol/client/session/session.ts';
-const KEEPALIVE_THREAD = 'protocol/client/keepalive/renewer.ts';
+const LANE_FILE = 'protocol/client/session/lane.ts';
+const PIPELINE_FILE = 'protocol/client/session/pipeline.ts';
+const SESSION_FILE = 'protocol/client/session/session.ts';
+const RENEWER_FILE = 'protocol/client/keepalive/renewer.ts';
 
 export const CLIENT_MUTATIONS: readonly Mutation[] = [
   {
@@ -31,7 +31,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a sequence number that was sent is never reused",
     edits: [
       {
-        file: PIPELINE,
+        file: PIPELINE_FILE,
         before: '    this.window.voidCall(call);\n',
         after: `    if (this.window.retract(call)) call.stage = 'done';
     else this.window.voidCall(call);
@@ -59,7 +59,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'Maelstrom: a timeout is indefinite; etcd issue 14890',
     edits: [
       {
-        file: LANE,
+        file: LANE_FILE,
         before: `    call.isInDoubt = true;
     this.#pipeline.clearBarrier(call);
     this.#pipeline.scheduleResend(call);`,
@@ -86,7 +86,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'etcd issue 5214: every accepted request must get a response',
     edits: [
       {
-        file: PIPELINE,
+        file: PIPELINE_FILE,
         before: '      for (const call of this.pending.values()) this.#resends.add(call);\n',
         after: '',
       },
@@ -99,7 +99,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'Raft thesis 6.4.1: a lease begins when its heartbeat is sent',
     edits: [
       {
-        file: SESSION,
+        file: SESSION_FILE,
         before: 'sent_ms + this.#leaseDuration_ms',
         after: 'this.#timers.now() + this.#leaseDuration_ms',
       },
@@ -111,7 +111,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'Raft thesis 6.4.1: bounded clock drift; contract 10',
     edits: [
       {
-        file: SESSION,
+        file: SESSION_FILE,
         before: 'discountClockDrift(this.#settings.ttl_ms)',
         after: 'this.#settings.ttl_ms',
       },
@@ -122,7 +122,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     description:
       'No keepalives are sent while an application blocks its event loop, so it loses its locks and its jobs are redelivered repeatedly.',
     source: 'Kafka KIP-62: heartbeats from a separate thread',
-    edits: [{ file: KEEPALIVE_THREAD, before: '    if (untilDue_ms <= 0) sendKeepalives(renewal);\n', after: '' }],
+    edits: [{ file: RENEWER_FILE, before: '    if (untilDue_ms <= 0) sendKeepalives(renewal);\n', after: '' }],
     test: {
       file: 'test/simulation/sessions.test.ts',
       title: "keeps the session and its locks while the client's event loop is blocked",
@@ -135,7 +135,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a retry must try another node",
     edits: [
       {
-        file: KEEPALIVE_THREAD,
+        file: RENEWER_FILE,
         before: 'renewal.missedResponses++ === 0 && bestRoute !== undefined',
         after: 'bestRoute !== undefined',
       },
@@ -150,7 +150,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     description:
       'A dequeue returns a message that arrived while its process was paused, although the message has since been redelivered to another worker.',
     source: 'a message that was delivered to two processes, one of which was paused while it waited',
-    edits: [{ file: LANE, before: 'if (this.#session.hasValidLease()) {', after: 'if (call.reservesMessages) {' }],
+    edits: [{ file: LANE_FILE, before: 'if (this.#session.hasValidLease()) {', after: 'if (call.reservesMessages) {' }],
     test: {
       file: 'test/simulation/unconfirmed-deliveries.test.ts',
       title: "fails a paused consumer's dequeue with SESSION_EXPIRED if the message has gone to another client",
@@ -162,7 +162,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       'A handler starts before the delivery confirmation is sent, so it can block the event loop until the unconfirmed delivery times out.',
     source:
       'a message that was delivered to two processes, one of which blocked its event loop immediately on receiving it',
-    edits: [{ file: LANE, before: '      this.#pipeline.route.leader?.flush();\n', after: '' }],
+    edits: [{ file: LANE_FILE, before: '      this.#pipeline.route.leader?.flush();\n', after: '' }],
     test: {
       file: 'test/simulation/unconfirmed-deliveries.test.ts',
       title: 'does not redeliver a consumed message if the worker blocks its event loop right after receiving it',
@@ -175,7 +175,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'jobs that were redelivered after each deployment of an application',
     edits: [
       {
-        file: LANE,
+        file: LANE_FILE,
         before: "&& (call.releasesLateResult || call.stage === 'pending')) this.abandon",
         after: '&& true) this.abandon',
       },

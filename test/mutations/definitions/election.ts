@@ -1,10 +1,10 @@
 /** Election mutations: votes and terms, their durability, PreVote, stepping down and leadership transfer. */
 import type { Mutation } from '../mutation.js';
 
-const DURABILITY = 'node/raft/durability.ts';
-const ELECTION = 'node/raft/election.ts';
-const LEADERSHIP = 'node/raft/leadership.ts';
-const STATE = 'node/raft/state.ts';
+const DURABILITY_FILE = 'node/raft/durability.ts';
+const ELECTION_FILE = 'node/raft/election.ts';
+const LEADERSHIP_FILE = 'node/raft/leadership.ts';
+const RAFT_STATE_FILE = 'node/raft/state.ts';
 
 export const ELECTION_MUTATIONS: readonly Mutation[] = [
   {
@@ -14,7 +14,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, figure 2: persistent state is updated before responding',
     edits: [
       {
-        file: ELECTION,
+        file: ELECTION_FILE,
         before: 'sendWhenDurable(s, from, makeReply(true, s.term));',
         after: 'send(s, from, makeReply(true, s.term));',
       },
@@ -26,7 +26,11 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       'Only the term is persisted, not the vote, so after a restart the voter can vote for another candidate in the same term.',
     source: 'Raft paper, figure 2: votedFor is persistent; canonical/raft issue 196',
     edits: [
-      { file: DURABILITY, before: '{ term: s.term, vote: s.vote } : null', after: "{ term: s.term, vote: '' } : null" },
+      {
+        file: DURABILITY_FILE,
+        before: '{ term: s.term, vote: s.vote } : null',
+        after: "{ term: s.term, vote: '' } : null",
+      },
     ],
   },
   {
@@ -34,7 +38,9 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     description:
       'A term learned from another node is not persisted, so after a restart the node returns to an older term and votes in it again.',
     source: 'Raft paper, figure 2: currentTerm is persistent',
-    edits: [{ file: STATE, before: '  s.isHardStateDirty = true;', after: "  s.isHardStateDirty ||= vote !== '';" }],
+    edits: [
+      { file: RAFT_STATE_FILE, before: '  s.isHardStateDirty = true;', after: "  s.isHardStateDirty ||= vote !== '';" },
+    ],
   },
   {
     name: 'entries-saved-before-their-term',
@@ -43,7 +49,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'openraft, write ordering: the vote precedes any entry of its term; raft.tla, pull request 5',
     edits: [
       {
-        file: DURABILITY,
+        file: DURABILITY_FILE,
         before: `  const hardState: HardState | null = s.isHardStateDirty ? { term: s.term, vote: s.vote } : null;
   if (hardState !== null) s.hardStateSequence = sequence;
   s.isHardStateDirty = false;`,
@@ -59,9 +65,9 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       'A candidate requests votes and counts its own before its vote is durable, so it can win, crash, and then vote for another candidate.',
     source: 'Raft paper, figure 2: persistent state is updated before any message that depends on it',
     edits: [
-      { file: ELECTION, before: 'if (!pre && !isHardStateDurable(s)) return;', after: '' },
+      { file: ELECTION_FILE, before: 'if (!pre && !isHardStateDurable(s)) return;', after: '' },
       {
-        file: ELECTION,
+        file: ELECTION_FILE,
         before: 's.out.changed = true;\n  s.votes.clear();',
         after: 's.out.changed = true;\n  startRound(s);\n  s.votes.set(s.self, true);',
       },
@@ -74,7 +80,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, 5.4.1: election restriction',
     edits: [
       {
-        file: ELECTION,
+        file: ELECTION_FILE,
         before: 'return lastTerm > ownTerm || (lastTerm === ownTerm && lastIndex >= s.log.durable);',
         after: 'return lastTerm >= ownTerm || lastIndex >= 0;',
       },
@@ -87,7 +93,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, 5.4.1: logs are compared by last term first, and then by length',
     edits: [
       {
-        file: ELECTION,
+        file: ELECTION_FILE,
         before: 'return lastTerm > ownTerm || (lastTerm === ownTerm && lastIndex >= s.log.durable);',
         after: 'return lastIndex > s.log.durable || (lastIndex === s.log.durable && lastTerm >= ownTerm);',
       },
@@ -100,7 +106,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, 5.4.1: if the last terms are equal, the longer log is more up-to-date',
     edits: [
       {
-        file: ELECTION,
+        file: ELECTION_FILE,
         before: '|| (lastTerm === ownTerm && lastIndex >= s.log.durable);',
         after: '|| lastTerm === ownTerm;',
       },
@@ -111,7 +117,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     description:
       'A voter refuses a candidate whose log equals its own, so no leader is elected once all logs are equal.',
     source: 'Raft paper, 5.4.1: at least as up-to-date',
-    edits: [{ file: ELECTION, before: 'lastIndex >= s.log.durable', after: 'lastIndex > s.log.durable' }],
+    edits: [{ file: ELECTION_FILE, before: 'lastIndex >= s.log.durable', after: 'lastIndex > s.log.durable' }],
   },
   {
     name: 'two-votes-in-a-term',
@@ -119,7 +125,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, 5.2: at most one candidate in a term, first come, first served',
     edits: [
       {
-        file: ELECTION,
+        file: ELECTION_FILE,
         before: "const canVote = (s.vote === '' || s.vote === from) && s.role",
         after: 'const canVote = s.role',
       },
@@ -132,7 +138,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'canonical/raft issue 196: the vote was reset, two votes in a term',
     edits: [
       {
-        file: STATE,
+        file: RAFT_STATE_FILE,
         before: "if (term > s.term) enterTerm(s, term, '');",
         after: "enterTerm(s, term, '');",
       },
@@ -143,7 +149,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     description:
       'A vote from an older term is counted, although the voter may have voted for another candidate in the current term.',
     source: 'Raft paper, 5.1: messages with a stale term are rejected',
-    edits: [{ file: ELECTION, before: '} else if (reply.term === campaignTerm(s)) {', after: '} else {' }],
+    edits: [{ file: ELECTION_FILE, before: '} else if (reply.term === campaignTerm(s)) {', after: '} else {' }],
   },
   {
     name: 'prevote-counted-as-vote',
@@ -151,7 +157,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'canonical/raft issue 196: a pre-vote result was mistaken for a vote',
     edits: [
       {
-        file: ELECTION,
+        file: ELECTION_FILE,
         before: "if (s.role !== (reply.pre ? 'precandidate' : 'candidate')) return;",
         after: 'if (!isCampaigning(s)) return;',
       },
@@ -164,7 +170,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft thesis 9.6; canonical/raft issue 279',
     edits: [
       {
-        file: ELECTION,
+        file: ELECTION_FILE,
         before: 'const granted = request.term > s.term && isLogUpToDate && !protectsLeader',
         after:
           "const granted = request.term > s.term && isLogUpToDate && !protectsLeader && (s.vote === '' || s.vote === from)",
@@ -178,7 +184,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: "Raft thesis 9.6: a pre-vote does not change the voter's state",
     edits: [
       {
-        file: ELECTION,
+        file: ELECTION_FILE,
         before: 'isLogUpToDate && !protectsLeader && s.repair === null;\n    if (granted)',
         after: `isLogUpToDate && s.repair === null;
     if (granted) becomeFollower(s, request.term, '', 'a pre-candidate');
@@ -193,11 +199,11 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft thesis 4.2.3 and 9.6; hashicorp/raft issue 524; etcd issue 9333',
     edits: [
       {
-        file: ELECTION,
+        file: ELECTION_FILE,
         before: "  s.role = 'precandidate';\n",
         after: '  if (s.electionAttempts > 0) return becomeCandidate(s);\n',
       },
-      { file: ELECTION, before: 'hasLeaderContact && !request.transfer;', after: 'false;' },
+      { file: ELECTION_FILE, before: 'hasLeaderContact && !request.transfer;', after: 'false;' },
     ],
   },
   {
@@ -220,7 +226,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       'Raft thesis 6.2: a leader steps down without a successful heartbeat round; one-way links in etcd and TigerBeetle',
     edits: [
       {
-        file: LEADERSHIP,
+        file: LEADERSHIP_FILE,
         before: `if (s.now - contactAt >= election_ms) becomeFollower(s, s.term, '', 'no majority answers');
   else if (`,
         after: 'if (s.now - contactAt < election_ms && ',
@@ -252,7 +258,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft thesis 3.10: a transfer is aborted after an election timeout; hashicorp/raft issue 696',
     edits: [
       {
-        file: LEADERSHIP,
+        file: LEADERSHIP_FILE,
         before: 'if (s.transfer !== null && s.now >= s.transfer.deadline) s.transfer = null;',
         after:
           'if (s.transfer !== null && s.now >= s.transfer.deadline) s.transfer = { ...s.transfer, deadline: s.now + 1000 };',
@@ -265,9 +271,13 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       'Stepping down does not end a leadership transfer, so the node rejects commands if it is elected again.',
     source: 'hashicorp/raft issue 696: the transfer flag was not cleared',
     edits: [
-      { file: STATE, before: '  s.out.snapshots = [];\n  s.transfer = null;\n', after: '  s.out.snapshots = [];\n' },
       {
-        file: LEADERSHIP,
+        file: RAFT_STATE_FILE,
+        before: '  s.out.snapshots = [];\n  s.transfer = null;\n',
+        after: '  s.out.snapshots = [];\n',
+      },
+      {
+        file: LEADERSHIP_FILE,
         before: '  s.transfer = null;\n  s.uncommittedBytes = 0;\n',
         after: '  s.uncommittedBytes = 0;\n',
       },
@@ -280,7 +290,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, section 8: a no-op at the start of the term',
     edits: [
       {
-        file: LEADERSHIP,
+        file: LEADERSHIP_FILE,
         before: '  appendAsLeader(s, [{ kind: NOOP_ENTRY, payload: Buffer.alloc(0) }]);\n',
         after: '',
       },

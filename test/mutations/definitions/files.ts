@@ -1,12 +1,12 @@
 /** File storage mutations: files whose contents are missing, chunks deleted too early, and versions out of order. */
 import type { Mutation } from '../mutation.js';
 
-const GARBAGE_COLLECTOR = 'node/files/garbage-collector.ts';
-const FILE_SERVICE = 'node/services/files/file-service.ts';
-const VERSION_SYNC = 'node/files/version-sync.ts';
+const COLLECTOR_FILE = 'node/files/garbage-collector.ts';
+const SERVICE_FILE = 'node/services/files/file-service.ts';
+const VERSION_SYNC_FILE = 'node/files/version-sync.ts';
 
-const PACKS = 'node/files/pack-files.ts';
-const CHUNK_REPLICATOR = 'node/files/chunk-replicator.ts';
+const PACKS_FILE = 'node/files/pack-files.ts';
+const REPLICATOR_FILE = 'node/files/chunk-replicator.ts';
 
 export const FILE_MUTATIONS: readonly Mutation[] = [
   {
@@ -15,7 +15,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       'Garbage collection removes chunks of an upload in progress, so the file that is committed a moment later has no contents.',
     source: "Concord's checklist: garbage collection keeps every chunk that an upload needs",
     edits: [
-      { file: GARBAGE_COLLECTOR, before: 'if (this.#gracePeriods.isInGracePeriod(chunk, time)) continue;', after: '' },
+      { file: COLLECTOR_FILE, before: 'if (this.#gracePeriods.isInGracePeriod(chunk, time)) continue;', after: '' },
     ],
   },
   {
@@ -23,7 +23,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     description:
       'For a file with several chunks, garbage collection marks only the chunk list as live, so the data chunks are removed.',
     source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
-    edits: [{ file: GARBAGE_COLLECTOR, before: 'if (hasIndex(version.size)) multiChunk.push(version);', after: '' }],
+    edits: [{ file: COLLECTOR_FILE, before: 'if (hasIndex(version.size)) multiChunk.push(version);', after: '' }],
   },
   {
     name: 'missing-file-tried-once',
@@ -31,7 +31,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: 'GlusterFS: entries that stay pending forever',
     edits: [
       {
-        file: VERSION_SYNC,
+        file: VERSION_SYNC_FILE,
         before:
           'this.#retryQueue = [...this.#missingVersions].flatMap(([number, isFetching]) => (isFetching ? [] : [number]));',
         after: '',
@@ -44,7 +44,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: 'HDFS-7065: an older writer that finishes later',
     edits: [
       {
-        file: FILE_SERVICE,
+        file: SERVICE_FILE,
         before: 'if ((expectedVersion(condition) ?? current) === current) return undefined;',
         after: 'if (condition === null || current > 0) return undefined;',
       },
@@ -56,7 +56,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: 'minio: deleted objects that reappear',
     edits: [
       {
-        file: FILE_SERVICE,
+        file: SERVICE_FILE,
         before: 'return row === undefined || row.removed > 0 ? undefined : row;',
         after: 'return row;',
       },
@@ -69,7 +69,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: version numbers are never reused",
     edits: [
       {
-        file: FILE_SERVICE,
+        file: SERVICE_FILE,
         before: 'const removed = this.#nextChangeNumber();',
         after: 'const removed = this.lastChange;',
       },
@@ -81,7 +81,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: 'Syncthing: an older file replaces a newer one',
     edits: [
       {
-        file: FILE_SERVICE,
+        file: SERVICE_FILE,
         before: 'const versions = [newest, ...(previous?.versions ?? [])];',
         after: 'const versions = [...(previous?.versions ?? []), newest];',
       },
@@ -94,7 +94,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: 'GlusterFS: an incomplete heal that is reported as complete',
     edits: [
       {
-        file: VERSION_SYNC,
+        file: VERSION_SYNC_FILE,
         before: 'this.#checkedUpTo = version?.number ?? metadata.lastChange;',
         after: 'this.#checkedUpTo = metadata.lastChange;',
       },
@@ -104,7 +104,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     name: 'chunks-not-synced',
     description: 'A node acknowledges a chunk before the chunk is synced to its disk.',
     source: "Concord's checklist: acknowledged data survives a power failure",
-    edits: [{ file: PACKS, before: 'else file.sync(next);', after: 'else next(null);' }],
+    edits: [{ file: PACKS_FILE, before: 'else file.sync(next);', after: 'else next(null);' }],
   },
   {
     name: 'append-to-any-version',
@@ -136,13 +136,13 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     description: 'A file is committed when only one node has its contents.',
     source: "Concord's checklist: the cluster survives the loss of any one node",
     edits: [
-      { file: CHUNK_REPLICATOR, before: 'const needed = Math.min(2, members.length);', after: 'const needed = 1;' },
+      { file: REPLICATOR_FILE, before: 'const needed = Math.min(2, members.length);', after: 'const needed = 1;' },
       {
-        file: CHUNK_REPLICATOR,
+        file: REPLICATOR_FILE,
         before: 'confirmedAt.size >= needed && quorum.isMetBy([...confirmedAt.keys()])',
         after: "confirmedAt.size >= (wanted === 'all' ? needed : 1)",
       },
-      { file: FILE_SERVICE, before: '!this.quorumOf(memberIds).isMetBy(staged)', after: 'staged.length < 1' },
+      { file: SERVICE_FILE, before: '!this.quorumOf(memberIds).isMetBy(staged)', after: 'staged.length < 1' },
     ],
   },
 ];

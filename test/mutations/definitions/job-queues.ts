@@ -1,13 +1,13 @@
 /** Job queue mutations: jobs that are lost, processed twice, or delivered to two workers concurrently. */
 import type { Mutation } from '../mutation.js';
 
-const MESSAGES = 'node/services/messages/message-store.ts';
-const QUEUE_COMMANDS = 'node/services/queues/commands.ts';
-const PRODUCE_HANDLER = 'node/services/queues/produce-handler.ts';
-const QUEUE = 'node/services/messages/message-queue.ts';
-const DISPATCH = 'node/services/queues/dispatch.ts';
-const SETTLEMENT = 'node/services/queues/settlement.ts';
-const MESSAGE_LIFECYCLE = 'node/services/queues/message-lifecycle.ts';
+const MESSAGE_STORE_FILE = 'node/services/messages/message-store.ts';
+const COMMANDS_FILE = 'node/services/queues/commands.ts';
+const PRODUCE_HANDLER_FILE = 'node/services/queues/produce-handler.ts';
+const MESSAGE_QUEUE_FILE = 'node/services/messages/message-queue.ts';
+const DISPATCH_FILE = 'node/services/queues/dispatch.ts';
+const SETTLEMENT_FILE = 'node/services/queues/settlement.ts';
+const LIFECYCLE_FILE = 'node/services/queues/message-lifecycle.ts';
 
 export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
   {
@@ -17,7 +17,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'NATS: the acknowledgement of the first consumer will be considered',
     edits: [
       {
-        file: SETTLEMENT,
+        file: SETTLEMENT_FILE,
         before: 'if (delivery < current || stateOf(bits) === STATES.reserved)',
         after: 'if (stateOf(bits) === STATES.reserved)',
       },
@@ -29,7 +29,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'nats-server#7680: messages that are stuck',
     edits: [
       {
-        file: MESSAGES,
+        file: MESSAGE_STORE_FILE,
         before: 'this.#firstDueOnClock(CLOCKS.counted, time);',
         after: 'this.#firstDueOnClock(CLOCKS.counted, Math.min(time, 0));',
       },
@@ -42,7 +42,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'OptimalBits/bull: stalled jobs that are processed twice',
     edits: [
       {
-        file: DISPATCH,
+        file: DISPATCH_FILE,
         before: 'const record = { bits: withState(bits, STATES.taken), due: until,',
         after:
           'const record = { bits: withState(bits, STATES.taken), due: location.page.recordAt(location.slot).due || until,',
@@ -56,7 +56,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: no message is delivered after its acknowledgement",
     edits: [
       {
-        file: QUEUE_COMMANDS,
+        file: COMMANDS_FILE,
         before: 'if (location !== undefined) completeJob(this.#lifecycle, queue, location, at);',
         after:
           'if (location !== undefined && code === ACK_STATUS.done) completeJob(this.#lifecycle, queue, location, at);',
@@ -69,7 +69,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: no worker can cause a job to be lost",
     edits: [
       {
-        file: QUEUE_COMMANDS,
+        file: COMMANDS_FILE,
         before: 'if (release) releaseJob(this.#lifecycle, queue, location, delay_ms ?? 0, at);',
         after: 'if (release) completeJob(this.#lifecycle, queue, location, at);',
       },
@@ -81,7 +81,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a transactional ack is atomic",
     edits: [
       {
-        file: QUEUE_COMMANDS,
+        file: COMMANDS_FILE,
         before: 'this.#validateReceipts(queue, receipts) ?? this.#validateFollowUps(followUps, at)',
         after: 'this.#validateFollowUps(followUps, at)',
       },
@@ -93,7 +93,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [
       {
-        file: QUEUE_COMMANDS,
+        file: COMMANDS_FILE,
         before: '      if (status.location === undefined) return messageNotFound(queue, id);\n',
         after: '',
       },
@@ -105,7 +105,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: priority 9 is delivered first",
     edits: [
       {
-        file: QUEUE,
+        file: MESSAGE_QUEUE_FILE,
         before: `for (let priority = PRIORITY.highest; priority >= PRIORITY.lowest; priority--) {
       const message = this.#backlogsByPriority[priority]?.firstReady();`,
         after: `for (let priority = PRIORITY.lowest; priority <= PRIORITY.highest; priority++) {
@@ -119,7 +119,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: no message is delivered before its delay has elapsed",
     edits: [
       {
-        file: MESSAGE_LIFECYCLE,
+        file: LIFECYCLE_FILE,
         before: 'withExpiryFlag(due > 0 ? withState(NEW_BITS, STATES.delayed) : NEW_BITS,',
         after: 'withExpiryFlag(NEW_BITS,',
       },
@@ -131,7 +131,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a duplicate within the deduplication window is not produced again",
     edits: [
       {
-        file: PRODUCE_HANDLER,
+        file: PRODUCE_HANDLER_FILE,
         before: 'at.time + settings.get(queue).dedup_window_ms',
         after: 'at.time + settings.get(queue).dedup_window_ms / 1000',
       },
@@ -148,7 +148,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: the concurrency limit applies to the whole queue",
     edits: [
       {
-        file: DISPATCH,
+        file: DISPATCH_FILE,
         before: 'concurrency - (messages.find(queue)?.countInState(STATES.taken) ?? 0);',
         after: 'concurrency;',
       },
@@ -161,7 +161,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [
       {
-        file: SETTLEMENT,
+        file: SETTLEMENT_FILE,
         before: 'if (isUnconfirmed(bits) && !lifecycle.quarantine.recordUnconfirmed(queue, location.id)) {',
         after: 'if (isUnconfirmed(bits) && location.id < 0) {',
       },
@@ -174,7 +174,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [
       {
-        file: SETTLEMENT,
+        file: SETTLEMENT_FILE,
         before: "if (wasAlone) failJob(lifecycle, queue, location, 'lost', delay_ms, at);",
         after: "if (location.id > 0) failJob(lifecycle, queue, location, 'lost', delay_ms, at);",
       },
@@ -187,7 +187,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [
       {
-        file: MESSAGE_LIFECYCLE,
+        file: LIFECYCLE_FILE,
         before: 'produce(queue: string, message: NewMessage, { date, rules }: Instant)',
         after: 'produce(queue: string, message: NewMessage, { time: date, rules }: Instant)',
       },

@@ -1,19 +1,19 @@
 /** Mutations of locks, semaphores and fencing tokens, in the services and in the client library. */
 import type { Mutation } from '../mutation.js';
 
-const ACQUIRE_HANDLER = 'node/services/locks/acquire-handler.ts';
-const DEADLOCK = 'node/services/locks/deadlock.ts';
-const RELEASE_HANDLER = 'node/services/locks/release-handler.ts';
-const GRANT_RULES = 'node/services/locks/grant-rules.ts';
-const LOCKS = 'node/services/locks/locks.ts';
-const MODES = 'node/services/locks/modes.ts';
-const ROWS = 'node/services/locks/model.ts';
-const STATE = 'node/services/locks/state.ts';
-const SEMAPHORES = 'node/services/semaphores/semaphores.ts';
-const FENCES = 'node/engine/fences.ts';
-const MACHINE = 'node/state-machine/group-machine.ts';
-const SESSION_HOLDS = 'protocol/client/locks/session-holds.ts';
-const SESSION = 'protocol/client/session/session.ts';
+const ACQUIRE_HANDLER_FILE = 'node/services/locks/acquire-handler.ts';
+const DEADLOCK_FILE = 'node/services/locks/deadlock.ts';
+const RELEASE_HANDLER_FILE = 'node/services/locks/release-handler.ts';
+const GRANT_RULES_FILE = 'node/services/locks/grant-rules.ts';
+const LOCKS_FILE = 'node/services/locks/locks.ts';
+const MODES_FILE = 'node/services/locks/modes.ts';
+const LOCK_MODEL_FILE = 'node/services/locks/model.ts';
+const LOCK_STATE_FILE = 'node/services/locks/state.ts';
+const SEMAPHORES_FILE = 'node/services/semaphores/semaphores.ts';
+const FENCES_FILE = 'node/engine/fences.ts';
+const GROUP_MACHINE_FILE = 'node/state-machine/group-machine.ts';
+const SESSION_HOLDS_FILE = 'protocol/client/locks/session-holds.ts';
+const SESSION_FILE = 'protocol/client/session/session.ts';
 
 const HOLDER_MUTATIONS: readonly Mutation[] = [
   {
@@ -23,7 +23,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     source: 'etcd issues 9921 and 11456: a waiter is granted the lock after its lease has expired',
     edits: [
       {
-        file: RELEASE_HANDLER,
+        file: RELEASE_HANDLER_FILE,
         before: 'for (const request of this.#state.requestsOf(session)) this.#grantRules.removeRequest(request, time);',
         after: 'void time;',
       },
@@ -35,7 +35,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     source: 'RedLock.net issue 68: about 35 orphaned locks, one of them a week old',
     edits: [
       {
-        file: RELEASE_HANDLER,
+        file: RELEASE_HANDLER_FILE,
         before: 'for (const hold of this.#state.holdsOf(owner)) this.#endHoldOfEndedSession(hold, context);',
         after:
           'for (const hold of this.#state.holdsOf(owner)) if (hold.delay_ms > 0) this.#endHoldOfEndedSession(hold, context);',
@@ -48,7 +48,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a request gets all of its locks or none",
     edits: [
       {
-        file: GRANT_RULES,
+        file: GRANT_RULES_FILE,
         before: 'for (const item of items) if (!canGrantItem(item)) return false;\n    return true;',
         after: 'const [first] = items;\n    return first === undefined || canGrantItem(first);',
       },
@@ -59,7 +59,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     description:
       'Update mode is compatible with itself, so two owners can read the same value and both intend to write it.',
     source: 'VMS distributed lock manager: protected write excludes itself',
-    edits: [{ file: MODES, before: '[LOCK_MODES.u]: [UPDATE, EXCLUSIVE]', after: '[LOCK_MODES.u]: [EXCLUSIVE]' }],
+    edits: [{ file: MODES_FILE, before: '[LOCK_MODES.u]: [UPDATE, EXCLUSIVE]', after: '[LOCK_MODES.u]: [EXCLUSIVE]' }],
   },
   {
     name: 'lock-released-by-another-owner',
@@ -67,7 +67,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     source: "Redis documentation, SET NX without a random value: a client removes another client's lock",
     edits: [
       {
-        file: RELEASE_HANDLER,
+        file: RELEASE_HANDLER_FILE,
         before: 'const hold = lock && findHold(lock, this.#state.getOrCreateOwner(session, ownerNumber, 0));',
         after:
           'const hold = lock && (findHold(lock, this.#state.getOrCreateOwner(session, ownerNumber, 0)) ?? lock.holds[0]);',
@@ -80,7 +80,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     source: 'Chubby, Burrows 2006: lock-delay for servers that cannot check sequencers',
     edits: [
       {
-        file: RELEASE_HANDLER,
+        file: RELEASE_HANDLER_FILE,
         before: 'this.#grantRules.endHold(hold, context);\n    if (delay_ms > 0)',
         after: 'this.#grantRules.endHold(hold, context);\n    if (delay_ms < 0)',
       },
@@ -92,7 +92,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     source: 'etcd issue 6127: no way to know that the lock is lost',
     edits: [
       {
-        file: RELEASE_HANDLER,
+        file: RELEASE_HANDLER_FILE,
         before: 'this.#events.add(owner, kind, lock.name',
         after: 'if (kind !== LOCK_EVENT_KINDS.held_too_long) this.#events.add(owner, kind, lock.name',
       },
@@ -104,7 +104,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a reentrant acquire does not extend a time-limited hold",
     edits: [
       {
-        file: GRANT_RULES,
+        file: GRANT_RULES_FILE,
         before: 'if (mode <= hold.mode) return;',
         after: 'this.state.deadlines.removeExpiry(hold);\n    if (mode <= hold.mode) return;',
       },
@@ -118,7 +118,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     description:
       'A cancelled request stays in the wait queue, and is granted the lock although its caller is no longer waiting.',
     source: 'Jepsen, etcd lock test: the lock of a client that timed out is held until its lease expires',
-    edits: [{ file: LOCKS, before: '      this.#grantRules.removeRequest(request, at.time);\n', after: '' }],
+    edits: [{ file: LOCKS_FILE, before: '      this.#grantRules.removeRequest(request, at.time);\n', after: '' }],
   },
   {
     name: 'queue-not-scanned-after-a-time-out',
@@ -127,7 +127,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     source: 'PostgreSQL, lmgr README: a waiter that leaves may have soft-blocked others',
     edits: [
       {
-        file: GRANT_RULES,
+        file: GRANT_RULES_FILE,
         before: `    for (const { lock } of request.items) this.#markForServing(lock);
   }
 
@@ -149,7 +149,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a downgrade is immediate and rescans the wait queue",
     edits: [
       {
-        file: GRANT_RULES,
+        file: GRANT_RULES_FILE,
         before: `if (wasExclusive) this.state.renewToken(lock, context.at.index);
     this.#markForServing(lock);`,
         after: 'if (wasExclusive) this.state.renewToken(lock, context.at.index);',
@@ -164,7 +164,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       'PostgreSQL, ProcSleep: a request must not conflict with any waiting request either; Hazelcast locks are not fair',
     edits: [
       {
-        file: GRANT_RULES,
+        file: GRANT_RULES_FILE,
         before: 'return lock.queue === undefined || !lock.queue.isBlocked(mode, order);',
         after: 'return lock.queue === undefined || order >= 0;',
       },
@@ -176,7 +176,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     source: 'VMS distributed lock manager: the conversion queue is served before the waiting queue',
     edits: [
       {
-        file: ROWS,
+        file: LOCK_MODEL_FILE,
         before: 'return converts ? index : NON_CONVERSION_OFFSET + index;',
         after: 'return converts && index === 0 ? index : NON_CONVERSION_OFFSET + index;',
       },
@@ -189,7 +189,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     source: 'curator issue 1138: a reader that requests the write lock waits forever',
     edits: [
       {
-        file: ACQUIRE_HANDLER,
+        file: ACQUIRE_HANDLER_FILE,
         before: 'if (mode !== EXCLUSIVE || !isUpgrade(item)) continue;',
         after: 'if (mode !== EXCLUSIVE || !isUpgrade(item) || mode === EXCLUSIVE) continue;',
       },
@@ -202,7 +202,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     source: 'PostgreSQL, lmgr README: soft edges',
     edits: [
       {
-        file: DEADLOCK,
+        file: DEADLOCK_FILE,
         before: 'const end = lock.queue?.countAheadInMode(conflictingMode, order) ?? 0;',
         after: 'const end = order < 0 ? 1 : 0;',
       },
@@ -215,7 +215,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a cycle is detected by the log entry that closes it",
     edits: [
       {
-        file: DEADLOCK,
+        file: DEADLOCK_FILE,
         before: 'return firstHold !== undefined || requests.length > 1;',
         after: 'return firstHold?.next !== undefined || requests.length > 1;',
       },
@@ -228,7 +228,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       'Rosenkrantz, Stearns and Lewis 1978: the younger transaction is aborted, and keeps its age when it retries',
     edits: [
       {
-        file: DEADLOCK,
+        file: DEADLOCK_FILE,
         before: 'b.owner.birthIndex - a.owner.birthIndex ||',
         after: 'a.owner.birthIndex - b.owner.birthIndex ||',
       },
@@ -240,7 +240,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     source: 'curator issue 1112: permits are not returned when the connection is lost',
     edits: [
       {
-        file: SEMAPHORES,
+        file: SEMAPHORES_FILE,
         before: 'this.#adjustPermits(name, session, owner, -permits);\n        names.add(name);',
         after: `if (permits < 0) this.#adjustPermits(name, session, owner, -permits);
         names.add(name);`,
@@ -254,7 +254,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     source: 'Java, Semaphore: without fairness, a thread can take permits ahead of waiting threads',
     edits: [
       {
-        file: SEMAPHORES,
+        file: SEMAPHORES_FILE,
         before: 'if (this.#waiters.lengthOf(name) === 0 && permits <= free(semaphore)) {',
         after: 'if (permits <= free(semaphore)) {',
       },
@@ -270,7 +270,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     source: 'Kleppmann 2016, How to do distributed locking: tokens increase with every grant',
     edits: [
       {
-        file: STATE,
+        file: LOCK_STATE_FILE,
         before: 'if (lock.holds.length === 1) this.renewToken(lock, index);',
         after: 'if (index < 0) this.renewToken(lock, index);',
       },
@@ -281,7 +281,9 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     description:
       'An upgrade from shared to exclusive keeps the shared fencing token, so former shared holders can pass as the exclusive holder.',
     source: "Concord's checklist: entering exclusive mode issues a new fencing token",
-    edits: [{ file: GRANT_RULES, before: 'if (mode === EXCLUSIVE) this.state.renewToken(lock, index);', after: '' }],
+    edits: [
+      { file: GRANT_RULES_FILE, before: 'if (mode === EXCLUSIVE) this.state.renewToken(lock, index);', after: '' },
+    ],
   },
   {
     name: 'token-raised-on-acquiring-again',
@@ -290,7 +292,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     source: 'Hazelcast FencedLock: a reentrant acquire returns the same fence',
     edits: [
       {
-        file: GRANT_RULES,
+        file: GRANT_RULES_FILE,
         before: 'if (mode <= hold.mode) return;',
         after: 'if (mode <= hold.mode) {\n      this.state.renewToken(lock, index);\n      return;\n    }',
       },
@@ -302,7 +304,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a rejected command has no effect",
     edits: [
       {
-        file: MACHINE,
+        file: GROUP_MACHINE_FILE,
         before: `    const fence = this.#applyFence(envelope, at);
     if (isOutcome(fence)) return fence;
     const outcome = this.#execute(envelope, at, fence !== undefined);`,
@@ -319,7 +321,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: reads are fenced like writes; the storage check of Kleppmann 2016 covers only writes",
     edits: [
       {
-        file: MACHINE,
+        file: GROUP_MACHINE_FILE,
         before: `    const fence = this.#applyFence(envelope, at);
     if (isOutcome(fence)) return fence;
     const outcome = this.#execute(envelope, at, fence !== undefined);`,
@@ -336,7 +338,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: only tokens below the low-water mark are discarded",
     edits: [
       {
-        file: FENCES,
+        file: FENCES_FILE,
         before: 'if (token >= floor) return;',
         after: 'if (token < 0 || floor < 0) return;',
       },
@@ -349,7 +351,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: the low-water mark is the lowest token of any held lock",
     edits: [
       {
-        file: LOCKS,
+        file: LOCKS_FILE,
         before: 'return Math.min(this.#state.lowestHeldToken(), appliedIndex + 1);',
         after: 'return appliedIndex + 1;',
       },
@@ -362,7 +364,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a token is rejected only if it is lower than the highest seen token",
     edits: [
       {
-        file: FENCES,
+        file: FENCES_FILE,
         before: 'if (token < highest || token < floor)',
         after: 'if (token <= highest || token < floor)',
       },
@@ -378,7 +380,7 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'etcd issue 10811 and consul issue 9788: two holders, because the first was not notified of its loss',
     edits: [
       {
-        file: SESSION,
+        file: SESSION_FILE,
         before: '    for (const watcher of this.#watchers) watcher.onSessionSuspended?.();\n',
         after: '',
       },
@@ -391,7 +393,7 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'consuldotnet issue 4: no event for a lost lock',
     edits: [
       {
-        file: SESSION_HOLDS,
+        file: SESSION_HOLDS_FILE,
         before: '      for (const { holdState } of handles) holdState.abortSignal();',
         after: '      for (const { holdState } of handles.slice(0, -1)) holdState.abortSignal();',
       },
@@ -404,7 +406,7 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'Jepsen, etcd lock test: locks become unavailable after a client has timed out',
     edits: [
       {
-        file: SESSION_HOLDS,
+        file: SESSION_HOLDS_FILE,
         before: 'acceptOrDefer, {\n      onLateResult: discard,\n    });',
         after: 'acceptOrDefer, {});',
       },
@@ -415,7 +417,9 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     description:
       'Locks that are reported lost because the session was suspended are not released, so they stay held if the session survives.',
     source: 'consul issue 4902: "Lock already held" after an outage',
-    edits: [{ file: SESSION_HOLDS, before: '    for (const handle of handles) handle.sendRelease();\n', after: '' }],
+    edits: [
+      { file: SESSION_HOLDS_FILE, before: '    for (const handle of handles) handle.sendRelease();\n', after: '' },
+    ],
   },
   {
     name: 'grant-believed-while-the-session-is-in-danger',
@@ -424,7 +428,7 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'etcd issue 11456: the lease is not checked after the wait',
     edits: [
       {
-        file: SESSION_HOLDS,
+        file: SESSION_HOLDS_FILE,
         before: 'if (this.checkLease()) return accept(response);',
         after: 'if (this.checkLease() || deadline_ms > 0) return accept(response);',
       },
@@ -436,7 +440,7 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'Jepsen, etcd lock test: unlock can also time out',
     edits: [
       {
-        file: SESSION_HOLDS,
+        file: SESSION_HOLDS_FILE,
         before:
           'return this.#connection.run(name, argument, options, toResult, { mustRun: true, onLateResult: toResult });',
         after:

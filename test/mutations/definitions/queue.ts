@@ -1,10 +1,10 @@
 /** Queue service mutations: lost messages, mishandled waiters, and state that differs between replicas. */
 import type { Mutation } from '../mutation.js';
 
-const BACKLOG = 'node/services/messages/backlog.ts';
-const LANES = 'node/engine/lanes.ts';
-const MACHINE = 'node/state-machine/group-machine.ts';
-const QUEUES = 'node/services/queues/queues.ts';
+const BACKLOG_FILE = 'node/services/messages/backlog.ts';
+const LANES_FILE = 'node/engine/lanes.ts';
+const GROUP_MACHINE_FILE = 'node/state-machine/group-machine.ts';
+const QUEUES_FILE = 'node/services/queues/queues.ts';
 
 export const QUEUE_MUTATIONS: readonly Mutation[] = [
   {
@@ -14,7 +14,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: an outcome is cached until the client confirms it",
     edits: [
       {
-        file: LANES,
+        file: LANES_FILE,
         before: '    this.#outcomes.put([session, sequence], outcome);\n    this.#addOutcomeBytes(',
         after: '    this.#outcomes.delete([session, sequence]);\n    this.#addOutcomeBytes(',
       },
@@ -27,7 +27,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a waiter that is served leaves the wait queue",
     edits: [
       {
-        file: QUEUES,
+        file: QUEUES_FILE,
         before: `      this.#waiters.remove(waiter);
       if (effects.hasCapacity(waiter.session)) return next;`,
         after: `      if (effects.hasCapacity(waiter.session)) return next;
@@ -42,7 +42,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'Jepsen: a waiter must check its session again after waiting',
     edits: [
       {
-        file: QUEUES,
+        file: QUEUES_FILE,
         before: '      this.#waiters.removeSession(session);\n',
         after: '',
       },
@@ -55,7 +55,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: the log entry that cancels a waiter also removes it from the wait queue",
     edits: [
       {
-        file: MACHINE,
+        file: GROUP_MACHINE_FILE,
         before: '    for (const service of this.#services) service.cancelWaits?.(commands, at, this.#effects);\n',
         after: '',
       },
@@ -67,7 +67,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: messages are delivered in FIFO order",
     edits: [
       {
-        file: BACKLOG,
+        file: BACKLOG_FILE,
         before: 'const slot = page.firstReadySlot();\n    return {',
         after: `const slot = page.liveCount > 1 ? page.nextReadySlot(page.firstReadySlot()) : page.firstReadySlot();
     return {`,
@@ -116,7 +116,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a message that was not returned to a caller still belongs to the queue",
     edits: [
       {
-        file: QUEUES,
+        file: QUEUES_FILE,
         before: 'of toPairs(messages)) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
         after: 'of toPairs(messages)) if (id < 0) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
       },
@@ -128,7 +128,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: no acknowledged message is lost",
     edits: [
       {
-        file: QUEUES,
+        file: QUEUES_FILE,
         before: 'of toPairs(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);',
         after: 'of toPairs(messages)) if (delivery > 0) confirmAndDelete(lifecycle, queue, id, at);',
       },
@@ -141,7 +141,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a message that dequeue has returned belongs only to that caller",
     edits: [
       {
-        file: QUEUES,
+        file: QUEUES_FILE,
         before: 'confirmAndDelete(this.#lifecycle, queue, id, at);',
         after: 'cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
       },

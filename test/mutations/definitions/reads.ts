@@ -3,8 +3,8 @@
  */
 import type { Mutation } from '../mutation.js';
 
-const HEARTBEAT = 'node/raft/heartbeat.ts';
-const READS = 'node/raft/reads.ts';
+const HEARTBEAT_FILE = 'node/raft/heartbeat.ts';
+const READS_FILE = 'node/raft/reads.ts';
 
 export const READ_MUTATIONS: readonly Mutation[] = [
   {
@@ -12,7 +12,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     description:
       'A leader serves reads without confirming its leadership, so a leader that was paused returns stale data.',
     source: 'Raft thesis 6.4; redisraft issue 19, stale reads after a pause',
-    edits: [{ file: READS, before: 'read.round > round || read.index < 0', after: 'read.index < 0' }],
+    edits: [{ file: READS_FILE, before: 'read.round > round || read.index < 0', after: 'read.index < 0' }],
   },
   {
     name: 'read-confirmed-by-an-older-round',
@@ -34,7 +34,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     source: 'Raft thesis 6.4, step 1; etcd issue 7331; tikv issue 9208',
     edits: [
       {
-        file: READS,
+        file: READS_FILE,
         before: 'index: s.commit >= s.termStart ? s.commit : -1',
         after: 'index: s.commit',
       },
@@ -73,7 +73,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     source: 'Jepsen: stale reads in etcd 0.4 and Consul',
     edits: [
       {
-        file: READS,
+        file: READS_FILE,
         before: "  send(s, s.leader, { kind: 'read_index', group: s.group, term: s.term, context });",
         after: '  onReadIndexReply(s, { context, index: s.commit, refused: false } as ReadIndexReply);',
       },
@@ -98,6 +98,6 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     description:
       'A forwarded read that was lost in the network is not resent, so it gets no response until the leader changes.',
     source: "Concord's simulator, seed 245",
-    edits: [{ file: HEARTBEAT, before: '  resendForwardedReads(s);\n', after: '' }],
+    edits: [{ file: HEARTBEAT_FILE, before: '  resendForwardedReads(s);\n', after: '' }],
   },
 ];

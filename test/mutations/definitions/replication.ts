@@ -1,14 +1,14 @@
 /** Mutations of log replication and commitment: quorum counting, consistency checks, truncation and durability. */
 import type { Mutation } from '../mutation.js';
 
-const DURABILITY = 'node/raft/durability.ts';
-const ENTRIES = 'node/raft/entries.ts';
-const FOLLOWING = 'node/raft/follower.ts';
-const HEARTBEAT = 'node/raft/heartbeat.ts';
-const LOG = 'node/raft/raft-log.ts';
-const PROGRESS = 'node/raft/progress.ts';
-const REPLICATION = 'node/raft/replication.ts';
-const STATE = 'node/raft/state.ts';
+const DURABILITY_FILE = 'node/raft/durability.ts';
+const ENTRIES_FILE = 'node/raft/entries.ts';
+const FOLLOWER_FILE = 'node/raft/follower.ts';
+const HEARTBEAT_FILE = 'node/raft/heartbeat.ts';
+const RAFT_LOG_FILE = 'node/raft/raft-log.ts';
+const PROGRESS_FILE = 'node/raft/progress.ts';
+const REPLICATION_FILE = 'node/raft/replication.ts';
+const RAFT_STATE_FILE = 'node/raft/state.ts';
 
 export const REPLICATION_MUTATIONS: readonly Mutation[] = [
   {
@@ -18,7 +18,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, 5.4.2 and figure 8; LogCabin issue 44',
     edits: [
       {
-        file: REPLICATION,
+        file: REPLICATION_FILE,
         before: 'if (index > s.commit && s.log.termAt(index) === s.term)',
         after: 'if (index > s.commit)',
       },
@@ -41,7 +41,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     description:
       'The leader counts its own unsynced entries toward the quorum, so a power failure can lose an entry that only one follower has.',
     source: 'Raft thesis 10.2.1: the leader counts itself only when its own write is durable',
-    edits: [{ file: REPLICATION, before: 'id === s.self ? s.log.durable', after: 'id === s.self ? s.log.last' }],
+    edits: [{ file: REPLICATION_FILE, before: 'id === s.self ? s.log.durable', after: 'id === s.self ? s.log.last' }],
   },
   {
     name: 'append-acknowledged-before-its-sync',
@@ -49,11 +49,11 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, figure 2; etcd issue 14140; etcd/raft MsgAppResp: responses wait until the write is durable',
     edits: [
       {
-        file: FOLLOWING,
+        file: FOLLOWER_FILE,
         before: 'if (s.log.durable >= s.verified) acknowledgeEntries(s);',
         after: 'acknowledgeEntries(s);',
       },
-      { file: FOLLOWING, before: 'Math.min(s.log.durable, s.verified);', after: 's.verified;' },
+      { file: FOLLOWER_FILE, before: 'Math.min(s.log.durable, s.verified);', after: 's.verified;' },
     ],
   },
   {
@@ -63,14 +63,14 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, figure 2: the index of the last new entry; copycat issue 265',
     edits: [
       {
-        file: FOLLOWING,
+        file: FOLLOWER_FILE,
         before: 'advanceCommit(s, Math.min(message.commit, verified));',
         after: 'advanceCommit(s, Math.min(message.commit, s.log.last));',
       },
       // This edit is harmless alone, because a leader may probe further back than necessary. Without it, the leader
       // finds the exact point where the logs diverge, which hides the bug.
       {
-        file: REPLICATION,
+        file: REPLICATION_FILE,
         before: 'sendProbe(s, from, possibleMatch + 1);',
         after: 'sendProbe(s, from, Math.max(1, possibleMatch - 8));',
       },
@@ -83,16 +83,16 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     source: "etcd/raft: a heartbeat's commit index is capped at the follower's match index",
     edits: [
       {
-        file: HEARTBEAT,
+        file: HEARTBEAT_FILE,
         before: 'Math.min(progress.match, s.commit), clusterTime(s)',
         after: 's.commit, clusterTime(s)',
       },
       {
-        file: HEARTBEAT,
+        file: HEARTBEAT_FILE,
         before: '    advanceCommit(s, commit);',
         after: '  advanceCommit(s, Math.min(commit, s.log.last));',
       },
-      { file: HEARTBEAT, before: 'if (commit > s.log.last)', after: 'if (commit < 0)' },
+      { file: HEARTBEAT_FILE, before: 'if (commit > s.log.last)', after: 'if (commit < 0)' },
     ],
   },
   {
@@ -101,7 +101,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, 5.3: only a success raises matchIndex',
     edits: [
       {
-        file: REPLICATION,
+        file: REPLICATION_FILE,
         before: '  if (possibleMatch >= s.log.start.index) sendProbe',
         after: `  progress.match = Math.max(progress.match, possibleMatch);
   if (possibleMatch >= s.log.start.index) sendProbe`,
@@ -114,8 +114,8 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       'A late rejection lowers nextIndex to matchIndex or below, so acknowledged entries are resent and truncated.',
     source: 'etcd/raft pull request 149: nextIndex is above matchIndex',
     edits: [
-      { file: PROGRESS, before: 'this.next = Math.max(next, this.match + 1);', after: 'this.next = next;' },
-      { file: PROGRESS, before: 'return previous <= this.match || (this', after: 'return (this' },
+      { file: PROGRESS_FILE, before: 'this.next = Math.max(next, this.match + 1);', after: 'this.next = next;' },
+      { file: PROGRESS_FILE, before: 'return previous <= this.match || (this', after: 'return (this' },
     ],
   },
   {
@@ -125,7 +125,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, 5.3: only a conflict truncates the log',
     edits: [
       {
-        file: FOLLOWING,
+        file: FOLLOWER_FILE,
         before: 'if (existing === undefined || existing.term !== batch.term) break;',
         after: 'if (existing === undefined || index <= s.log.last) break;',
       },
@@ -138,7 +138,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, figure 2: an entry that conflicts is deleted with all that follow it',
     edits: [
       {
-        file: FOLLOWING,
+        file: FOLLOWER_FILE,
         before: 'if (existing === undefined || existing.term !== batch.term) break;',
         after: 'if (existing === undefined) break;',
       },
@@ -151,7 +151,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, 5.3: the consistency check',
     edits: [
       {
-        file: FOLLOWING,
+        file: FOLLOWER_FILE,
         before: 's.log.termAt(message.previousIndex) !== message.previousTerm) {',
         after: 's.log.termAt(message.previousIndex) === undefined) {',
       },
@@ -162,7 +162,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     description:
       'A follower accepts appends from a deposed leader, which truncate entries that the new leader has committed.',
     source: 'Raft paper, figure 2: reply false if term < currentTerm',
-    edits: [{ file: FOLLOWING, before: 'if (message.term < s.term) {', after: 'if (message.term < 0) {' }],
+    edits: [{ file: FOLLOWER_FILE, before: 'if (message.term < s.term) {', after: 'if (message.term < 0) {' }],
   },
   {
     name: 'verified-survives-its-term',
@@ -170,8 +170,8 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       "The index up to which a follower's log matches the leader is not reset in a new term, so it acknowledges entries that the new leader lacks.",
     source: "Concord's checklist: a log match is valid only for the leader of that term",
     edits: [
-      { file: STATE, before: '  s.verified = 0;\n', after: '' },
-      { file: ENTRIES, before: '  invariant(index > s.verified,', after: '  invariant(index > 0,' },
+      { file: RAFT_STATE_FILE, before: '  s.verified = 0;\n', after: '' },
+      { file: ENTRIES_FILE, before: '  invariant(index > s.verified,', after: '  invariant(index > 0,' },
     ],
   },
   {
@@ -179,7 +179,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     description:
       'The durable index is not lowered when the log is truncated, so the replacement entries are acknowledged before they are synced.',
     source: 'etcd/raft: the ABA race of asynchronous writes',
-    edits: [{ file: LOG, before: '    this.#durable = Math.min(this.#durable, this.last);\n', after: '' }],
+    edits: [{ file: RAFT_LOG_FILE, before: '    this.#durable = Math.min(this.#durable, this.last);\n', after: '' }],
   },
   {
     name: 'write-under-way-survives-a-cut',
@@ -188,7 +188,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     source: 'etcd/raft: the ABA race of asynchronous writes',
     edits: [
       {
-        file: ENTRIES,
+        file: ENTRIES_FILE,
         before: '  for (const write of s.pendingWrites) write.last = Math.min(write.last, index - 1);\n',
         after: '',
       },
@@ -199,7 +199,9 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     description:
       'A completed write batch marks the whole log as durable, including entries that were appended during the write.',
     source: "a common group commit bug; Concord's checklist",
-    edits: [{ file: DURABILITY, before: 's.log.markDurable(write.last);', after: 's.log.markDurable(s.log.last);' }],
+    edits: [
+      { file: DURABILITY_FILE, before: 's.log.markDurable(write.last);', after: 's.log.markDurable(s.log.last);' },
+    ],
   },
   {
     name: 'lost-append-not-repeated',
@@ -209,7 +211,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       'etcd/raft: a full window still lets a probe through; pyroscope issue 5518, heartbeats hide dead replication',
     edits: [
       {
-        file: HEARTBEAT,
+        file: HEARTBEAT_FILE,
         before: 'if (needsProgress && isOverdue && !progress.isLoading)',
         after: 'if (needsProgress && isOverdue && progress.next === 0)',
       },

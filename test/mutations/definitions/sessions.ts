@@ -1,12 +1,12 @@
 /** Mutations of sessions and lanes: exactly-once execution, definite errors, and session expiry. */
 import type { Mutation } from '../mutation.js';
 
-const COMMANDS = 'node/requests/commands.ts';
-const LANES = 'node/engine/lanes.ts';
-const MACHINE = 'node/state-machine/group-machine.ts';
-const REPLICA = 'node/replicas/replica.ts';
-const SWEEPER = 'node/leader/session-sweeper.ts';
-const SESSION_EXPIRY = 'node/leader/session-expiry.ts';
+const COMMANDS_FILE = 'node/requests/commands.ts';
+const LANES_FILE = 'node/engine/lanes.ts';
+const GROUP_MACHINE_FILE = 'node/state-machine/group-machine.ts';
+const REPLICA_FILE = 'node/replicas/replica.ts';
+const SWEEPER_FILE = 'node/leader/session-sweeper.ts';
+const SESSION_EXPIRY_FILE = 'node/leader/session-expiry.ts';
 
 export const SESSION_MUTATIONS: readonly Mutation[] = [
   {
@@ -15,7 +15,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft thesis 6.3; etcd issue 18424, a client that retries',
     edits: [
       {
-        file: LANES,
+        file: LANES_FILE,
         before: 'if (sequence <= responses.last) return this.#readResponse(lane, sequence);',
         after: `if (sequence < responses.last) return this.#readResponse(lane, sequence);
     if (sequence === responses.last) responses.last--;`,
@@ -29,7 +29,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: "Raft thesis 6.3: the session stores the response; Concord's checklist: cached responses survive restarts",
     edits: [
       {
-        file: LANES,
+        file: LANES_FILE,
         before: 'lane.responses.append(RESULT, outcome.bytes);',
         after: 'lane.responses.append(WAITED, NO_BYTES);',
       },
@@ -42,7 +42,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: 'LogCabin: first outstanding RPC of a client',
     edits: [
       {
-        file: LANES,
+        file: LANES_FILE,
         before: 'this.#dropConfirmed(lane, confirmed);',
         after: 'this.#dropConfirmed(lane, confirmed + 1);',
       },
@@ -54,7 +54,11 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       'A command runs although its predecessor has not arrived, so ordering is lost and its response is cached under the wrong sequence number.',
     source: "Concord's checklist: command n runs only after command n - 1",
     edits: [
-      { file: LANES, before: 'if (sequence > responses.last + 1)', after: 'if (sequence > responses.last + 1024)' },
+      {
+        file: LANES_FILE,
+        before: 'if (sequence > responses.last + 1)',
+        after: 'if (sequence > responses.last + 1024)',
+      },
     ],
   },
   {
@@ -63,9 +67,9 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       'Any session without a lane gets a new one, even an ended session, so commands from before its cleanup run again.',
     source: 'Raft thesis 6.3: an expired client is rejected and never re-registered; LogCabin SESSION_EXPIRED',
     edits: [
-      { file: COMMANDS, before: 'session === 0 || machine.hasLane(session)', after: 'session >= 0' },
+      { file: COMMANDS_FILE, before: 'session === 0 || machine.hasLane(session)', after: 'session >= 0' },
       {
-        file: MACHINE,
+        file: GROUP_MACHINE_FILE,
         before: 'if (openAtIndex === undefined) return EXPIRED;',
         after: 'if (openAtIndex === undefined) return undefined;',
       },
@@ -77,7 +81,11 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       'A shard leader that does not know a session yet reports it as ended, so a live client loses its session.',
     source: "Concord's checklist: a shard distinguishes ended sessions from unknown ones",
     edits: [
-      { file: COMMANDS, before: 'Math.max(session, machine.sweptIndex)', after: 'Math.max(0, machine.sweptIndex)' },
+      {
+        file: COMMANDS_FILE,
+        before: 'Math.max(session, machine.sweptIndex)',
+        after: 'Math.max(0, machine.sweptIndex)',
+      },
     ],
   },
   {
@@ -85,7 +93,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     description:
       'A shard leader creates a lane for a session that it knows has ended, so the session stays usable forever.',
     source: 'Raft thesis 6.3; Jepsen: etcd locks held by ended sessions',
-    edits: [{ file: COMMANDS, before: 'if (this.#groups.sessions.isOpen(session))', after: 'if (session > 0)' }],
+    edits: [{ file: COMMANDS_FILE, before: 'if (this.#groups.sessions.isOpen(session))', after: 'if (session > 0)' }],
   },
   {
     name: 'unseen-session-swept',
@@ -93,9 +101,9 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       'A session that the node does not know yet is treated as ended, so the lanes of live clients are removed.',
     source: "Concord's checklist: a shard distinguishes ended sessions from unknown ones",
     edits: [
-      { file: SWEEPER, before: 'if (id <= readableIndex && !', after: 'if (!' },
+      { file: SWEEPER_FILE, before: 'if (id <= readableIndex && !', after: 'if (!' },
       {
-        file: SWEEPER,
+        file: SWEEPER_FILE,
         before: 'encodeSweepEntry(readableIndex, ended)',
         after: 'encodeSweepEntry(Math.max(readableIndex, ...ended) + 1, ended)',
       },
@@ -108,7 +116,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a sequence number that was sent must be consumed before its command is abandoned",
     edits: [
       {
-        file: MACHINE,
+        file: GROUP_MACHINE_FILE,
         before: 'if (!this.#ended.includes(session)) this.#lanes',
         after: 'if (!this.#ended.includes(session) && operation !== VOID) this.#lanes',
       },
@@ -121,7 +129,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: 'Maelstrom: a definite error guarantees no effect',
     edits: [
       {
-        file: MACHINE,
+        file: GROUP_MACHINE_FILE,
         before: ': cached;\n    if (!isVoid',
         after: ": isVoid && cached.form === 'result' ? VOIDED : cached;\n    if (!isVoid",
       },
@@ -134,7 +142,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: 'etcd issue 5214; Maelstrom: a definite error guarantees no effect',
     edits: [
       {
-        file: REPLICA,
+        file: REPLICA_FILE,
         before: "new ConcordError('NOT_LEADER', undefined, { definite: false })",
         after: "new ConcordError('NOT_LEADER')",
       },
@@ -147,7 +155,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: "the Students' Guide to Raft, 2016: a log index does not identify a command",
     edits: [
       {
-        file: REPLICA,
+        file: REPLICA_FILE,
         before: 'for (const waiter of this.#waiters.clear())',
         after: 'for (const waiter of new Array<CommandWaiter>())',
       },
@@ -160,7 +168,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: 'etcd issue 15247: a deposed leader and its leases',
     edits: [
       {
-        file: SESSION_EXPIRY,
+        file: SESSION_EXPIRY_FILE,
         before: 'this.#replica.confirmRead(deadline, onConfirmed, this.#isUrgent(session));',
         after: 'onConfirmed(null);',
       },
@@ -171,7 +179,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     description:
       "A keepalive is acknowledged while the session's expiry is being committed, so the session ends while its client holds a valid lease.",
     source: 'etcd pull request 12531: a lease renewed and revoked concurrently',
-    edits: [{ file: SESSION_EXPIRY, before: 'this.#expiryProposedAt.has(session) ||', after: 'false ||' }],
+    edits: [{ file: SESSION_EXPIRY_FILE, before: 'this.#expiryProposedAt.has(session) ||', after: 'false ||' }],
   },
   {
     name: 'ttl-counted-from-the-opening',
@@ -180,7 +188,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: 'etcd issue 9395 and Consul pull request 912: leases across a leader change',
     edits: [
       {
-        file: SESSION_EXPIRY,
+        file: SESSION_EXPIRY_FILE,
         before: 'this.#renewedAt.set(session.id, now);\n    this.#nextCheckAt = now;',
         after: 'this.#renewedAt.set(session.id, session.openedAt);\n    this.#nextCheckAt = now;',
       },

@@ -1,13 +1,13 @@
 /** Mutations of snapshots for lagging members, and of the repair of members that lost their data. */
 import type { Mutation } from '../mutation.js';
 
-const CHECKPOINTS = 'node/checkpoints/checkpoints.ts';
-const STATE_STORAGE = 'node/checkpoints/state-storage.ts';
-const RAFT_LOG = 'node/raft/raft-log.ts';
-const RAFT_REPAIR = 'node/raft/repair.ts';
-const RAFT_SNAPSHOTS = 'node/raft/snapshots.ts';
-const RECEIVER = 'node/snapshots/receiver.ts';
-const REPAIR = 'node/checkpoints/node-repair.ts';
+const CHECKPOINTS_FILE = 'node/checkpoints/checkpoints.ts';
+const STATE_STORAGE_FILE = 'node/checkpoints/state-storage.ts';
+const RAFT_LOG_FILE = 'node/raft/raft-log.ts';
+const RAFT_REPAIR_FILE = 'node/raft/repair.ts';
+const RAFT_SNAPSHOTS_FILE = 'node/raft/snapshots.ts';
+const RECEIVER_FILE = 'node/snapshots/receiver.ts';
+const NODE_REPAIR_FILE = 'node/checkpoints/node-repair.ts';
 
 export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
   {
@@ -30,7 +30,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: identify the old and new state before dropping anything",
     edits: [
       {
-        file: CHECKPOINTS,
+        file: CHECKPOINTS_FILE,
         before: '    const previous = this.#latest.get(group);\n    this.#latest.set(group, metadata);\n',
         after: '    this.#latest.set(group, metadata);\n    const previous = this.#latest.get(group);\n',
       },
@@ -41,7 +41,11 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     description: 'The rows that a snapshot replaces are never dropped, so the state store grows with every snapshot.',
     source: "Concord's checklist: every buffer, queue and file has a limit",
     edits: [
-      { file: CHECKPOINTS, before: '    if (previous !== undefined) this.#dropSpace(previous.space);\n', after: '' },
+      {
+        file: CHECKPOINTS_FILE,
+        before: '    if (previous !== undefined) this.#dropSpace(previous.space);\n',
+        after: '',
+      },
     ],
   },
   {
@@ -51,7 +55,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: an ID is never allocated twice",
     edits: [
       {
-        file: CHECKPOINTS,
+        file: CHECKPOINTS_FILE,
         before: 'return ++this.#lastSpace;',
         after: 'return Math.max(0, ...[...this.#latest.values()].map(({ space }) => space)) + 1;',
       },
@@ -64,7 +68,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: 'hashicorp/raft: Restore has to discard all previous state',
     edits: [
       {
-        file: STATE_STORAGE,
+        file: STATE_STORAGE_FILE,
         before: 'this.#groups.discardState(replica);\n    this.checkpoints.onSnapshotInstalled(',
         after: `if (!this.#lastInstalled.has(group)) this.#groups.discardState(replica);
     else replica.suspend(replica.machine);
@@ -79,7 +83,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: "Raft paper, figure 13: later entries are retained only if an entry matches the snapshot's index and term",
     edits: [
       {
-        file: RAFT_LOG,
+        file: RAFT_LOG_FILE,
         before: 'const hasMatchingEntry = this.termAt(start.index) === start.term;',
         after: 'const hasMatchingEntry = this.termAt(start.index) !== undefined;',
       },
@@ -91,8 +95,8 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       "A snapshot is installed before its leader's term is durable, so after a power failure the node follows a deposed leader.",
     source: "Concord's checklist: one ordering rule keeps the log and the state store consistent",
     edits: [
-      { file: RAFT_SNAPSHOTS, before: ' && s.durableTerm >= leaderTerm;', after: ';' },
-      { file: RAFT_SNAPSHOTS, before: ' || s.durableTerm < leaderTerm ||', after: ' ||' },
+      { file: RAFT_SNAPSHOTS_FILE, before: ' && s.durableTerm >= leaderTerm;', after: ';' },
+      { file: RAFT_SNAPSHOTS_FILE, before: ' || s.durableTerm < leaderTerm ||', after: ' ||' },
     ],
   },
   {
@@ -102,7 +106,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: only one state of a Raft group is written to the state store at a time",
     edits: [
       {
-        file: CHECKPOINTS,
+        file: CHECKPOINTS_FILE,
         before: '!this.isChanging(group) && !replica.suspended',
         after: '!this.#running.has(group)',
       },
@@ -114,7 +118,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: 'TCP and other reliable transports: data after a gap must wait',
     edits: [
       {
-        file: RECEIVER,
+        file: RECEIVER_FILE,
         before: 'if (sequence !== incoming.receivedChunks + 1) return;',
         after: 'if (sequence <= incoming.receivedChunks) return;',
       },
@@ -140,7 +144,11 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source:
       'protocol-aware recovery, FAST 2018: a node that lost its hard state must not act in terms that it took part in',
     edits: [
-      { file: RAFT_REPAIR, before: 'becomeFollower(s, Math.max(term, s.term),', after: 'becomeFollower(s, s.term,' },
+      {
+        file: RAFT_REPAIR_FILE,
+        before: 'becomeFollower(s, Math.max(term, s.term),',
+        after: 'becomeFollower(s, s.term,',
+      },
     ],
   },
   {
@@ -148,7 +156,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     description:
       "A corrupt member starts its repair after learning only one peer's term, although it may have voted for another peer in a later term.",
     source: 'protocol-aware recovery, FAST 2018',
-    edits: [{ file: REPAIR, before: '    if (this.awaitedMembers.length > 0) return;\n', after: '' }],
+    edits: [{ file: NODE_REPAIR_FILE, before: '    if (this.awaitedMembers.length > 0) return;\n', after: '' }],
   },
   {
     name: 'repair-over-before-its-target',
@@ -157,7 +165,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: 'protocol-aware recovery, FAST 2018: a lost log must not be treated as an empty log',
     edits: [
       {
-        file: RAFT_REPAIR,
+        file: RAFT_REPAIR_FILE,
         before: '  if (Math.min(s.log.durable, s.verified) < repair.target) return;\n',
         after: '',
       },

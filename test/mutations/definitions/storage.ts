@@ -1,12 +1,12 @@
 /** Mutations of the write-ahead log: syncing, torn writes after a power failure, corruption, and replay. */
 import type { Mutation } from '../mutation.js';
 
-const LOG = 'node/storage/write-ahead-log.ts';
-const RECORD = 'node/storage/log-format.ts';
-const RECOVER = 'node/storage/log-recovery.ts';
-const REPLAY = 'node/storage/log-replay.ts';
-const SCAN = 'node/storage/segment-scan.ts';
-const SEGMENT = 'node/storage/segment.ts';
+const WAL_FILE = 'node/storage/write-ahead-log.ts';
+const LOG_FORMAT_FILE = 'node/storage/log-format.ts';
+const LOG_RECOVERY_FILE = 'node/storage/log-recovery.ts';
+const LOG_REPLAY_FILE = 'node/storage/log-replay.ts';
+const SEGMENT_SCAN_FILE = 'node/storage/segment-scan.ts';
+const SEGMENT_FILE = 'node/storage/segment.ts';
 
 export const STORAGE_MUTATIONS: readonly Mutation[] = [
   {
@@ -15,8 +15,8 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
       'A write batch counts as durable without a sync, so acknowledged entries are lost if all nodes lose power.',
     source: 'etcd issue 14140; early versions of Redis and other systems that did not sync',
     edits: [
-      { file: SEGMENT, before: '{ exclusive: true, durable: true, direct: true }', after: '{ exclusive: true }' },
-      { file: SEGMENT, before: '{ durable: true }', after: '{}' },
+      { file: SEGMENT_FILE, before: '{ exclusive: true, durable: true, direct: true }', after: '{ exclusive: true }' },
+      { file: SEGMENT_FILE, before: '{ durable: true }', after: '{}' },
     ],
   },
   {
@@ -26,7 +26,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     source: "PostgreSQL's fsync failures, 2018; cockroach issue 37102",
     edits: [
       {
-        file: LOG,
+        file: WAL_FILE,
         before: '      if (error) this.#fail(error);\n      else if',
         after: `      if (error) current.file.sync((again) => (again ? this.#fail(again) : this.#onBatchDurable(batch, length, () => done(locations))));
       else if`,
@@ -44,7 +44,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     source: "PostgreSQL's fsync failures, 2018",
     edits: [
       {
-        file: LOG,
+        file: WAL_FILE,
         before: 'this.#segment.file.write(position, bytes, (error) => {',
         after:
           'this.#segment.file.write(position, this.#writeFailures > 0 ? bytes.subarray(0, 0) : bytes, (error) => {',
@@ -62,7 +62,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     source: 'etcd: the tail of the log is zeroed before new writes',
     edits: [
       {
-        file: RECOVER,
+        file: LOG_RECOVERY_FILE,
         before: 'writeZeros(segment.file, scan.end, segment.size, ',
         after: 'writeZeros(segment.file, scan.end, scan.end, ',
       },
@@ -74,7 +74,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: only data that was certainly not acknowledged can be truncated",
     edits: [
       {
-        file: SCAN,
+        file: SEGMENT_SCAN_FILE,
         before:
           'const finish = (tornEnd: number) => done(null, { batchCount, nextBatchNumber, lastBatchAt, end: position, tornEnd });',
         after: `const finish = (tornEnd: number) => {
@@ -92,7 +92,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     source: 'NATS: acknowledged messages lost after a corrupt record; etcd issue 22442',
     edits: [
       {
-        file: SCAN,
+        file: SEGMENT_SCAN_FILE,
         before: `if (countZeroSectors(bytes) <= header.zero_sectors) failCorrupt(position + badOffset, 'a log record is corrupt');
     else checkTail(`,
         after: 'if (badOffset >= 0) finish(size);\n    else checkTail(',
@@ -105,7 +105,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     source: 'protocol-aware recovery, FAST 2018: failures of systems that trust their disks',
     edits: [
       {
-        file: RECORD,
+        file: LOG_FORMAT_FILE,
         before:
           '  if (bytes.readUInt32BE(0) !== crc32(bytes.subarray(4, length), crcSeed(segment, offset))) return null;\n',
         after: '',
@@ -119,7 +119,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     source: 'hashicorp/raft-wal: both the file and its directory are synced',
     edits: [
       {
-        file: SEGMENT,
+        file: SEGMENT_FILE,
         before: `        files.syncFolder(directory, (syncError) => {
           if (syncError) file.close(() => done(syncError, null));
           else done(null, { id, size, path, file });
@@ -135,7 +135,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a process that dies between write and sync leaves its data in the page cache",
     edits: [
       {
-        file: RECOVER,
+        file: LOG_RECOVERY_FILE,
         before: 'this.#zeroTail(scanned, () => file.read(scan.lastBatchAt, scan.end - scan.lastBatchAt, rewrite));',
         after: 'this.#zeroTail(scanned, scan.end < 0 ? () => file.read(0, 0, rewrite) : done);',
       },
@@ -148,7 +148,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     source: 'etcd issue 22442: replay that does not repeat every truncation',
     edits: [
       {
-        file: REPLAY,
+        file: LOG_REPLAY_FILE,
         before: '    truncateFrom(batches, first);\n',
         after: '    if (batches.some((run) => first < run.first + run.count)) return null;\n',
       },
@@ -161,7 +161,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     source: 'etcd issue 22442: ghost entries after a truncation',
     edits: [
       {
-        file: REPLAY,
+        file: LOG_REPLAY_FILE,
         before: '    truncateFrom(batches, first);\n',
         after: `    const behind = batches.findIndex((run) => run.first === first + count);
     const ghosts = behind < 0 ? [] : batches.slice(behind);
@@ -169,7 +169,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
 `,
       },
       {
-        file: REPLAY,
+        file: LOG_REPLAY_FILE,
         before: 'batches.push({ ...header, location: record.location });',
         after: 'batches.push({ ...header, location: record.location }, ...ghosts);',
       },
@@ -181,7 +181,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     source: 'Raft paper, figure 2: currentTerm increases monotonically',
     edits: [
       {
-        file: REPLAY,
+        file: LOG_REPLAY_FILE,
         before: '        group.term = term;\n        group.vote = vote;\n',
         after: '        group.vote = group.term === 0 ? vote : group.vote;\n        group.term = group.term || term;\n',
       },

@@ -1,8 +1,8 @@
 /** Wall-clock mutations: which node's clock is trusted, when timestamps are proposed, and how time may advance. */
 import type { Mutation } from '../mutation.js';
 
-const WALL_CLOCK = 'node/engine/timeline.ts';
-const TIMESTAMP_PROPOSER = 'node/replicas/timestamp-proposer.ts';
+const TIMELINE_FILE = 'node/engine/timeline.ts';
+const TIMESTAMP_PROPOSER_FILE = 'node/replicas/timestamp-proposer.ts';
 
 export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
   {
@@ -26,7 +26,7 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a code with a TTL of 5 s must not be valid the next morning",
     edits: [
       {
-        file: TIMESTAMP_PROPOSER,
+        file: TIMESTAMP_PROPOSER_FILE,
         before: '    if (last === undefined || this.hasJumped) return true;\n',
         after: '    if (last === undefined) return false;\n    if (this.hasJumped) return true;\n',
       },
@@ -39,7 +39,7 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: wall-clock time jumps only across gaps",
     edits: [
       {
-        file: WALL_CLOCK,
+        file: TIMELINE_FILE,
         before: '    const [date, ahead] = this.#computeNext(wall, spread, isClockReset, time, lastEntryTime);\n',
         after: `    if (wall === 0 && this.hasTimestamp) return;
     const [date, ahead] = this.#computeNext(wall, spread, isClockReset, time, lastEntryTime);
@@ -54,7 +54,7 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: replicated wall-clock time never decreases",
     edits: [
       {
-        file: WALL_CLOCK,
+        file: TIMELINE_FILE,
         before: 'return [Math.max(byClocks, minimum), Math.max(0, minimum - byClocks)];',
         after: 'return [byClocks, 0];',
       },

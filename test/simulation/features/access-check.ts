@@ -20,18 +20,18 @@ export interface AccessAttempt {
   /** 'ok', or the error code. */
   readonly code: string;
   /** A coordination group log index that every node able to serve the request had applied before the request began. */
-  readonly from: number;
+  readonly fromIndex: number;
   /** Like `from`, but as of before the client connected, because a failed login makes all further calls fail. */
-  readonly connectedFrom: number;
+  readonly connectedIndex: number;
   /** The commit index of the coordination group when the request completed. */
-  readonly to: number;
+  readonly toIndex: number;
   /** True for a blocking command. If its user is removed, it can fail with FORBIDDEN before the connection closes. */
   readonly canWait?: boolean;
   /**
    * For a blocking consume that received a message: like `from`, but as of before the message was sent. If the
    * permission was revoked by then, the message must not be delivered, even if the consume began earlier.
    */
-  readonly sentFrom?: number;
+  readonly sentIndex?: number;
 }
 
 /**
@@ -39,18 +39,18 @@ export interface AccessAttempt {
  *  @throws BrokenPromise
  */
 export function checkAccessAttempt(grants: readonly PermissionGrant[], attempt: AccessAttempt): boolean {
-  const { description, required, code, to } = attempt;
-  const from = code === 'LOGIN_FAILED' ? attempt.connectedFrom : Math.max(attempt.from, attempt.sentFrom ?? 0);
+  const { description, required, code, toIndex } = attempt;
+  const from = code === 'LOGIN_FAILED' ? attempt.connectedIndex : Math.max(attempt.fromIndex, attempt.sentIndex ?? 0);
   const possible = [
     grants.findLast(({ index }) => index <= from)?.rights ?? null,
-    ...grants.filter(({ index }) => index > from && index <= to).map(({ rights }) => rights),
+    ...grants.filter(({ index }) => index > from && index <= toIndex).map(({ rights }) => rights),
   ];
   const allowedCodes = new Set(possible.map((rights) => expectedOutcome(required, rights)));
   if (attempt.canWait && allowedCodes.has('LOGIN_FAILED')) allowedCodes.add('FORBIDDEN');
   if (!['ok', 'FORBIDDEN', 'LOGIN_FAILED'].includes(code)) return false;
   if (!allowedCodes.has(code))
     throw new InvariantViolation(
-      `Permissions: ${description} returned ${code}, expected ${[...allowedCodes].join(' or ')} (entries ${from} to ${to} of c)`,
+      `Permissions: ${description} returned ${code}, expected ${[...allowedCodes].join(' or ')} (entries ${from} to ${toIndex} of c)`,
     );
   return allowedCodes.size === 1;
 }

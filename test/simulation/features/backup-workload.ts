@@ -18,12 +18,12 @@ import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 import { RestoredCluster } from './restored-cluster.js';
 
 /** These queue names hash to different shards, if the cluster has enough shards. */
-const QUEUES = ['default', 'd', 'b', 'e'] as const;
-const SETTINGS = { rate: 7, keep_ms: 60_000, concurrency: 3 };
-const LOCK = 'guard';
+const QUEUE_NAMES = ['default', 'd', 'b', 'e'] as const;
+const QUEUE_SETTINGS = { rate: 7, keep_ms: 60_000, concurrency: 3 };
+const LOCK_NAME = 'guard';
 const KEY_PREFIX = 'write:';
 /** INVALID means that the node dropped the backup, because it restarted or waited too long for the next request. */
-const BACKUP_ERRORS: ReadonlySet<string> = new Set([...ALLOWED_ERRORS, 'INVALID']);
+const ALLOWED_BACKUP_ERRORS: ReadonlySet<string> = new Set([...ALLOWED_ERRORS, 'INVALID']);
 
 interface CompletedBackup {
   readonly bytes: Buffer;
@@ -35,7 +35,7 @@ export class BackupWorkload implements ClientWorkload {
   readonly calls: CallChecker;
   readonly concurrency_max = 16;
   readonly #context: FeatureContext;
-  readonly #acknowledged = new Set<number>();
+  readonly #acknowledgedWrites = new Set<number>();
   readonly #backups: CompletedBackup[] = [];
   /** The fencing tokens of the original cluster, oldest first. */
   readonly #fences: string[] = [];
@@ -49,7 +49,7 @@ export class BackupWorkload implements ClientWorkload {
   }
 
   async prepare(client: Cluster): Promise<void> {
-    await client.queue('configured').settings(SETTINGS);
+    await client.queue('configured').settings(QUEUE_SETTINGS);
     await client.queue('configured').schedule('nightly', 0, { cron: '0 3 * * *' });
     await client.command('user.set', ['ann', [['read', 'all', '']], 0, null, 0]);
     await this.#writeFenced(client);
@@ -99,22 +99,22 @@ export class BackupWorkload implements ClientWorkload {
   async #write(client: Cluster, timeout_ms?: number, fenced?: { readonly fence: string }): Promise<string> {
     const context = this.#context;
     const value = this.#writeCount++;
-    const queue = context.dice.happens(0.8) ? context.dice.pick(QUEUES) : undefined;
+    const queue = context.dice.happens(0.8) ? context.dice.pick(QUEUE_NAMES) : undefined;
     const write = (options: { readonly timeout_ms: number }): Promise<unknown> =>
       queue === undefined
         ? client.cache().set(`${KEY_PREFIX}${value}`, value, { ...options, ...fenced, durability: 'quorum' })
         : client.queue(queue).enqueue(value, { ...options, ...fenced });
     const callLimits = { timeout_ms, allowed: fenced === undefined ? [] : ['FENCED'] };
     const { code } = await context.call(client, `write ${value} to ${queue ?? 'a key'}`, write, callLimits);
-    if (code === 'ok') this.#acknowledged.add(value);
+    if (code === 'ok') this.#acknowledgedWrites.add(value);
     return code;
   }
 
   async #writeFenced(client: Cluster): Promise<void> {
     const { value: lock } = await this.#context.call(
       client,
-      `acquire ${LOCK}`,
-      (options) => client.lock(LOCK).acquire({ ...options, wait_ms: 0, hold_ms: 500 }),
+      `acquire ${LOCK_NAME}`,
+      (options) => client.lock(LOCK_NAME).acquire({ ...options, wait_ms: 0, hold_ms: 500 }),
       { allowed: ['WOULD_BLOCK', 'LOCK_LOST'] },
     );
     if (lock === undefined) return;
@@ -125,7 +125,7 @@ export class BackupWorkload implements ClientWorkload {
   /** Takes a backup with the requests that `concord backup` sends. The command itself cannot run on simulated time. */
   async #backUp(client: Cluster): Promise<void> {
     const { cluster } = this.#context;
-    const acknowledged = new Set(this.#acknowledged);
+    const acknowledged = new Set(this.#acknowledgedWrites);
     const writer = new BackupWriter();
     const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
     const pieces = [writer.begin('concord', shards.length)];
@@ -145,7 +145,7 @@ export class BackupWorkload implements ClientWorkload {
       }
     } catch (error) {
       if (!(error instanceof ConcordError)) throw error;
-      if (!BACKUP_ERRORS.has(error.code) && error.code !== 'UNKNOWN_NODE')
+      if (!ALLOWED_BACKUP_ERRORS.has(error.code) && error.code !== 'UNKNOWN_NODE')
         throw new InvariantViolation(`Backup: ${client.clientId} failed with ${error.code}: ${error.message}`);
       return cluster.note(`the backup of ${client.clientId} fails with ${error.code}`);
     }
@@ -163,7 +163,7 @@ export class BackupWorkload implements ClientWorkload {
   async #checkWrites(client: Cluster, { acknowledged }: CompletedBackup): Promise<void> {
     const context = this.#context;
     const restored: (readonly [name: string, write: number])[] = [];
-    for (const queue of QUEUES)
+    for (const queue of QUEUE_NAMES)
       for (let page = await client.queue<number>(queue).peek({ n: 1000 }); page.length > 0; ) {
         restored.push(...page.map(({ body }) => [queue, body] as const));
         page = await client.queue<number>(queue).peek({ n: 1000, after: page.at(-1) as (typeof page)[number] });
@@ -186,7 +186,7 @@ export class BackupWorkload implements ClientWorkload {
    */
   async #checkFences(client: Cluster): Promise<void> {
     for (const fence of [...this.#fences.slice(0, 1), ...this.#fences.slice(-1)])
-      for (const queue of QUEUES) {
+      for (const queue of QUEUE_NAMES) {
         const code = await client
           .queue(queue)
           .enqueue(0, { fence })
@@ -198,8 +198,8 @@ export class BackupWorkload implements ClientWorkload {
           throw new InvariantViolation(`Backup: a write with the old token ${fence} returned ${code}, expected FENCED`);
         this.#context.recordCoverage('fencing token from before a restore');
       }
-    const { fence } = await client.lock(LOCK).acquire();
-    for (const queue of QUEUES) await client.queue(queue).enqueue(0, { fence });
+    const { fence } = await client.lock(LOCK_NAME).acquire();
+    for (const queue of QUEUE_NAMES) await client.queue(queue).enqueue(0, { fence });
   }
 }
 
@@ -213,7 +213,7 @@ async function checkConfiguration(client: Cluster): Promise<void> {
   const users = (await listUsers(client)).rows.map(([name]) => name);
   const [members] = (await client.read('member.page', ['', 100])).value as [unknown[], boolean];
   const actual = JSON.stringify([{ rate, keep_ms, concurrency }, schedules, users, members.length]);
-  const expected = JSON.stringify([SETTINGS, ['nightly'], ['ann'], 1]);
+  const expected = JSON.stringify([QUEUE_SETTINGS, ['nightly'], ['ann'], 1]);
   if (actual !== expected)
     throw new InvariantViolation(`Backup: the restored cluster has ${actual}, expected ${expected}`);
 }

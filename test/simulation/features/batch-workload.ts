@@ -6,7 +6,7 @@ import type { ClientWorkload } from '../workload-runner.js';
 import { checkEnqueues, type EnqueueCall } from './batch-check.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 
-const QUEUE = 'batched';
+const QUEUE_NAME = 'batched';
 const BURST_CALLS_MAX = 12;
 /** Upper bound of the clients' default timeout, in ms. It applies to batched calls, because they have no options. */
 const DEFAULT_TIMEOUT_MS_MAX = 3000;
@@ -39,14 +39,14 @@ export class BatchWorkload implements ClientWorkload {
   }
 
   async drain(client: Cluster): Promise<void> {
-    await client.queue(QUEUE).purge();
+    await client.queue(QUEUE_NAME).purge();
   }
 
   check(): void {
     const context = this.#context;
     const stored: (readonly [body: number, id: number])[] = [];
-    for (const { operation, name, argument, result } of context.completedCommands(context.groupOf(QUEUE))) {
-      if (name !== QUEUE) continue;
+    for (const { operation, name, argument, result } of context.completedCommands(context.groupOf(QUEUE_NAME))) {
+      if (name !== QUEUE_NAME) continue;
       if (operation === 'queue.enqueue') stored.push([Number(decode(argument[0])), result]);
       // The library falls back to `queue.produce` while it does not know that the cluster supports `queue.batch`.
       if (operation === 'queue.produce')
@@ -78,7 +78,7 @@ export class BatchWorkload implements ClientWorkload {
     const { code, isRejected, value } = await this.#context.call(
       client,
       `enqueue ${call.body}`,
-      (options) => client.queue(QUEUE).enqueue(call.body, timeout_ms === undefined ? undefined : options),
+      (options) => client.queue(QUEUE_NAME).enqueue(call.body, timeout_ms === undefined ? undefined : options),
       { timeout_ms: timeout_ms ?? DEFAULT_TIMEOUT_MS_MAX, allowed: ['QUEUE_FULL'] },
     );
     call.outcome = value ?? (isRejected ? 'rejected' : 'unknown');
@@ -87,7 +87,7 @@ export class BatchWorkload implements ClientWorkload {
 
   #consumeMessages(client: Cluster, n: number): Promise<unknown> {
     return this.#context.call(client, `take ${n} messages`, (options) =>
-      client.command('queue.consume', [n, 0, 0, true], { ...options, queue: QUEUE }),
+      client.command('queue.consume', [n, 0, 0, true], { ...options, queue: QUEUE_NAME }),
     );
   }
 }

@@ -15,63 +15,87 @@ import { ScheduleChecker, type ScheduleTiming } from './schedule-check.js';
 
 /** Creates a log point whose index and timestamps all equal `ms`. */
 const logPoint = (ms: number): LogPoint => ({ index: ms, time: ms, wallTime: ms, createdAt: ms });
-const command = (ms: number, operation: CompletedCommand['operation'], argument: unknown, result: unknown) =>
+const completedCommand = (ms: number, operation: CompletedCommand['operation'], argument: unknown, result: unknown) =>
   ({ operation, name: 'q', argument, result, at: logPoint(ms) }) as CompletedCommand;
-const deliver = (ms: number, ...ids: number[]) =>
-  command(
+const consumeCommand = (ms: number, ...ids: number[]) =>
+  completedCommand(
     ms,
     'queue.consume',
     [],
     ids.map((id) => [id, encode(0), 1, 0]),
   );
-const finish = (ms: number, id: number, ackStatus: number = ACK_STATUS.done) =>
-  command(ms, 'queue.finish', [id, 1, encode(`result ${id}`)], [ackStatus, 1]);
+const finishCommand = (ms: number, id: number, ackStatus: number = ACK_STATUS.done) =>
+  completedCommand(ms, 'queue.finish', [id, 1, encode(`result ${id}`)], [ackStatus, 1]);
 
 describe('rate limit checker', () => {
-  const limit = command(1, 'queue.rate', [10], 10);
+  const limit = completedCommand(1, 'queue.rate', [10], 10);
 
   it('accepts an initial burst of a tenth of the per-second rate plus one delivery, followed by evenly spaced deliveries', () => {
-    expect(checkRateLimit([limit, deliver(1000, 1, 2), deliver(1100, 3), deliver(1200, 4)])).to.equal(3);
+    expect(
+      checkRateLimit([limit, consumeCommand(1000, 1, 2), consumeCommand(1100, 3), consumeCommand(1200, 4)]),
+    ).to.equal(3);
   });
 
   it('rejects a burst that is too large and a pace that is too fast', () => {
-    expect(() => checkRateLimit([limit, deliver(1000, 1, 2, 3)])).to.throw('job 3 of q exceeds 10 per second');
-    expect(() => checkRateLimit([limit, deliver(1000, 1, 2), deliver(1099, 3)])).to.throw('job 3 of q exceeds');
+    expect(() => checkRateLimit([limit, consumeCommand(1000, 1, 2, 3)])).to.throw('job 3 of q exceeds 10 per second');
+    expect(() => checkRateLimit([limit, consumeCommand(1000, 1, 2), consumeCommand(1099, 3)])).to.throw(
+      'job 3 of q exceeds',
+    );
   });
 
   it('rejects one delivery too many in a second, even at an even pace or after the rate was lowered', () => {
-    const paced = Array.from({ length: 10 }, (_, i) => deliver(1000 + 100 * i, i + 2));
-    expect(() => checkRateLimit([limit, deliver(1000, 1), ...paced])).to.throw('job 11 of q exceeds 10 per second');
-    const lowered = [limit, deliver(1000, 1, 2), command(1001, 'queue.rate', [2], 2), deliver(1900, 3)];
+    const paced = Array.from({ length: 10 }, (_, i) => consumeCommand(1000 + 100 * i, i + 2));
+    expect(() => checkRateLimit([limit, consumeCommand(1000, 1), ...paced])).to.throw(
+      'job 11 of q exceeds 10 per second',
+    );
+    const lowered = [
+      limit,
+      consumeCommand(1000, 1, 2),
+      completedCommand(1001, 'queue.rate', [2], 2),
+      consumeCommand(1900, 3),
+    ];
     expect(() => checkRateLimit(lowered)).to.throw('job 3 of q exceeds 2 per second');
   });
 });
 
 describe('message group checker', () => {
-  const produced = [1, 2].map((id) => command(id, 'queue.line', ['g', []], [[id, false]]));
+  const produced = [1, 2].map((id) => completedCommand(id, 'queue.line', ['g', []], [[id, false]]));
 
   it('accepts a redelivery, and delivery of the next job after a completion', () => {
-    expect(checkMessageGroups([...produced, deliver(3, 1), deliver(4, 1), finish(5, 1), deliver(6, 2)])).to.equal(2);
+    expect(
+      checkMessageGroups([
+        ...produced,
+        consumeCommand(3, 1),
+        consumeCommand(4, 1),
+        finishCommand(5, 1),
+        consumeCommand(6, 2),
+      ]),
+    ).to.equal(2);
   });
 
   it('rejects two in-flight jobs of one message group, out-of-order delivery, and delivery of the next job after a stale ack', () => {
     for (const rest of [
-      [deliver(3, 1, 2)],
-      [deliver(3, 2)],
-      [deliver(3, 1), finish(4, 1, ACK_STATUS.stale), deliver(5, 2)],
+      [consumeCommand(3, 1, 2)],
+      [consumeCommand(3, 2)],
+      [consumeCommand(3, 1), finishCommand(4, 1, ACK_STATUS.stale), consumeCommand(5, 2)],
     ])
       expect(() => checkMessageGroups([...produced, ...rest])).to.throw('job 2 of q is delivered, but 1 is next');
   });
 });
 
 describe('job event and result checker', () => {
-  const createLog = () =>
-    new ExpectedJobEvents('q', [deliver(5, 1, 2, 3), finish(10, 1), finish(20, 2), finish(30, 3)]);
+  const createExpectedEvents = () =>
+    new ExpectedJobEvents('q', [
+      consumeCommand(5, 1, 2, 3),
+      finishCommand(10, 1),
+      finishCommand(20, 2),
+      finishCommand(30, 3),
+    ]);
   const completed = (id: number, value = `result ${id}`) => ({ kind: 'completed', id, ago_ms: 0, value }) as const;
   const receive =
     (from: number, ...events: JobNews[]) =>
     () =>
-      createLog().checkSubscription({ client: 'a', from, events });
+      createExpectedEvents().checkSubscription({ client: 'a', from, events });
 
   it('accepts a listener that subscribes late or is notified of missed events', () => {
     expect(receive(10, completed(2), completed(3))).not.to.throw();
@@ -87,17 +111,17 @@ describe('job event and result checker', () => {
 
   it('accepts a missing job result only after its retention period', () => {
     const lookup = { id: 1, from: 10, report: undefined };
-    createLog().checkLookup({ ...lookup, wallTime: 4010 }, 5000);
-    expect(() => createLog().checkLookup({ ...lookup, wallTime: 4009 }, 5000)).to.throw(
+    createExpectedEvents().checkLookup({ ...lookup, wallTime: 4010 }, 5000);
+    expect(() => createExpectedEvents().checkLookup({ ...lookup, wallTime: 4009 }, 5000)).to.throw(
       'expected "1 completed result 1"',
     );
   });
 
   it("rejects a result that belongs to another job or differs from the handler's return value", () => {
-    expect(() => createLog().checkLookup({ id: 1, from: 0, wallTime: 0, report: completed(2) }, 0)).to.throw(
+    expect(() => createExpectedEvents().checkLookup({ id: 1, from: 0, wallTime: 0, report: completed(2) }, 0)).to.throw(
       'not in the log',
     );
-    expect(() => createLog().checkHandler(1, 1, 'other')).to.throw('returned "other"');
+    expect(() => createExpectedEvents().checkHandler(1, 1, 'other')).to.throw('returned "other"');
   });
 });
 
@@ -106,7 +130,7 @@ describe('schedule checker', () => {
     (timing: Partial<ScheduleTiming>, ...entries: (readonly [runs: number, wallTime: number, createdAt?: number])[]) =>
     () => {
       const check = new ScheduleChecker('q', 1000);
-      check.set({ isCron: false, period_ms: 10_000, skipsMissed: false, ...timing }, logPoint(2000));
+      check.setTiming({ isCron: false, period_ms: 10_000, skipsMissed: false, ...timing }, logPoint(2000));
       for (const [runs, wallTime, createdAt = wallTime] of entries)
         check.checkEntry(runs, { ...logPoint(wallTime), createdAt });
     };
@@ -154,8 +178,15 @@ describe('permission checker', () => {
     { index: 10, rights: [{ ...required, level: 'read' as const }] },
     { index: 20, rights: null },
   ];
-  const check = (code: string, from: number, to: number) => () =>
-    checkAccessAttempt(grants, { description: 'a write', required, code, from, connectedFrom: from, to });
+  const check = (code: string, fromIndex: number, toIndex: number) => () =>
+    checkAccessAttempt(grants, {
+      description: 'a write',
+      required,
+      code,
+      fromIndex,
+      connectedIndex: fromIndex,
+      toIndex,
+    });
 
   it('accepts either outcome while a revocation is in flight', () => {
     expect([check('ok', 9, 10)(), check('FORBIDDEN', 9, 10)()]).to.deep.equal([false, false]);

@@ -6,10 +6,10 @@
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { InvariantViolation } from '../invariant-violation.js';
-import { CATCH_UP_MS, MISSED_MS } from './schedule-check.js';
+import { CATCH_UP_WINDOW_MS, MISSED_RUN_THRESHOLD_MS } from './schedule-check.js';
 
 /** The largest backward clock correction that must not repeat a run, in ms. */
-const SMALL_CORRECTION_MS = 60_000;
+const SMALL_CLOCK_CORRECTION_MS = 60_000;
 
 interface TrackedSchedule {
   readonly createdAt: number;
@@ -23,7 +23,7 @@ interface TrackedSchedule {
 
 export class CronRunChecker {
   /** The number of runs that produced a job. */
-  runs = 0;
+  runCount = 0;
   readonly #queue: string;
   #schedules = new Map<string, TrackedSchedule>();
   /** False while any schedule is not timed by the wall clock, because the number of jobs is then unpredictable. */
@@ -43,7 +43,7 @@ export class CronRunChecker {
       new InvariantViolation(`Schedules: ${this.#queue} ${problem} (entry ${index})`);
     let expected = 0;
     for (const [name, tracked] of this.#schedules) {
-      if (tracked.coveredUntil - wall > SMALL_CORRECTION_MS) tracked.coveredUntil = 0;
+      if (tracked.coveredUntil - wall > SMALL_CLOCK_CORRECTION_MS) tracked.coveredUntil = 0;
       if (tracked.nextRunAt === 0 || tracked.nextRunAt > wall) continue;
       const successor = (Math.floor(tracked.coveredUntil / tracked.period_ms) + 1) * tracked.period_ms;
       if (tracked.coveredUntil !== 0 && tracked.nextRunAt !== successor)
@@ -51,12 +51,12 @@ export class CronRunChecker {
           `${tracked.nextRunAt < successor ? 'repeats' : 'loses'} a run of ${name}: ${tracked.nextRunAt} for ${successor}`,
         );
       const late_ms = wall - tracked.nextRunAt;
-      const isSkipped = tracked.skipsMissed && late_ms > MISSED_MS;
+      const isSkipped = tracked.skipsMissed && late_ms > MISSED_RUN_THRESHOLD_MS;
       if (!isSkipped) expected++;
-      tracked.coveredUntil = isSkipped ? 0 : late_ms > CATCH_UP_MS ? wall : tracked.nextRunAt;
+      tracked.coveredUntil = isSkipped ? 0 : late_ms > CATCH_UP_WINDOW_MS ? wall : tracked.nextRunAt;
     }
     if (this.#isPredictable && jobs !== expected) throw violation(`produced ${jobs} jobs, expected ${expected}`);
-    this.runs += expected;
+    this.runCount += expected;
     this.#refreshSchedules(machine);
   }
 

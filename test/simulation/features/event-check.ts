@@ -45,33 +45,38 @@ export class ExpectedJobEvents {
   readonly #queue: string;
   readonly #events: LoggedEvent[] = [];
   /** Positions in `#events`, by event key. Only failures and redrives can repeat, because they have no unique value. */
-  readonly #positions = new Map<string, number[]>();
+  readonly #positionsByKey = new Map<string, number[]>();
   /** The last event of each job that has left the queue. `delivery` is 0 unless the job was completed. */
-  readonly #completed = new Map<number, LoggedEvent & { readonly delivery: number }>();
-  readonly #deliveries = new Map<number, number>();
+  readonly #finalEventByJob = new Map<number, LoggedEvent & { readonly delivery: number }>();
+  readonly #lastDeliveryByJob = new Map<number, number>();
   /** Maps the key of a `dead` event to the log index of the redrive that followed it. */
-  readonly #redriven = new Map<string, number>();
+  readonly #redriveIndexByKey = new Map<string, number>();
 
   constructor(queue: string, commands: readonly CompletedCommand[], affected: AffectedJobs = new Map()) {
     this.#queue = queue;
     const deadEventKeys = new Map<number, string>();
     for (const command of commands) {
       const { operation, argument, result, at } = command;
-      if (operation === 'queue.consume') for (const [id, , delivery] of result) this.#deliveries.set(id, delivery);
-      if (operation === 'queue.progress') this.#add(keyOf(argument[0], 'progress', decodeValue(argument[2])), at);
-      if (operation === 'queue.fail') this.#add(keyOf(argument[0], 'failed', argument[3]), at, true);
+      if (operation === 'queue.consume')
+        for (const [id, , delivery] of result) this.#lastDeliveryByJob.set(id, delivery);
+      if (operation === 'queue.progress')
+        this.#addEvent(eventKey(argument[0], 'progress', decodeValue(argument[2])), at);
+      if (operation === 'queue.fail') this.#addEvent(eventKey(argument[0], 'failed', argument[3]), at, true);
       if (operation === 'queue.reject' && !deadEventKeys.has(argument[0]))
-        deadEventKeys.set(argument[0], this.#add(keyOf(argument[0], 'dead', argument[2]), at).key);
+        deadEventKeys.set(argument[0], this.#addEvent(eventKey(argument[0], 'dead', argument[2]), at).key);
       for (const [i, id] of (affected.get(command) ?? []).entries()) {
         const kind = operation === 'queue.redrive' ? 'redriven' : operation === 'queue.clear' ? 'purged' : 'removed';
-        const event = this.#add(keyOf(id, kind, ''), at, i > 0);
-        if (kind === 'redriven') this.#redriven.set(deadEventKeys.get(id) ?? '', at.index);
-        else this.#completed.set(id, { ...event, delivery: 0 });
+        const event = this.#addEvent(eventKey(id, kind, ''), at, i > 0);
+        if (kind === 'redriven') this.#redriveIndexByKey.set(deadEventKeys.get(id) ?? '', at.index);
+        else this.#finalEventByJob.set(id, { ...event, delivery: 0 });
         deadEventKeys.delete(id);
       }
       for (const { id, delivery, value } of extractCompletions(command))
-        if (!this.#completed.has(id))
-          this.#completed.set(id, { ...this.#add(keyOf(id, 'completed', decodeValue(value)), at), delivery });
+        if (!this.#finalEventByJob.has(id))
+          this.#finalEventByJob.set(id, {
+            ...this.#addEvent(eventKey(id, 'completed', decodeValue(value)), at),
+            delivery,
+          });
     }
   }
 
@@ -88,13 +93,13 @@ export class ExpectedJobEvents {
         missed += received.count;
         continue;
       }
-      const key = keyOfReport(received);
-      const positions = this.#positions.get(key);
+      const key = eventKeyOfReport(received);
+      const positions = this.#positionsByKey.get(key);
       if (positions === undefined) {
         // The cluster itself fails or releases a delivery whose visibility timeout passes or whose session ends.
         const count = (timeouts.get(received.id) ?? 0) + 1;
         timeouts.set(received.id, count);
-        if (canOccurWithoutCommand(received) && count <= (this.#deliveries.get(received.id) ?? 0)) continue;
+        if (canOccurWithoutCommand(received) && count <= (this.#lastDeliveryByJob.get(received.id) ?? 0)) continue;
         throw violation(`received "${key}", which is not in the log`);
       }
       const position = positions.find((candidate) => candidate >= next);
@@ -112,14 +117,14 @@ export class ExpectedJobEvents {
    *  @throws BrokenPromise
    */
   checkLookup({ id, from, wallTime, report }: ResultLookup, keep_ms: number): void {
-    const key = report && keyOfReport(report);
+    const key = report && eventKeyOfReport(report);
     const violation = (problem: string) =>
       new InvariantViolation(`Job results: job ${id} of ${this.#queue} ${problem}`);
-    if (key !== undefined && !canOccurWithoutCommand(report) && (report?.id !== id || !this.#positions.has(key)))
+    if (key !== undefined && !canOccurWithoutCommand(report) && (report?.id !== id || !this.#positionsByKey.has(key)))
       throw violation(`has the result "${key}", which is not in the log`);
-    if (key !== undefined && (this.#redriven.get(key) ?? Number.POSITIVE_INFINITY) <= from)
+    if (key !== undefined && (this.#redriveIndexByKey.get(key) ?? Number.POSITIVE_INFINITY) <= from)
       throw violation(`has the result "${key}", although it was redriven before the call`);
-    const completed = this.#completed.get(id);
+    const completed = this.#finalEventByJob.get(id);
     if (completed === undefined || completed.at.index > from || key === completed.key) return;
     const { createdAt = Number.NEGATIVE_INFINITY } = completed.at;
     if (key !== undefined || wallTime < createdAt + keep_ms - EARLY_MS_MAX)
@@ -131,28 +136,28 @@ export class ExpectedJobEvents {
    *  @throws BrokenPromise
    */
   checkHandler(id: number, delivery: number, returned: string): void {
-    const completed = this.#completed.get(id);
-    if (completed?.delivery === delivery && completed.key !== keyOf(id, 'completed', returned))
+    const completed = this.#finalEventByJob.get(id);
+    if (completed?.delivery === delivery && completed.key !== eventKey(id, 'completed', returned))
       throw new InvariantViolation(
         `Job results: the handler of job ${id} of ${this.#queue} returned "${returned}", but the log has "${completed.key}"`,
       );
   }
 
-  #add(key: string, at: LogPoint, isOptional = false): LoggedEvent {
+  #addEvent(key: string, at: LogPoint, isOptional = false): LoggedEvent {
     const event = { key, at, isOptional };
-    this.#positions.set(key, [...(this.#positions.get(key) ?? []), this.#events.length]);
+    this.#positionsByKey.set(key, [...(this.#positionsByKey.get(key) ?? []), this.#events.length]);
     this.#events.push(event);
     return event;
   }
 }
 
-function keyOf(id: number, kind: JobReport['kind'], value: unknown): string {
+function eventKey(id: number, kind: JobReport['kind'], value: unknown): string {
   return `${id} ${kind} ${value}`;
 }
 
-function keyOfReport(report: JobReport): string {
-  if (report.kind === 'failed' || report.kind === 'dead') return keyOf(report.id, report.kind, report.reason);
-  return keyOf(report.id, report.kind, 'value' in report ? report.value : '');
+function eventKeyOfReport(report: JobReport): string {
+  if (report.kind === 'failed' || report.kind === 'dead') return eventKey(report.id, report.kind, report.reason);
+  return eventKey(report.id, report.kind, 'value' in report ? report.value : '');
 }
 
 /** Returns true for the event kinds that the cluster can also record without a command. */

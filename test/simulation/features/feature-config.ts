@@ -14,12 +14,12 @@ const SKEWED_SEED_SHARE = 0.7;
 /** Ratio of clock skew faults to other faults in a seed with a skewed clock. */
 const SKEW_FAULT_RATIO = 0.15;
 
-export function isFeature(workload: WorkloadName): workload is FeatureName {
+export function isFeatureWorkload(workload: WorkloadName): workload is FeatureName {
   return (FEATURE_NAMES as readonly string[]).includes(workload);
 }
 
 /** Picks a random feature workload. Returns undefined if the seed uses another kind of workload. */
-export function drawFeature(dice: Dice): FeatureName | undefined {
+export function pickFeatureWorkload(dice: Dice): FeatureName | undefined {
   return dice.happens(FEATURE_SEED_SHARE) ? dice.pick(FEATURE_NAMES) : undefined;
 }
 

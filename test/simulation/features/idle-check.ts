@@ -12,9 +12,9 @@ import { InvariantViolation } from '../invariant-violation.js';
 import { leaderOf } from '../scenario-helpers.js';
 import { EARLY_MS_MAX } from '../wall-time-checker.js';
 
-const CLIENT = 'idler';
+const CLIENT_NAME = 'idler';
 /** Session TTL of the paused client, in ms. Long enough to outlast all checks without a keepalive. */
-const TTL_MS = 300_000;
+const SESSION_TTL_MS = 300_000;
 /** The delay, TTL or period of the timers under test, in ms. */
 const TIMER_MS = 3000;
 /**
@@ -42,21 +42,21 @@ interface TimerProbe {
 
 type StateReader = <N extends OperationName>(operation: N, argument: ArgumentOf<N>) => ResultOf<N>;
 
-const countReady = (read: StateReader) => read('queue.size', []);
+const countReadyJobs = (read: StateReader) => read('queue.size', []);
 const unschedule = (client: Cluster, name: string) => client.queue(name).unschedule('s');
 
-const PROBES: readonly TimerProbe[] = [
+const TIMER_PROBES: readonly TimerProbe[] = [
   {
     label: 'delayed job',
     due_ms: [TIMER_MS],
     arm: (client, name) => client.queue(name).produce(0, { delay_ms: TIMER_MS }),
-    countFirings: countReady,
+    countFirings: countReadyJobs,
   },
   {
     label: 'expiring job',
     due_ms: [TIMER_MS],
     arm: (client, name) => client.queue(name).produce(0, { expire_ms: TIMER_MS }),
-    countFirings: (read) => 1 - countReady(read),
+    countFirings: (read) => 1 - countReadyJobs(read),
   },
   {
     label: 'expiring key',
@@ -81,7 +81,7 @@ const PROBES: readonly TimerProbe[] = [
     label: 'interval schedule',
     due_ms: [TIMER_MS, 2 * TIMER_MS],
     arm: (client, name) => client.queue(name).schedule('s', 0, { every_ms: TIMER_MS }),
-    countFirings: countReady,
+    countFirings: countReadyJobs,
     disarm: unschedule,
   },
   {
@@ -91,7 +91,7 @@ const PROBES: readonly TimerProbe[] = [
     slack_ms: 1000,
     needsWallTime: true,
     arm: (client, name) => client.queue(name).schedule('s', 0, { cron: '* * * * * *' }),
-    countFirings: countReady,
+    countFirings: countReadyJobs,
     disarm: unschedule,
   },
   {
@@ -105,7 +105,7 @@ const PROBES: readonly TimerProbe[] = [
       // A client's commands run in order, so the consumers are waiting once this command has returned.
       await queue.resume();
     },
-    countFirings: (read) => 4 - countReady(read),
+    countFirings: (read) => 4 - countReadyJobs(read),
   },
 ];
 
@@ -114,8 +114,8 @@ const PROBES: readonly TimerProbe[] = [
  *  @throws BrokenPromise
  */
 export async function checkIdleTimers(cluster: SimulatedCluster): Promise<void> {
-  const client = await cluster.result(cluster.client(CLIENT, { ttl_ms: TTL_MS, timeout_ms: 30_000 }));
-  for (const probe of PROBES) {
+  const client = await cluster.result(cluster.client(CLIENT_NAME, { ttl_ms: SESSION_TTL_MS, timeout_ms: 30_000 }));
+  for (const probe of TIMER_PROBES) {
     const { group } = routeQueue(probe.label, cluster.groups.length - 1);
     if (probe.needsWallTime && !cluster.hasAccurateClockQuorum(group)) continue;
     await runProbe(cluster, client, probe, group);
@@ -132,7 +132,7 @@ async function runProbe(cluster: SimulatedCluster, client: Cluster, probe: Timer
   const armed = await cluster.result(probe.arm(client, label));
   const armedAt = time.now();
   const commit = cluster.raftChecker.committed(group);
-  cluster.processOf(CLIENT).pause();
+  cluster.processOf(CLIENT_NAME).pause();
   for (let fired = 0; fired < due_ms.length; ) {
     await cluster.advance(POLL_INTERVAL_MS);
     const leader = leaderOf(cluster, group);
@@ -151,5 +151,5 @@ async function runProbe(cluster: SimulatedCluster, client: Cluster, probe: Timer
     if (time.now() > armedAt + (due_ms[fired] ?? Number.POSITIVE_INFINITY) + LATE_MS_MAX)
       throw new InvariantViolation(`Idle cluster: firing ${fired + 1} of the ${label} is over ${LATE_MS_MAX} ms late`);
   }
-  cluster.processOf(CLIENT).resume();
+  cluster.processOf(CLIENT_NAME).resume();
 }

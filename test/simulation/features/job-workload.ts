@@ -16,11 +16,11 @@ import { RemovalChecker } from './removal-check.js';
 
 /** Allows the errors for a receipt whose job has since been redelivered or completed. */
 const ALLOW_STALE_RECEIPT = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
-const RATES = [2, 5, 12, 40] as const;
+const RATE_LIMITS = [2, 5, 12, 40] as const;
 /** Maximum lifetime of a worker, in ms. */
-const WORKER_MS_MAX = 8000;
+const WORKER_LIFETIME_MS_MAX = 8000;
 const HANDLER_LIMIT_MS = 2000;
-const LISTENER_MS_MAX = 60_000;
+const LISTENER_LIFETIME_MS_MAX = 60_000;
 const POLL_INTERVAL_MS = 200;
 
 /** What the clients observed on one queue. */
@@ -34,7 +34,7 @@ class QueueObservations {
   readonly lookups: ResultLookup[] = [];
   readonly handlerResults: (readonly [id: number, delivery: number, value: string])[] = [];
   /** The commit index at which work on each delivery ended, keyed by "id.delivery". */
-  readonly workEnds = new Map<string, number>();
+  readonly workEndIndexes = new Map<string, number>();
   /** The ID of the most recently delivered job. */
   lastId = 1;
 
@@ -63,7 +63,7 @@ export class JobFeatureWorkload implements ClientWorkload {
   async prepare(client: Cluster): Promise<void> {
     // With `max_deliver` disabled, only a command dead-letters a job, and the checks can see commands in the log.
     for (const { name, keep_ms } of this.#queues) await client.queue(name).settings({ keep_ms, max_deliver: 0 });
-    await client.queue(this.#queues[0].name).settings({ rate: this.#context.dice.pick(RATES) });
+    await client.queue(this.#queues[0].name).settings({ rate: this.#context.dice.pick(RATE_LIMITS) });
   }
 
   runRandomAction(client: Cluster): Promise<unknown> {
@@ -73,7 +73,7 @@ export class JobFeatureWorkload implements ClientWorkload {
     if (roll < 0.005) return this.#changeRate(client);
     if (roll < 0.08 && !queue.listeners.has(client)) return this.#listen(client, queue);
     if (roll < 0.12 && !queue.workers.has(client)) return this.#runWorker(client, queue);
-    if (roll < 0.17) return this.#remove(client, queue);
+    if (roll < 0.17) return this.#removeJob(client, queue);
     if (roll < 0.18) return this.#purge(client, queue);
     if (roll < 0.2) return this.#redrive(client, queue);
     if (roll < 0.35) return this.#lookUpResult(client, queue);
@@ -119,15 +119,18 @@ export class JobFeatureWorkload implements ClientWorkload {
 
   check(): void {
     const context = this.#context;
-    for (const { name, keep_ms, subscriptions, lookups, handlerResults, workEnds } of this.#queues) {
-      const removals = new RemovalChecker(name, workEnds);
+    for (const { name, keep_ms, subscriptions, lookups, handlerResults, workEndIndexes } of this.#queues) {
+      const removals = new RemovalChecker(name, workEndIndexes);
       const commands = context
         .completedCommands(context.groupOf(name), removals.visit)
         .filter((command) => command.name === name);
       context.recordCoverage('delivery at the rate limit', checkRateLimit(commands));
-      context.recordCoverage('delivery ahead of its message group', checkMessageGroups(commands, removals.affected));
+      context.recordCoverage(
+        'delivery ahead of its message group',
+        checkMessageGroups(commands, removals.affectedJobs),
+      );
       context.recordCoverage('removal of a running job of a message group', removals.removedWhileRunning);
-      const log = new ExpectedJobEvents(name, commands, removals.affected);
+      const log = new ExpectedJobEvents(name, commands, removals.affectedJobs);
       for (const subscription of subscriptions) log.checkSubscription(subscription);
       for (const lookup of lookups) log.checkLookup(lookup, keep_ms);
       for (const result of handlerResults) log.checkHandler(...result);
@@ -147,16 +150,16 @@ export class JobFeatureWorkload implements ClientWorkload {
 
   #changeRate(client: Cluster): Promise<unknown> {
     const [{ name }] = this.#queues;
-    const rate = this.#context.dice.pick(RATES);
-    const isReleased = this.#context.dice.fraction() < 0.5;
+    const rate = this.#context.dice.pick(RATE_LIMITS);
+    const usesOldCommand = this.#context.dice.fraction() < 0.5;
     return this.#context.call<unknown>(client, `set the rate of ${name} to ${rate}`, (options) =>
-      isReleased
+      usesOldCommand
         ? client.command('queue.rate', [rate], { ...options, queue: name })
         : client.queue(name).settings({ rate, max_deliver: 0 }, options),
     );
   }
 
-  #remove(client: Cluster, { name, lastId }: QueueObservations): Promise<unknown> {
+  #removeJob(client: Cluster, { name, lastId }: QueueObservations): Promise<unknown> {
     const id = lastId + this.#context.dice.pick([0, 0, 0, 3]);
     const remove = (options: { readonly timeout_ms: number }) =>
       client.command('queue.discard', [id], { ...options, queue: name });
@@ -179,11 +182,11 @@ export class JobFeatureWorkload implements ClientWorkload {
   /** Simulates work on a job, and records the commit index at which the work ended. */
   async #simulateWork(
     client: Cluster,
-    { name, workEnds }: QueueObservations,
+    { name, workEndIndexes }: QueueObservations,
     { id, deliveries }: Message,
   ): Promise<void> {
     await this.#context.sleep(this.#context.dice.between(0, 400), client);
-    workEnds.set(`${id}.${deliveries}`, this.#commitIndexOf(name));
+    workEndIndexes.set(`${id}.${deliveries}`, this.#commitIndexOf(name));
   }
 
   async #produce(client: Cluster, { name }: QueueObservations, timeout_ms?: number): Promise<string> {
@@ -210,10 +213,10 @@ export class JobFeatureWorkload implements ClientWorkload {
       (options) => client.queue(queue.name).consume({ ...options, ...consumeOptions }),
       { wait_ms: consumeOptions.wait_ms },
     );
-    await Promise.all(messages.map((message) => this.#settle(client, queue, message)));
+    await Promise.all(messages.map((message) => this.#processMessage(client, queue, message)));
   }
 
-  async #settle(client: Cluster, queue: QueueObservations, message: Message): Promise<void> {
+  async #processMessage(client: Cluster, queue: QueueObservations, message: Message): Promise<void> {
     const context = this.#context;
     const { dice } = context;
     const value = this.#nextUniqueValue();
@@ -240,14 +243,14 @@ export class JobFeatureWorkload implements ClientWorkload {
       await this.#simulateWork(client, queue, task);
       // A worker abandons a handler at `limit_ms`, which can pass during an election while cluster time does not
       // advance.
-      if (process.now() - startedAt >= HANDLER_LIMIT_MS) queue.workEnds.delete(`${task.id}.${task.deliveries}`);
+      if (process.now() - startedAt >= HANDLER_LIMIT_MS) queue.workEndIndexes.delete(`${task.id}.${task.deliveries}`);
       const value = this.#nextUniqueValue();
       if (dice.happens(0.1)) throw new Error(value);
       queue.handlerResults.push([task.id, task.deliveries, value]);
       return value;
     };
     queue.workers.add(client);
-    cluster.processOf(client.clientId).after(dice.fraction() * WORKER_MS_MAX, () => stop.abort());
+    cluster.processOf(client.clientId).after(dice.fraction() * WORKER_LIFETIME_MS_MAX, () => stop.abort());
     const options = { concurrency: dice.pick([1, 4]), limit_ms: HANDLER_LIMIT_MS, signal: stop.signal, signals: false };
     await client.queue(queue.name).work(handler, { ...options, onFailure() {} });
     queue.workers.delete(client);
@@ -260,7 +263,7 @@ export class JobFeatureWorkload implements ClientWorkload {
     try {
       const stop = await client.queue(name).listen((event) => events.push(event));
       subscriptions.push({ client: client.clientId, from: this.#commitIndexOf(name), events });
-      cluster.processOf(client.clientId).after(dice.fraction() * LISTENER_MS_MAX, () => {
+      cluster.processOf(client.clientId).after(dice.fraction() * LISTENER_LIFETIME_MS_MAX, () => {
         if (this.#isDraining) return;
         listeners.delete(client);
         stop();

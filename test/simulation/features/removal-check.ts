@@ -30,21 +30,21 @@ interface TrackedDelivery {
 
 /** Checks removals during the replay of one queue, whose jobs never expire and are dead-lettered only by `reject`. */
 export class RemovalChecker {
-  readonly affected = new Map<CompletedCommand, readonly number[]>();
+  readonly affectedJobs = new Map<CompletedCommand, readonly number[]>();
   /** The number of jobs that were removed while their handlers were running. */
   removedWhileRunning = 0;
   readonly #queue: string;
-  readonly #workEnds: WorkEndIndexes;
+  readonly #workEndIndexes: WorkEndIndexes;
   /** The message group of each job in the queue, or '' if the job has none. */
-  readonly #groups = new Map<number, string>();
-  readonly #dead = new Set<number>();
-  readonly #deliveries = new Map<number, TrackedDelivery>();
+  readonly #messageGroupByJob = new Map<number, string>();
+  readonly #deadLetterIds = new Set<number>();
+  readonly #deliveryByJob = new Map<number, TrackedDelivery>();
   /** For each message group, the last delivery of a job that was removed while in flight. */
-  readonly #removed = new Map<string, TrackedDelivery>();
+  readonly #removedDeliveryByGroup = new Map<string, TrackedDelivery>();
 
   constructor(queue: string, workEnds: WorkEndIndexes) {
     this.#queue = queue;
-    this.#workEnds = workEnds;
+    this.#workEndIndexes = workEnds;
   }
 
   /**
@@ -58,52 +58,61 @@ export class RemovalChecker {
   #checkCommand(command: CompletedCommand, machine: GroupMachine): void {
     const { operation, argument, result, session, at } = command;
     const hasEnded = (id: number) => this.#read(machine, 'queue.report', id)[0];
-    if (operation === 'queue.produce') for (const [id] of result) this.#groups.set(id, '');
-    if (operation === 'queue.line') for (const [id] of result) this.#groups.set(id, argument[0]);
-    if (operation === 'queue.reject') this.#dead.add(argument[0]);
-    for (const { id } of extractCompletions(command)) this.#forget(id);
-    if (operation === 'queue.discard') this.#remove(command, [argument[0]], result === 'taken', machine);
+    if (operation === 'queue.produce') for (const [id] of result) this.#messageGroupByJob.set(id, '');
+    if (operation === 'queue.line') for (const [id] of result) this.#messageGroupByJob.set(id, argument[0]);
+    if (operation === 'queue.reject') this.#deadLetterIds.add(argument[0]);
+    for (const { id } of extractCompletions(command)) this.#forgetJob(id);
+    if (operation === 'queue.discard') this.#recordRemoval(command, [argument[0]], result === 'taken', machine);
     if (operation === 'queue.clear') {
-      const ids = [...this.#groups.keys()].filter((id) => this.#read(machine, 'queue.missing', [id]).length > 0);
+      const ids = [...this.#messageGroupByJob.keys()].filter(
+        (id) => this.#read(machine, 'queue.missing', [id]).length > 0,
+      );
       this.#checkCount(command, ids, result[0]);
-      this.#remove(command, ids, argument[0] === 'taken', machine);
+      this.#recordRemoval(command, ids, argument[0] === 'taken', machine);
     }
     if (operation === 'queue.redrive') {
-      const ids = [...this.#dead].filter((id) => !hasEnded(id)).sort((a, b) => a - b);
+      const ids = [...this.#deadLetterIds].filter((id) => !hasEnded(id)).sort((a, b) => a - b);
       this.#checkCount(command, ids, result[0]);
-      this.affected.set(command, ids);
-      for (const id of ids) this.#dead.delete(id);
+      this.affectedJobs.set(command, ids);
+      for (const id of ids) this.#deadLetterIds.delete(id);
     }
     if (operation !== 'queue.consume') return;
     for (const [id, , delivery] of result) {
-      const earlier = this.#removed.get(this.#groups.get(id) ?? '');
+      const earlier = this.#removedDeliveryByGroup.get(this.#messageGroupByJob.get(id) ?? '');
       if (earlier !== undefined && this.#isRunning(earlier, at, machine))
         throw new InvariantViolation(
           `Message groups: job ${id} of ${this.#queue} is delivered while removed job ${earlier.id} runs (entry ${at.index})`,
         );
-      this.#deliveries.set(id, { id, delivery, session, until: at.time + Math.min(argument[2], OVERLAP_WINDOW_MS) });
+      this.#deliveryByJob.set(id, { id, delivery, session, until: at.time + Math.min(argument[2], OVERLAP_WINDOW_MS) });
     }
   }
 
-  #remove(command: CompletedCommand, ids: readonly number[], wereInFlight: boolean, machine: GroupMachine): void {
-    this.affected.set(command, ids);
+  #recordRemoval(
+    command: CompletedCommand,
+    ids: readonly number[],
+    wereInFlight: boolean,
+    machine: GroupMachine,
+  ): void {
+    this.affectedJobs.set(command, ids);
     for (const id of ids) {
-      const [group, delivery] = [this.#groups.get(id), this.#deliveries.get(id)];
+      const [group, delivery] = [this.#messageGroupByJob.get(id), this.#deliveryByJob.get(id)];
       if (wereInFlight && group && delivery !== undefined && this.#isRunning(delivery, command.at, machine)) {
-        this.#removed.set(group, delivery);
+        this.#removedDeliveryByGroup.set(group, delivery);
         this.removedWhileRunning++;
       }
-      this.#forget(id);
+      this.#forgetJob(id);
     }
   }
 
   #isRunning({ id, delivery, session, until }: TrackedDelivery, at: LogPoint, machine: GroupMachine): boolean {
-    return at.index <= (this.#workEnds.get(`${id}.${delivery}`) ?? 0) && at.time < until && machine.hasLane(session);
+    return (
+      at.index <= (this.#workEndIndexes.get(`${id}.${delivery}`) ?? 0) && at.time < until && machine.hasLane(session)
+    );
   }
 
-  #forget(id: number): void {
-    this.#groups.delete(id);
-    this.#dead.delete(id);
+  #forgetJob(id: number): void {
+    this.#messageGroupByJob.delete(id);
+    this.#deadLetterIds.delete(id);
   }
 
   #checkCount({ operation, at }: CompletedCommand, ids: readonly number[], reported: number): void {

@@ -6,12 +6,12 @@ import { restoreBackup } from '../../../node/startup/restore-backup.js';
 import { SimulatedCluster } from '../cluster.js';
 import { CLUSTER_NAME } from '../nodes.js';
 
-const NODE = 'r1';
+const NODE_ID = 'r1';
 
 export class RestoredCluster extends SimulatedCluster {
   /** Restores a backup of `source` and starts the node. */
   static async from(source: SimulatedCluster, backup: Buffer): Promise<RestoredCluster> {
-    const cluster = new RestoredCluster(source.random.uint32(), { ids: [NODE], shards: source.groups.length - 1 });
+    const cluster = new RestoredCluster(source.random.uint32(), { ids: [NODE_ID], shards: source.groups.length - 1 });
     cluster.skipWallTime(source.wallTime - cluster.wallTime);
     const directory = mkdtempSync(join(tmpdir(), 'concord-'));
     try {
@@ -20,7 +20,7 @@ export class RestoredCluster extends SimulatedCluster {
     } finally {
       rmSync(directory, { recursive: true, force: true });
     }
-    cluster.start(NODE);
+    cluster.start(NODE_ID);
     return cluster;
   }
 
@@ -33,9 +33,15 @@ export class RestoredCluster extends SimulatedCluster {
   }
 
   async #restore(from: string): Promise<void> {
-    const machine = this.machine(NODE);
+    const machine = this.machine(NODE_ID);
     const process = this.time.createProcess('restore', true);
-    const options = { id: NODE, cluster: CLUSTER_NAME, advertisedAddress: machine.address, data: `/${NODE}`, from };
+    const options = {
+      id: NODE_ID,
+      cluster: CLUSTER_NAME,
+      advertisedAddress: machine.address,
+      data: `/${NODE_ID}`,
+      from,
+    };
     let isSettled = false;
     const markSettled = () => {
       isSettled = true;

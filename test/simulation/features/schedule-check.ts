@@ -5,11 +5,11 @@ import { EARLY_MS_MAX } from '../wall-time-checker.js';
 import type { LogPoint } from './command-replay.js';
 
 /** A scheduled run that is later than this counts as missed, in ms. */
-export const MISSED_MS = 60_000;
+export const MISSED_RUN_THRESHOLD_MS = 60_000;
 /**
  * Under the new rules version, every run up to this late is still produced, in ms. Intervals below a second are exempt.
  */
-export const CATCH_UP_MS = 5000;
+export const CATCH_UP_WINDOW_MS = 5000;
 
 /** When a schedule is due. */
 export interface ScheduleTiming {
@@ -23,14 +23,14 @@ export interface ScheduleTiming {
 }
 
 export class ScheduleChecker {
-  readonly runs = { interval: 0, cron: 0 };
+  readonly runCounts = { interval: 0, cron: 0 };
   readonly #name: string;
   readonly #lag_ms: number;
   #timing: ScheduleTiming | undefined;
   /** For an interval schedule, when the next run is due, in ms of the Raft group's wall-clock time. */
-  #due = 0;
+  #nextRunAt = 0;
   /** The true wall-clock time before which the next run cannot be due, in ms since 1970. */
-  #earliest = 0;
+  #earliestRunAt = 0;
 
   /** `lag_ms` is how far the leader's wall-clock time can lag behind the true time. */
   constructor(name: string, lag_ms: number) {
@@ -39,12 +39,12 @@ export class ScheduleChecker {
   }
 
   /** Records that the log entry creates or changes the schedule, or removes it if `timing` is undefined. */
-  set(timing: ScheduleTiming | undefined, { wallTime, createdAt = Number.NEGATIVE_INFINITY }: LogPoint): void {
+  setTiming(timing: ScheduleTiming | undefined, { wallTime, createdAt = Number.NEGATIVE_INFINITY }: LogPoint): void {
     const previous = this.#timing;
     this.#timing = timing;
     if (timing === undefined || (timing.isCron === previous?.isCron && timing.period_ms === previous.period_ms)) return;
-    this.#due = wallTime + timing.period_ms;
-    this.#earliest = timing.isCron
+    this.#nextRunAt = wallTime + timing.period_ms;
+    this.#earliestRunAt = timing.isCron
       ? nextMultiple(createdAt - this.#lag_ms, timing.period_ms)
       : createdAt + timing.period_ms;
   }
@@ -53,15 +53,15 @@ export class ScheduleChecker {
    * Checks that the log entry `at` was right to produce `runs` jobs. Call this before `set` for the same entry.
    *  @throws BrokenPromise
    */
-  checkEntry(runs: number, at: LogPoint, hasNewRules = false): void {
+  checkEntry(runs: number, at: LogPoint, hasRulesV4 = false): void {
     const timing = this.#timing;
     const { index, createdAt } = at;
     const violation = (problem: string) =>
       new InvariantViolation(`Schedules: ${this.#name} ${problem} (entry ${index})`);
-    const isDue = timing?.isCron === false && at.wallTime >= this.#due;
-    const isSkipped = timing?.skipsMissed === true && at.wallTime - this.#due > MISSED_MS;
-    const late_ms = at.wallTime - this.#due;
-    const catchesUp = hasNewRules && isDue && late_ms <= CATCH_UP_MS && timing.period_ms >= 1000;
+    const isDue = timing?.isCron === false && at.wallTime >= this.#nextRunAt;
+    const isSkipped = timing?.skipsMissed === true && at.wallTime - this.#nextRunAt > MISSED_RUN_THRESHOLD_MS;
+    const late_ms = at.wallTime - this.#nextRunAt;
+    const catchesUp = hasRulesV4 && isDue && late_ms <= CATCH_UP_WINDOW_MS && timing.period_ms >= 1000;
     const overdue = catchesUp
       ? nextMultiple(late_ms, timing.period_ms) / timing.period_ms
       : Number(isDue && !isSkipped);
@@ -69,19 +69,19 @@ export class ScheduleChecker {
     if (runs !== expected) throw violation(`produced ${runs} jobs, expected ${expected}`);
     if (timing === undefined || (runs === 0 && !isDue)) return;
     const { isCron, period_ms } = timing;
-    if (createdAt !== undefined && this.#earliest - createdAt > EARLY_MS_MAX)
-      throw violation(`ran ${(this.#earliest - createdAt).toFixed(0)} ms early, or twice`);
-    this.runs[isCron ? 'cron' : 'interval'] += runs;
+    if (createdAt !== undefined && this.#earliestRunAt - createdAt > EARLY_MS_MAX)
+      throw violation(`ran ${(this.#earliestRunAt - createdAt).toFixed(0)} ms early, or twice`);
+    this.runCounts[isCron ? 'cron' : 'interval'] += runs;
     if (isCron) {
       // Under the new rules version, `CronRunChecker` checks the exact sequence of runs.
-      const lag_ms = this.#lag_ms + (hasNewRules ? CATCH_UP_MS : 0);
-      const planned = Math.max(this.#earliest, (createdAt ?? Number.NEGATIVE_INFINITY) - lag_ms);
-      this.#earliest = nextMultiple(planned, period_ms);
+      const lag_ms = this.#lag_ms + (hasRulesV4 ? CATCH_UP_WINDOW_MS : 0);
+      const planned = Math.max(this.#earliestRunAt, (createdAt ?? Number.NEGATIVE_INFINITY) - lag_ms);
+      this.#earliestRunAt = nextMultiple(planned, period_ms);
       return;
     }
     const step = nextMultiple(late_ms, period_ms);
-    this.#due += step;
-    this.#earliest += step;
+    this.#nextRunAt += step;
+    this.#earliestRunAt += step;
   }
 }
 

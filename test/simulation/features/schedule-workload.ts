@@ -18,11 +18,8 @@ import { ScheduleChecker, type ScheduleTiming } from './schedule-check.js';
 /** Queues with one schedule each and no consumer, so that a queue's size is its number of runs. */
 const SCHEDULED_QUEUES = ['hourglass', 'calendar', 'pulse'] as const;
 /** A queue with many cron schedules, most of which are due together. */
-const CROWDED_QUEUE = 'crowded';
-const CROWDED_SCHEDULES = Array.from(
-  { length: 12 },
-  (_, i) => [`s${i}`, `*/${i % 3 === 0 ? 4 : 20} * * * * *`] as const,
-);
+const MANY_SCHEDULES_QUEUE = 'crowded';
+const MANY_SCHEDULES = Array.from({ length: 12 }, (_, i) => [`s${i}`, `*/${i % 3 === 0 ? 4 : 20} * * * * *`] as const);
 const DELAYED_QUEUE = 'delayed';
 /** Delays and TTLs, ms. The longest ones outlast most clock errors. */
 const DURATIONS_MS = [1500, 4000, 12_000, 45_000] as const;
@@ -32,27 +29,27 @@ export class ScheduleWorkload implements ClientWorkload {
   readonly calls: CallChecker;
   readonly concurrency_max = 16;
   readonly #context: FeatureContext;
-  readonly #lag_ms: number;
+  readonly #clockLag_ms: number;
   /** The schedule timing that a client most recently requested for each queue. */
-  readonly #timings = new Map<string, ScheduleTiming>();
+  readonly #timingByQueue = new Map<string, ScheduleTiming>();
   /** Acknowledged keys, each with the true wall-clock time before which it must not expire. */
-  readonly #keys: (readonly [key: string, expires: number])[] = [];
+  readonly #expiringKeys: (readonly [key: string, expires: number])[] = [];
   #keyCount = 0;
 
   constructor(context: FeatureContext, { astray }: SeedConfig) {
     this.#context = context;
     this.calls = context.calls;
     // If one node's clock is unknown and another is slow, the leader uses the slow clock.
-    this.#lag_ms = EARLY_MS_MAX + (astray === '' ? 0 : SKEW_MS_MAX);
+    this.#clockLag_ms = EARLY_MS_MAX + (astray === '' ? 0 : SKEW_MS_MAX);
   }
 
   async prepare(client: Cluster): Promise<void> {
     for (const [i, queue] of SCHEDULED_QUEUES.entries())
       await this.#schedule(client, queue, this.#drawTiming(i % 2 === 1));
     await Promise.all(
-      CROWDED_SCHEDULES.map(([name, cron]) =>
-        this.#context.call(client, `schedule ${CROWDED_QUEUE} ${name}`, (options) =>
-          client.queue(CROWDED_QUEUE).schedule(name, 0, { ...options, cron }),
+      MANY_SCHEDULES.map(([name, cron]) =>
+        this.#context.call(client, `schedule ${MANY_SCHEDULES_QUEUE} ${name}`, (options) =>
+          client.queue(MANY_SCHEDULES_QUEUE).schedule(name, 0, { ...options, cron }),
         ),
       ),
     );
@@ -67,7 +64,7 @@ export class ScheduleWorkload implements ClientWorkload {
       return context.call(client, `unschedule ${queue}`, (options) => client.queue(queue).unschedule('s', options));
     if (roll < 0.008) return this.#schedule(client, queue, this.#drawTiming(dice.happens(0.5)));
     // Applications declare their schedules at every start, and redeclaring must not shift the runs.
-    if (roll < 0.1) return this.#schedule(client, queue, this.#timings.get(queue) ?? this.#drawTiming(true));
+    if (roll < 0.1) return this.#schedule(client, queue, this.#timingByQueue.get(queue) ?? this.#drawTiming(true));
     if (roll < 0.2)
       return context.call(client, `schedules of ${queue}`, (options) =>
         client.read('queue.schedules', ['', 10], { ...options, queue }),
@@ -102,14 +99,14 @@ export class ScheduleWorkload implements ClientWorkload {
       }
       await queue.unschedule('s');
     }
-    await Promise.all(CROWDED_SCHEDULES.map(([name]) => client.queue(CROWDED_QUEUE).unschedule(name)));
+    await Promise.all(MANY_SCHEDULES.map(([name]) => client.queue(MANY_SCHEDULES_QUEUE).unschedule(name)));
     await client.queue(DELAYED_QUEUE).purge();
   }
 
   check(): void {
     const context = this.#context;
-    for (const queue of [...SCHEDULED_QUEUES, CROWDED_QUEUE]) {
-      const check = new ScheduleChecker(queue, this.#lag_ms);
+    for (const queue of [...SCHEDULED_QUEUES, MANY_SCHEDULES_QUEUE]) {
+      const check = new ScheduleChecker(queue, this.#clockLag_ms);
       const cronRuns = new CronRunChecker(queue);
       let size = 0;
       context.completedCommands(context.groupOf(queue), (at, commands, machine) => {
@@ -117,16 +114,16 @@ export class ScheduleWorkload implements ClientWorkload {
         const before = size;
         size = outcome.form === 'result' ? Number(decode(outcome.bytes)) : Number.NaN;
         cronRuns.checkEntry(size - before, at.index, machine);
-        if (queue === CROWDED_QUEUE) return;
+        if (queue === MANY_SCHEDULES_QUEUE) return;
         check.checkEntry(size - before, at, machine.rules.version >= RULES_V4);
         for (const { operation, name, argument } of commands) {
-          if (name === queue && operation === 'queue.schedule') check.set(parseTiming(argument), at);
-          if (name === queue && operation === 'queue.unschedule') check.set(undefined, at);
+          if (name === queue && operation === 'queue.schedule') check.setTiming(parseTiming(argument), at);
+          if (name === queue && operation === 'queue.unschedule') check.setTiming(undefined, at);
         }
       });
-      context.recordCoverage('run of an interval schedule', check.runs.interval);
-      context.recordCoverage('run of a cron schedule', check.runs.cron);
-      context.recordCoverage('cron run in sequence', cronRuns.runs);
+      context.recordCoverage('run of an interval schedule', check.runCounts.interval);
+      context.recordCoverage('run of a cron schedule', check.runCounts.cron);
+      context.recordCoverage('cron run in sequence', cronRuns.runCount);
     }
   }
 
@@ -139,7 +136,7 @@ export class ScheduleWorkload implements ClientWorkload {
   #schedule(client: Cluster, queue: string, timing: ScheduleTiming): Promise<unknown> {
     const { isCron, period_ms, skipsMissed } = timing;
     const when = isCron ? { cron: `*/${period_ms / 1000} * * * * *` } : { every_ms: period_ms };
-    this.#timings.set(queue, timing);
+    this.#timingByQueue.set(queue, timing);
     return this.#context.call(client, `schedule ${queue} ${JSON.stringify(when)}`, (options) =>
       client.queue(queue).schedule('s', 0, { ...options, ...when, missed: skipsMissed ? 'skip' : 'once' }),
     );
@@ -181,12 +178,12 @@ export class ScheduleWorkload implements ClientWorkload {
     const { code } = await context.call(client, `set ${key} for ${expire_ms} ms`, (options) =>
       client.cache().set(key, 0, { ...options, expire_ms, durability: 'quorum' }),
     );
-    if (code === 'ok') this.#keys.push([key, expires]);
+    if (code === 'ok') this.#expiringKeys.push([key, expires]);
   }
 
   async #getKey(client: Cluster): Promise<void> {
     const context = this.#context;
-    const known = this.#keys[this.#keys.length - 1 - context.dice.below(40)];
+    const known = this.#expiringKeys[this.#expiringKeys.length - 1 - context.dice.below(40)];
     if (known === undefined) return await this.#setKey(client);
     const [key, expires] = known;
     const { code, value } = await context.call(client, `get ${key}`, (options) => client.cache().get(key, options));

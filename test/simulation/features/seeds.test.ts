@@ -17,34 +17,35 @@ const IDLE_CHECKS = [
 ].map((timer) => `${timer} in an idle cluster`);
 
 /** Fast three-node seeds that select each workload, and the checks that they must exercise. */
-const SEEDS: Readonly<Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[] }>> =
-  {
-    jobs: {
-      seeds: [8, 289],
-      checks: [
-        'delivery at the rate limit',
-        'delivery ahead of its message group',
-        'job event',
-        'gap in job events',
-        'job result',
-        'result of a handler',
-        'removal of a running job of a message group',
-        'event of a removed job',
-        'event of a purged job',
-        'event of a redriven job',
-      ],
-    },
-    schedules: {
-      seeds: [56, 239],
-      checks: ['run of an interval schedule', 'run of a cron schedule', 'delayed job', 'expired key'],
-    },
-    batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
-    users: {
-      seeds: [207, 248],
-      checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],
-    },
-    backups: { seeds: [193, 218], checks: ['restored backup', 'fencing token from before a restore'] },
-  };
+const SEEDS_BY_WORKLOAD: Readonly<
+  Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[] }>
+> = {
+  jobs: {
+    seeds: [8, 289],
+    checks: [
+      'delivery at the rate limit',
+      'delivery ahead of its message group',
+      'job event',
+      'gap in job events',
+      'job result',
+      'result of a handler',
+      'removal of a running job of a message group',
+      'event of a removed job',
+      'event of a purged job',
+      'event of a redriven job',
+    ],
+  },
+  schedules: {
+    seeds: [56, 239],
+    checks: ['run of an interval schedule', 'run of a cron schedule', 'delayed job', 'expired key'],
+  },
+  batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
+  users: {
+    seeds: [207, 248],
+    checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],
+  },
+  backups: { seeds: [193, 218], checks: ['restored backup', 'fencing token from before a restore'] },
+};
 
 describe('feature workloads under faults', function () {
   this.timeout(TEST_TIMEOUT_MS);
@@ -59,7 +60,7 @@ describe('feature workloads under faults', function () {
 
   for (const workload of FEATURE_NAMES)
     it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster`, async () => {
-      const { seeds, checks } = SEEDS[workload];
+      const { seeds, checks } = SEEDS_BY_WORKLOAD[workload];
       const counted = new Set<string>();
       for (const seed of seeds) {
         expect(generateSeedConfig(seed).workload).to.equal(workload);
@@ -72,7 +73,9 @@ describe('feature workloads under faults', function () {
     });
 
   it('includes seeds with a slow clock, with a fast clock, and with and without replica comparison', () => {
-    const configs = Object.values(SEEDS).flatMap(({ seeds }) => seeds.map((seed) => generateSeedConfig(seed)));
+    const configs = Object.values(SEEDS_BY_WORKLOAD).flatMap(({ seeds }) =>
+      seeds.map((seed) => generateSeedConfig(seed)),
+    );
     expect(configs.map(({ skew_ms = 0 }) => Math.sign(skew_ms))).to.include.members([-1, 1]);
     expect(configs.map(({ compare_ms = 0 }) => compare_ms > 0)).to.include.members([false, true]);
   });

@@ -26,10 +26,10 @@ const RESOURCES: readonly [Resource, ...Resource[]] = [
 /**
  * The queue on which users block. It is mostly empty, because only the operator sends to it, once after each change.
  */
-const INBOX: Permission = { level: 'write', kind: 'queue', names: 'inbox' };
+const INBOX_PERMISSION: Permission = { level: 'write', kind: 'queue', names: 'inbox' };
 /** Probability that an action is a blocking dequeue on `INBOX`. */
 const WAIT_PROBABILITY = 0.05;
-const WAIT_MS = 3000;
+const DEQUEUE_WAIT_MS = 3000;
 /** Probability that an action is a permission change by the operator. */
 const CHANGE_PROBABILITY = 0.03;
 
@@ -41,11 +41,11 @@ export class UserWorkload implements ClientWorkload {
   readonly concurrency_max = 16;
   kill: (client: Cluster) => void = () => {};
   readonly #context: FeatureContext;
-  readonly #logins = new Map<string, { readonly user: string; readonly progress: AppliedIndexes }>();
+  readonly #loginByClient = new Map<string, { readonly user: string; readonly progress: AppliedIndexes }>();
   readonly #attempts: (AccessAttempt & { readonly user: string })[] = [];
   /** The values of writes that failed with a definite error. */
   readonly #rejectedWrites = new Set<number>();
-  readonly #progress = new Map<string, number>();
+  readonly #appliedIndexes = new Map<string, number>();
   /** For each node, the simulated time at which it last ran. */
   readonly #lastRunAt = new Map<string, number>();
   /** For each message in `INBOX`, the time and the nodes' applied indexes just before it was sent. */
@@ -68,16 +68,16 @@ export class UserWorkload implements ClientWorkload {
 
   identityOf(client: string): ClientIdentity {
     const user = this.#context.dice.pick(USERS);
-    this.#logins.set(client, { user, progress: new Map(this.#progress) });
+    this.#loginByClient.set(client, { user, progress: new Map(this.#appliedIndexes) });
     return { user, secret: () => Buffer.from(secretOf(user)), trust: null };
   }
 
   isUserRemoved(client: string): boolean {
-    return this.#removedUsers.has(this.#logins.get(client)?.user ?? '');
+    return this.#removedUsers.has(this.#loginByClient.get(client)?.user ?? '');
   }
 
   onNodeActivity({ groups }: Node, id: string): void {
-    this.#progress.set(id, Math.max(this.#progress.get(id) ?? 0, groups.coordination.applied));
+    this.#appliedIndexes.set(id, Math.max(this.#appliedIndexes.get(id) ?? 0, groups.coordination.applied));
     this.#lastRunAt.set(id, this.#context.cluster.time.now());
   }
 
@@ -85,7 +85,7 @@ export class UserWorkload implements ClientWorkload {
     const { dice } = this.#context;
     if (this.#operator !== undefined && dice.happens(CHANGE_PROBABILITY))
       return this.#changePermissions(this.#operator);
-    if (dice.happens(WAIT_PROBABILITY)) return this.#attemptAccess(client, INBOX);
+    if (dice.happens(WAIT_PROBABILITY)) return this.#attemptAccess(client, INBOX_PERMISSION);
     return this.#attemptAccess(client, { ...dice.pick(RESOURCES), level: dice.pick(['read', 'write']) });
   }
 
@@ -99,7 +99,7 @@ export class UserWorkload implements ClientWorkload {
 
   async drain(client: Cluster): Promise<void> {
     for (const { kind, names } of RESOURCES) if (kind === 'queue') await client.queue(names).purge();
-    while ((await client.command('queue.dequeue', [0], { queue: INBOX.names })).value !== null);
+    while ((await client.command('queue.dequeue', [0], { queue: INBOX_PERMISSION.names })).value !== null);
   }
 
   check(): void {
@@ -120,7 +120,7 @@ export class UserWorkload implements ClientWorkload {
     for (const attempt of this.#attempts) {
       if (checkAccessAttempt(grants.get(attempt.user) ?? [], attempt))
         context.recordCoverage(attempt.code === 'ok' ? 'permitted request' : 'request after a revocation');
-      if (attempt.sentFrom) context.recordCoverage('message for a waiting user');
+      if (attempt.sentIndex) context.recordCoverage('message for a waiting user');
     }
   }
 
@@ -135,15 +135,17 @@ export class UserWorkload implements ClientWorkload {
     await this.#grant(operator, user);
     await context.sleep(context.dice.between(0, 300));
     const value = this.#valueCount++;
-    this.#sentMessages.set(value, [context.cluster.time.now(), new Map(this.#progress)]);
-    await context.call(operator, `send #${value}`, (options) => operator.queue(INBOX.names).enqueue(value, options));
+    this.#sentMessages.set(value, [context.cluster.time.now(), new Map(this.#appliedIndexes)]);
+    await context.call(operator, `send #${value}`, (options) =>
+      operator.queue(INBOX_PERMISSION.names).enqueue(value, options),
+    );
   }
 
   async #grant(operator: Cluster, user: string, timeout_ms?: number): Promise<string> {
     const { dice } = this.#context;
-    const drawRights = (resource: Resource): Permission[] =>
+    const drawPermissions = (resource: Resource): Permission[] =>
       dice.happens(0.2) ? [] : [{ ...resource, level: dice.pick(['read', 'write', 'write']) }];
-    const rights = packPermissions([...RESOURCES, INBOX].flatMap(drawRights));
+    const rights = packPermissions([...RESOURCES, INBOX_PERMISSION].flatMap(drawPermissions));
     const { code } = await this.#context.call(
       operator,
       `permit ${user} ${rights.join(' ')}`,
@@ -156,22 +158,24 @@ export class UserWorkload implements ClientWorkload {
   async #attemptAccess(client: Cluster, required: Permission, timeout_ms?: number): Promise<void> {
     const context = this.#context;
     const { raftChecker, time } = context.cluster;
-    const login = this.#logins.get(client.clientId);
+    const login = this.#loginByClient.get(client.clientId);
     if (login === undefined) throw new Error(`${client.clientId} has not logged in`);
     const { user } = login;
     const value = this.#valueCount++;
     const description = `${user}: ${required.level} ${required.kind} ${required.names} #${value}`;
-    const [startedAt, progress] = [time.now(), new Map(this.#progress)];
+    const [startedAt, progress] = [time.now(), new Map(this.#appliedIndexes)];
     const callLimits = {
       timeout_ms,
-      wait_ms: required === INBOX ? WAIT_MS : 0,
+      wait_ms: required === INBOX_PERMISSION ? DEQUEUE_WAIT_MS : 0,
       allowed: ['FORBIDDEN', 'LOGIN_FAILED'],
     };
-    const canWait = required === INBOX;
+    const canWait = required === INBOX_PERMISSION;
     let received: unknown;
     const wait = async ({ timeout_ms }: { readonly timeout_ms: number }) => {
-      const options = { timeout_ms: timeout_ms + WAIT_MS, queue: INBOX.names };
-      const message = (await client.command('queue.dequeue', [WAIT_MS], options)).value as [number, Buffer] | null;
+      const options = { timeout_ms: timeout_ms + DEQUEUE_WAIT_MS, queue: INBOX_PERMISSION.names };
+      const message = (await client.command('queue.dequeue', [DEQUEUE_WAIT_MS], options)).value as
+        | [number, Buffer]
+        | null;
       if (message !== null) received = decode(message[1]);
     };
     const { code, isRejected } = await context.call(
@@ -181,20 +185,20 @@ export class UserWorkload implements ClientWorkload {
       callLimits,
     );
     if (isRejected) this.#rejectedWrites.add(value);
-    const from = this.#minAppliedIndex(startedAt, progress);
+    const fromIndex = this.#minAppliedIndex(startedAt, progress);
     const sent = this.#sentMessages.get(received);
-    const sentFrom = sent === undefined ? 0 : this.#minAppliedIndex(...sent);
-    const connectedFrom = Math.min(...[...this.#lastRunAt.keys()].map((id) => login.progress.get(id) ?? 0));
+    const sentIndex = sent === undefined ? 0 : this.#minAppliedIndex(...sent);
+    const connectedIndex = Math.min(...[...this.#lastRunAt.keys()].map((id) => login.progress.get(id) ?? 0));
     this.#attempts.push({
       user,
       description,
       required,
       code,
-      from,
-      connectedFrom,
-      to: raftChecker.committed(COORDINATION_GROUP),
+      fromIndex,
+      connectedIndex,
+      toIndex: raftChecker.committed(COORDINATION_GROUP),
       canWait,
-      sentFrom,
+      sentIndex,
     });
     if (code === 'LOGIN_FAILED') this.kill(client);
   }

@@ -42,20 +42,20 @@ class ListNode<Op> {
  */
 export class CompletedPool<I, O> implements CandidatePool<OkOperation<I, O>> {
   /** Sentinel node that links to the first and the last operation. */
-  readonly #head = new ListNode<OkOperation<I, O>>();
+  readonly #sentinel = new ListNode<OkOperation<I, O>>();
   readonly #nodes: ListNode<OkOperation<I, O>>[];
   /** Bit set of taken operations: operation i is bit i % 16 of word i / 16. */
   readonly #takenBits: Uint16Array;
   /** All words of the bit set below this index are full. */
-  #low = 0;
+  #fullWordsEnd = 0;
   /** All words of the bit set from this index on are empty. */
-  #high = 0;
+  #emptyWordsStart = 0;
 
   constructor(operations: readonly OkOperation<I, O>[]) {
     const sorted = [...operations].sort((a, b) => a.returned - b.returned);
     this.#takenBits = new Uint16Array((sorted.length >> 4) + 1);
     this.#nodes = sorted.map((operation, index) => new ListNode({ operation, index }));
-    const head = this.#head;
+    const head = this.#sentinel;
     for (const node of this.#nodes) {
       node.previous = head.previous;
       node.next = head;
@@ -68,7 +68,7 @@ export class CompletedPool<I, O> implements CandidatePool<OkOperation<I, O>> {
 
   /** The remaining operation that returned first. */
   get first(): OkOperation<I, O> | undefined {
-    return this.#head.next.entry?.operation;
+    return this.#sentinel.next.entry?.operation;
   }
 
   next(after: PoolEntry<OkOperation<I, O>> | undefined, before: number): PoolEntry<OkOperation<I, O>> | undefined {
@@ -87,8 +87,8 @@ export class CompletedPool<I, O> implements CandidatePool<OkOperation<I, O>> {
     node.next.previous = node.previous;
     const word = entry.index >> 4;
     this.#takenBits[word] = this.#wordAt(word) | (1 << (entry.index & 15));
-    this.#high = Math.max(this.#high, word + 1);
-    while (this.#wordAt(this.#low) === FULL_WORD) this.#low++;
+    this.#emptyWordsStart = Math.max(this.#emptyWordsStart, word + 1);
+    while (this.#wordAt(this.#fullWordsEnd) === FULL_WORD) this.#fullWordsEnd++;
   }
 
   putBack(entry: PoolEntry<OkOperation<I, O>>): void {
@@ -97,20 +97,21 @@ export class CompletedPool<I, O> implements CandidatePool<OkOperation<I, O>> {
     node.next.previous = node;
     const word = entry.index >> 4;
     this.#takenBits[word] = this.#wordAt(word) & ~(1 << (entry.index & 15));
-    this.#low = Math.min(this.#low, word);
-    while (this.#high > 0 && this.#wordAt(this.#high - 1) === 0) this.#high--;
+    this.#fullWordsEnd = Math.min(this.#fullWordsEnd, word);
+    while (this.#emptyWordsStart > 0 && this.#wordAt(this.#emptyWordsStart - 1) === 0) this.#emptyWordsStart--;
   }
 
   // Encode only the words that are neither full nor empty, as UTF-16. Their number is bounded by the concurrent
   // operations.
   takenKey(): string {
-    let text = String.fromCharCode(this.#low, this.#high);
-    for (let word = this.#low; word < this.#high; word++) text += String.fromCharCode(this.#wordAt(word));
+    let text = String.fromCharCode(this.#fullWordsEnd, this.#emptyWordsStart);
+    for (let word = this.#fullWordsEnd; word < this.#emptyWordsStart; word++)
+      text += String.fromCharCode(this.#wordAt(word));
     return text;
   }
 
   #nodeOf(entry: PoolEntry<OkOperation<I, O>> | undefined): ListNode<OkOperation<I, O>> {
-    return (entry && this.#nodes[entry.index]) ?? this.#head;
+    return (entry && this.#nodes[entry.index]) ?? this.#sentinel;
   }
 
   #wordAt(word: number): number {

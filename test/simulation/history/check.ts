@@ -2,7 +2,7 @@
  * Checks whether a history is linearizable: each operation appears to take effect at one instant between its call and
  * its return.
  */
-import { explainStuck } from './explain.js';
+import { explainStuckSearch } from './explain.js';
 import { groupByKey, HISTORY_LIMITS, type HistoryOperation } from './history.js';
 import type { SequentialModel } from './model.js';
 import { findLinearization, type SearchLimits } from './search.js';
@@ -84,6 +84,8 @@ function checkPartition<State, Input, Output>(
   const { verdict, steps, order, state } = findLinearization(reduced.model, operations, limits);
   if (verdict === 'ok') return { verdict, steps, object, longest: order, explanation: '' };
   const problem = verdict === 'violation' ? 'is not linearizable' : `was not decided within ${steps} steps`;
-  const explanation = [`${label} ${problem}:`, ...explainStuck(reduced.model, operations, order, state)].join('\n  ');
+  const explanation = [`${label} ${problem}:`, ...explainStuckSearch(reduced.model, operations, order, state)].join(
+    '\n  ',
+  );
   return { verdict, steps, object, longest: order, explanation };
 }

@@ -10,7 +10,7 @@ const STUCK_LINES_MAX = 12;
  * Lists the end of the longest partial linearization, the resulting state, and the candidate operations that do not fit
  * next.
  */
-export function explainStuck<State, Input, Output>(
+export function explainStuckSearch<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,
   operations: readonly HistoryOperation<Input, Output>[],
   order: readonly HistoryOperation<Input, Output>[],

@@ -21,7 +21,7 @@ interface ModeHolder {
   readonly count: number;
 }
 
-interface ModesState {
+interface MultiModeLockState {
   /** How many of the tokens that appear in responses have been issued so far. */
   readonly knownIssued: number;
   /** The current holders, sorted by owner. */
@@ -34,7 +34,7 @@ interface ModesState {
   readonly wasExclusive: boolean;
 }
 
-type ModesModel = SequentialModel<ModesState, HoldInput, HoldOutput>;
+type MultiModeLockModel = SequentialModel<MultiModeLockState, HoldInput, HoldOutput>;
 
 const MODE_STRENGTH = { s: 1, u: 2, x: 3 } satisfies Record<HoldMode, number>;
 
@@ -44,10 +44,10 @@ export function areModesCompatible(a: HoldMode, b: HoldMode): boolean {
 }
 
 /** The model of an initially free multi-mode lock. */
-export const multiModeLockModel: ModesModel = createModesModel(null);
+export const multiModeLockModel: MultiModeLockModel = createMultiModeModel(null);
 
 /** `tokens` lists the tokens that appear in responses, in ascending order. */
-function createModesModel(tokens: readonly number[] | null): ModesModel {
+function createMultiModeModel(tokens: readonly number[] | null): MultiModeLockModel {
   return {
     name: 'multi-mode lock',
     init: { knownIssued: 0, holders: [], token: 0, isTokenKnown: true, wasExclusive: true },
@@ -64,13 +64,17 @@ function createModesModel(tokens: readonly number[] | null): ModesModel {
     formatOperation: describeHold,
     formatState,
     reduceHistory: (operations) => {
-      const model = createModesModel(collectTokens(operations));
+      const model = createMultiModeModel(collectTokens(operations));
       return { model, operations: dropUnobservedOwners(operations), contradictions: [] };
     },
   };
 }
 
-function step(state: ModesState, input: HoldInput, output: HoldOutput | undefined): ModesState | undefined {
+function step(
+  state: MultiModeLockState,
+  input: HoldInput,
+  output: HoldOutput | undefined,
+): MultiModeLockState | undefined {
   const { op, owner } = input;
   const own = state.holders.find((holder) => holder.owner === owner);
   const others = state.holders.filter((holder) => holder !== own);
@@ -95,12 +99,12 @@ function step(state: ModesState, input: HoldInput, output: HoldOutput | undefine
 }
 
 function grantHold(
-  state: ModesState,
+  state: MultiModeLockState,
   others: readonly ModeHolder[],
   before: ModeHolder | undefined,
   after: ModeHolder,
   output: HoldOutput | undefined,
-): ModesState | undefined {
+): MultiModeLockState | undefined {
   if (others.some(({ mode }) => !areModesCompatible(mode, after.mode))) return output === undefined ? state : undefined;
   const holders = sortByOwner([...others, after]);
   const { token, isTokenKnown } = state;
@@ -132,7 +136,7 @@ function sortByOwner(holders: readonly ModeHolder[]): ModeHolder[] {
   return [...holders].sort((a, b) => (a.owner < b.owner ? -1 : 1));
 }
 
-function formatState({ holders, token, isTokenKnown }: ModesState): string {
+function formatState({ holders, token, isTokenKnown }: MultiModeLockState): string {
   const holderTexts = holders.map(({ owner, mode, count }) => `${owner} holds it in mode ${mode} ${count} times`);
   return `${holderTexts.length === 0 ? 'the lock is free' : holderTexts.join(', ')}; the last token is ${token}${isTokenKnown ? '' : ' or greater'}`;
 }

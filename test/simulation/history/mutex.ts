@@ -35,18 +35,22 @@ interface MutexRules {
 }
 
 /** A non-reentrant mutex that only its owner can release. */
-export const ownerAwareMutex: MutexModel = createMutexModel({ name: 'owner-aware mutex', limit: 1, fenced: false });
+export const ownerAwareMutexModel: MutexModel = createMutexModel({
+  name: 'owner-aware mutex',
+  limit: 1,
+  fenced: false,
+});
 
 /** A mutex that its owner can acquire up to `limit` times, and holds until it has released each acquisition. */
-export function reentrantMutex(limit: number): MutexModel {
+export function reentrantMutexModel(limit: number): MutexModel {
   return createMutexModel({ name: 'reentrant mutex', limit, fenced: false });
 }
 
 /** A non-reentrant mutex that returns a higher fencing token on each acquire. */
-export const fencedMutex: MutexModel = createMutexModel({ name: 'fenced mutex', limit: 1, fenced: true });
+export const fencedMutexModel: MutexModel = createMutexModel({ name: 'fenced mutex', limit: 1, fenced: true });
 
 /** A reentrant mutex that returns a higher fencing token on each first acquire, and the same token on re-entry. */
-export function reentrantFencedMutex(limit: number): MutexModel {
+export function reentrantFencedMutexModel(limit: number): MutexModel {
   return createMutexModel({ name: 'reentrant fenced mutex', limit, fenced: true });
 }
 

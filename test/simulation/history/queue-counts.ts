@@ -19,10 +19,10 @@ export function findCountViolations(operations: readonly QueueOperation[]): stri
   );
 
   const countUnknownBefore = (op: QueueInput['op'], position: number) =>
-    count(unknown, ({ input, called }) => input.op === op && called < position);
+    countWhere(unknown, ({ input, called }) => input.op === op && called < position);
   /** Upper bound on the messages enqueued before a history position, using the fact that IDs are assigned in order. */
   const maxEnqueuedBefore = (position: number) => {
-    const called = count(enqueues, (other) => other.called < position) + countUnknownBefore('enqueue', position);
+    const called = countWhere(enqueues, (other) => other.called < position) + countUnknownBefore('enqueue', position);
     return enqueues.reduce(
       (size_max, other) => (other.called < position ? size_max : Math.min(size_max, other.id - 1)),
       called,
@@ -49,7 +49,7 @@ export function findCountViolations(operations: readonly QueueOperation[]): stri
     if (input.op !== 'size' && output !== null) return [];
     const size = Number(output);
     const size_max =
-      maxEnqueuedBefore(returned) - count(receipts, (other) => other.returned < called && !other.message.returns);
+      maxEnqueuedBefore(returned) - countWhere(receipts, (other) => other.returned < called && !other.message.returns);
     const last = enqueues.reduce((last, other) => (other.returned < called ? Math.max(last, other.id) : last), 0);
     const size_min = countUnreceived(last, returned) - countUnknownBefore('dequeue', returned);
     const description = `${client} was told ${output === null ? 'that it is empty' : `size ${size}`} at ${at} ms`;
@@ -67,6 +67,6 @@ export function findCountViolations(operations: readonly QueueOperation[]): stri
   return [...sizeViolations, ...orderViolations];
 }
 
-function count<Value>(values: readonly Value[], predicate: (value: Value) => boolean): number {
+function countWhere<Value>(values: readonly Value[], predicate: (value: Value) => boolean): number {
   return values.reduce((sum, value) => (predicate(value) ? sum + 1 : sum), 0);
 }

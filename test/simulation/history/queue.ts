@@ -80,7 +80,7 @@ function step(
         // A client that never receives the message does not confirm it, so the message can be requeued.
         return { first: first + 1, next, unconfirmed: [...unconfirmed, first] };
       }
-      return typeof output === 'object' ? deliver(state, output) : undefined;
+      return typeof output === 'object' ? stateAfterDelivery(state, output) : undefined;
     }
     case 'size': {
       if (output === undefined) return state;
@@ -118,7 +118,7 @@ function requiredOperation(
 }
 
 // A message can be delivered only if all messages with lower IDs are, or may be, held by clients.
-function deliver(
+function stateAfterDelivery(
   { first, next, unconfirmed }: QueueModelState,
   { id, returns }: QueueMessage,
 ): QueueModelState | undefined {

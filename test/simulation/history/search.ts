@@ -104,7 +104,7 @@ class LinearizationSearch<State, Input, Output> {
       if (prefix.completedCount > longest.completedCount) longest = prefix;
       if (prefix.completedCount === this.#completedCount) return this.#toResult('ok', longest);
       if (this.#steps >= steps_max || this.#visited.size >= visited_max) return this.#toResult('undecided', longest);
-      const longer = this.#extend(prefix);
+      const longer = this.#extendPrefix(prefix);
       if (longer !== undefined) {
         prefix = longer;
         continue;
@@ -118,7 +118,7 @@ class LinearizationSearch<State, Input, Output> {
   }
 
   // Returns the next unvisited prefix that is one operation longer, or undefined if there is none.
-  #extend(
+  #extendPrefix(
     prefix: SearchPrefix<State, HistoryOperation<Input, Output>>,
   ): SearchPrefix<State, HistoryOperation<Input, Output>> | undefined {
     const [read, write] = [this.#reads.first, this.#writes.first];

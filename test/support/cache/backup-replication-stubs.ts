@@ -4,10 +4,10 @@
  */
 import type { BackupReplication } from '../../../node/cache/backup-replication.js';
 
-type Host = ConstructorParameters<typeof BackupReplication>[0];
-type Peers = ConstructorParameters<typeof BackupReplication>[1];
+type ReplicationHostArgument = ConstructorParameters<typeof BackupReplication>[0];
+type ReplicationPeersArgument = ConstructorParameters<typeof BackupReplication>[1];
 
-export const STUB_HOST: Omit<Host, 'alarms' | 'session'> = {
+export const STUB_HOST: Omit<ReplicationHostArgument, 'alarms' | 'session'> = {
   hasLease: () => true,
   areWritesSafe: true,
   trackPendingFlushes: () => () => true,
@@ -17,7 +17,7 @@ export const STUB_HOST: Omit<Host, 'alarms' | 'session'> = {
   withController: () => {},
 };
 
-export const STUB_PEERS: Omit<Peers, 'self' | 'sessions' | 'connected' | 'send'> = {
+export const STUB_PEERS: Omit<ReplicationPeersArgument, 'self' | 'sessions' | 'connected' | 'send'> = {
   isSessionOpen: () => true,
   nodeOf: () => undefined,
   isUp: () => true,

@@ -7,7 +7,7 @@
  * A cache's grant. `recalled` is null if no recall is pending, 1 if the cache can keep a copy, and 0 if it must
  * invalidate.
  */
-interface Hold {
+interface CacheGrant {
   readonly session: number;
   readonly grant: number;
   recalled: 0 | 1 | null;
@@ -24,9 +24,9 @@ export type LineRequest =
   | { readonly kind: 'read' };
 
 /** An internal request: the value has expired, and the shard must recall all copies before deleting it. */
-type Expiry = { readonly kind: 'expiry' };
+type ExpiryRequest = { readonly kind: 'expiry' };
 
-type WaitingRequest = (LineRequest | Expiry) & { readonly session: number; readonly lane: number };
+type WaitingRequest = (LineRequest | ExpiryRequest) & { readonly session: number; readonly lane: number };
 
 export type ValueAndVersion = readonly [number | null, number];
 
@@ -34,7 +34,7 @@ export class CacheLineModel {
   value: number | null = null;
   version = 0;
   expires = 0;
-  holds: Hold[] = [];
+  holds: CacheGrant[] = [];
   isExclusive = false;
   backup = 0;
   isOrphan = false;
@@ -60,23 +60,23 @@ export class CacheLineModel {
     this.#moved = moved;
     this.settled = [];
     this.notifications = [];
-    this.#expire();
+    this.#expireIfDue();
     this.#retireIfUnused();
   }
 
   submit(session: number, lane: number, request: LineRequest): unknown {
-    this.#expire();
+    this.#expireIfDue();
     this.waiting.push({ ...request, session, lane });
-    this.#serve();
+    this.#serveWaiters();
     const position = this.settled.findIndex(([owner, number]) => owner === session && number === lane);
     return position < 0 ? 'PENDING' : this.settled.splice(position, 1)[0]?.[2];
   }
 
-  give(session: number, grant: number, keep: 0 | 1 | 2, backup: number, record: ValueAndVersion | null): boolean {
+  relinquish(session: number, grant: number, keep: 0 | 1 | 2, backup: number, record: ValueAndVersion | null): boolean {
     const hold = this.holds.find((item) => item.session === session && item.grant === grant);
     const owns = hold !== undefined && this.isExclusive;
     if (hold === undefined || this.isOrphan || (keep === 2 && !owns)) return false;
-    if (owns && record !== null && record[1] > this.savedVersion) this.#set(record);
+    if (owns && record !== null && record[1] > this.savedVersion) this.#setValue(record);
     if (keep === 2) {
       this.backup = backup;
       return true;
@@ -84,7 +84,7 @@ export class CacheLineModel {
     if (owns && hold.recalled === 1) hold.recalled = null;
     if (owns) Object.assign(this, { isExclusive: false, backup: 0, savedVersion: 0 });
     if (keep === 0) this.holds = this.holds.filter((item) => item !== hold);
-    this.#serve();
+    this.#serveWaiters();
     return true;
   }
 
@@ -92,7 +92,7 @@ export class CacheLineModel {
   save(session: number, owner: number, record: ValueAndVersion): number {
     if (!this.isExclusive || this.backup !== session || this.holds[0]?.session !== owner) return 0;
     if (record[1] <= this.version) return 0;
-    this.#set(record);
+    this.#setValue(record);
     this.savedVersion = record[1];
     return 1;
   }
@@ -101,18 +101,18 @@ export class CacheLineModel {
   recover(session: number, owner: number, record: ValueAndVersion | null): number {
     if (!this.isExclusive || this.backup !== session || this.holds[0]?.session !== owner) return 0;
     const isNewer = record !== null && record[1] > this.version;
-    if (isNewer) this.#set(record);
-    this.#free();
+    if (isNewer) this.#setValue(record);
+    this.#freeCacheLine();
     return isNewer ? 1 : 0;
   }
 
   /** Removes the state of ended sessions. */
-  sweep(sessions: readonly number[]): void {
+  removeSessions(sessions: readonly number[]): void {
     this.waiting = this.waiting.filter(({ session }) => !sessions.includes(session));
     const [owner] = this.holds;
     if (!this.isExclusive) this.holds = this.holds.filter(({ session }) => !sessions.includes(session));
     else if (owner !== undefined && sessions.includes(owner.session) && !this.isOrphan) {
-      if (this.backup === 0) this.#free();
+      if (this.backup === 0) this.#freeCacheLine();
       else {
         this.isOrphan = true;
         if (!sessions.includes(this.backup)) this.notifications.push(['orphan', this.backup, owner.session]);
@@ -122,14 +122,14 @@ export class CacheLineModel {
       // With both the owner and its backup replica gone, writes acknowledged since the last flush may be lost. Skip
       // their versions so that none is reused.
       this.version += 2 ** 32;
-      this.#free();
+      this.#freeCacheLine();
     }
-    this.#serve();
+    this.#serveWaiters();
   }
 
   abandon(session: number, lane: number): void {
     this.waiting = this.waiting.filter((item) => item.session !== session || item.lane !== lane);
-    this.#serve();
+    this.#serveWaiters();
   }
 
   /** Returns [hold state, owner, backup replica, sharers, number of waiting requests]. */
@@ -147,29 +147,29 @@ export class CacheLineModel {
     this.version = this.#highestVersion;
   }
 
-  #set([value, version]: ValueAndVersion): void {
+  #setValue([value, version]: ValueAndVersion): void {
     Object.assign(this, { value, version, expires: 0 });
   }
 
   /** Expires the value unless the cache line is owned, in which case the owner writes the expiry. */
-  #expire(): void {
+  #expireIfDue(): void {
     if (this.expires === 0 || this.expires > this.#time || this.isExclusive) return;
     if (this.waiting.some(({ kind }) => kind === 'expiry')) return;
     if (this.holds.some(({ grant }) => grant < this.#moved)) {
       this.waiting.push({ kind: 'expiry', session: 0, lane: 0 });
-      if (this.waiting.length === 1) for (const hold of this.holds) this.#recall(hold, 0);
+      if (this.waiting.length === 1) for (const hold of this.holds) this.#recallGrant(hold, 0);
       return;
     }
     Object.assign(this, { value: null, version: this.version + 1, expires: 0 });
   }
 
-  #free(): void {
+  #freeCacheLine(): void {
     Object.assign(this, { holds: [], isExclusive: false, backup: 0, isOrphan: false, savedVersion: 0 });
-    this.#serve();
+    this.#serveWaiters();
   }
 
   /** Serves waiting requests in order, until a request needs a recall. */
-  #serve(): void {
+  #serveWaiters(): void {
     for (;;) {
       const [next] = this.waiting;
       if (next === undefined || this.isOrphan) {
@@ -180,32 +180,32 @@ export class CacheLineModel {
       const others = this.holds.filter(({ session }) => !isTake || session !== next.session);
       const needsExclusive = next.kind === 'X' || next.kind === 'write' || next.kind === 'expiry';
       if (others.length > 0 && (needsExclusive || this.isExclusive)) {
-        for (const hold of others) this.#recall(hold, needsExclusive ? 0 : 1);
+        for (const hold of others) this.#recallGrant(hold, needsExclusive ? 0 : 1);
         return;
       }
       this.waiting.shift();
       if (next.kind === 'expiry') {
-        this.#expire();
+        this.#expireIfDue();
         continue;
       }
-      this.settled.push([next.session, next.lane, this.#execute(next, others)]);
+      this.settled.push([next.session, next.lane, this.#executeRequest(next, others)]);
     }
   }
 
-  #recall(hold: Hold, keep: 0 | 1): void {
+  #recallGrant(hold: CacheGrant, keep: 0 | 1): void {
     if (hold.recalled !== null && hold.recalled <= keep) return;
     hold.recalled = keep;
     this.notifications.push(['recall', hold.session, hold.grant, keep]);
   }
 
-  #execute(request: Exclude<WaitingRequest, Expiry>, others: readonly Hold[]): unknown {
-    this.#expire();
+  #executeRequest(request: Exclude<WaitingRequest, ExpiryRequest>, others: readonly CacheGrant[]): unknown {
+    this.#expireIfDue();
     if (request.kind === 'read') return [this.value, this.version];
     if (request.kind === 'write') {
       const currentVersion = this.value === null ? 0 : this.version;
       if (request.ifVersion !== null && request.ifVersion !== currentVersion) return 'CONFLICT';
       if (request.value === null && this.value === null) return [this.version];
-      this.#set([request.value, this.version + 1]);
+      this.#setValue([request.value, this.version + 1]);
       this.expires = request.value === null || request.expire === 0 ? 0 : this.#time + request.expire;
       return [this.version];
     }

@@ -66,7 +66,7 @@ type BackupMessage = { readonly owner: number; readonly backup: number; readonly
 );
 
 export class CacheSimulation {
-  readonly directory: FakeCacheShard;
+  readonly shard: FakeCacheShard;
   readonly caches: SimulatedCache[] = [];
   /** Event log for debugging a failure. */
   readonly trace: string[] = [];
@@ -79,12 +79,12 @@ export class CacheSimulation {
   readonly #endedSessions = new Set<number>();
   /** The highest version returned to any caller, by key. `#values` has the value of each returned version. */
   readonly #highestVersions = new Map<string, number>();
-  readonly #values = new Map<string, string>();
+  readonly #valuesByKeyAndVersion = new Map<string, string>();
   /** Messages between owners and backup replicas, delivered in random order. */
   readonly #backupMessages: BackupMessage[] = [];
   /** True if no state depends on a failed cache. */
   #isRecovered = true;
-  failures = 0;
+  failureCount = 0;
   #lastSessionId = 0;
   #writeCount = 0;
 
@@ -93,7 +93,7 @@ export class CacheSimulation {
     this.#random = () => random.uint32() / 2 ** 32;
     this.#options = options;
     this.#keys = Array.from({ length: options.keys }, (_, i) => `k${i}`);
-    this.directory = new FakeCacheShard((session, event) => {
+    this.shard = new FakeCacheShard((session, event) => {
       this.caches.find((cache) => cache.session === session)?.fromShard.push(event);
     }, options.sharers_max);
     for (let i = 0; i < options.caches; i++) {
@@ -105,7 +105,7 @@ export class CacheSimulation {
 
   /** Runs `steps` random events, then stops all faults and waits until every request has completed. */
   runSteps(steps: number): void {
-    for (let i = 0; i < steps; i++) this.#step();
+    for (let i = 0; i < steps; i++) this.#runRandomEvent();
     this.drainAndCheck();
   }
 
@@ -114,37 +114,37 @@ export class CacheSimulation {
    */
   drainAndCheck(): void {
     for (const cache of this.caches) if (!cache.hasLease) this.#renewSession(cache);
-    this.#settle();
+    this.#runUntilIdle();
     for (const { id, waiting } of this.caches)
       expect([...waiting], `requests that never complete on ${id}`).to.deep.equal([]);
     for (const key of this.#keys) {
-      const { version } = this.directory.row(key);
+      const { version } = this.shard.row(key);
       expect(version, `version of ${key} stored on the shard`).to.be.at.least(this.#highestVersions.get(key) ?? 0);
     }
     for (const cache of this.caches)
       this.#runAndExecute(cache, () => cache.controller.evictAll(this.#localTime(cache)));
-    this.#settle();
+    this.#runUntilIdle();
     for (const { id, controller } of this.caches)
       expect([controller.heldCount, controller.bytes], `cache lines and bytes still held by ${id}`).to.deep.equal([
         0, 0,
       ]);
     for (const key of this.#keys)
-      expect([...this.directory.row(key).holders.keys()], `holders of ${key}`).to.deep.equal([]);
+      expect([...this.shard.row(key).holders.keys()], `holders of ${key}`).to.deep.equal([]);
   }
 
-  #settle(): void {
+  #runUntilIdle(): void {
     for (let i = 0; i < 20_000; i++) {
       this.now_ms += 5;
-      this.directory.now_ms = this.now_ms;
+      this.shard.now_ms = this.now_ms;
       for (const cache of this.caches) this.#tick(cache);
       if (this.#options.backups) this.#deliverBackupMessage();
       const cache = this.#pickRandom(
         this.caches.filter(({ toShard, fromShard }) => toShard.length + fromShard.length > 0),
       );
       if (cache !== undefined) this.#deliverShardMessage(cache);
-      else if (this.#endedSessions.size > 0) this.#sweep();
+      else if (this.#endedSessions.size > 0) this.#sweepEndedSession();
       else if (
-        this.directory.orphans().length === 0 &&
+        this.shard.orphans().length === 0 &&
         this.caches.every(({ waiting, controller }) => waiting.size === 0 && controller.history.linesByState.M === 0)
       )
         break;
@@ -166,20 +166,20 @@ export class CacheSimulation {
     this.#executeActions(cache);
   }
 
-  #step(): void {
+  #runRandomEvent(): void {
     const cache = this.#pickRandom(this.caches) as SimulatedCache;
     const key = this.#pickRandom(this.#keys) as string;
     const roll = this.#random();
     this.now_ms += this.#random() < 0.02 ? 200 : this.#random();
-    this.directory.now_ms = this.now_ms;
+    this.shard.now_ms = this.now_ms;
     if (roll < 0.12) this.read(cache, key);
     else if (roll < 0.2) this.write(cache, key, this.#randomChange(key));
     else if (roll < 0.21) this.#runAndExecute(cache, () => cache.controller.evict(key, this.#localTime(cache)));
     else if (roll < 0.215) this.#runOperatorCommand(cache, key);
-    else if (roll < 0.23) this.#announceCommand(cache);
+    else if (roll < 0.23) this.#sendEarlyRecalls(cache);
     else if (roll < 0.25) this.#tick(cache);
     else if (roll < 0.26 && this.#canFail()) this.#injectFailure(cache);
-    else if (roll < 0.28 && this.#endedSessions.size > 0) this.#sweep();
+    else if (roll < 0.28 && this.#endedSessions.size > 0) this.#sweepEndedSession();
     else if (roll < 0.3 && !cache.hasLease) this.#rejectWaiters(cache);
     else if (roll < 0.32 && !cache.hasLease && !cache.isPartitioned) this.#renewSession(cache);
     else if (roll < 0.36 && this.#options.backups) this.#chooseBackupReplica(cache);
@@ -198,9 +198,9 @@ export class CacheSimulation {
   }
 
   /** Announces a command in flight to the shard ahead of time. The command may never arrive. */
-  #announceCommand({ session, toShard }: SimulatedCache): void {
+  #sendEarlyRecalls({ session, toShard }: SimulatedCache): void {
     const command = this.#pickRandom(toShard)?.command;
-    if (command?.kind === 'take') this.directory.recallEarly(session, command.key, command.mode);
+    if (command?.kind === 'take') this.shard.recallEarly(session, command.key, command.mode);
   }
 
   #randomChange(key: string): Partial<CacheWrite> {
@@ -223,7 +223,7 @@ export class CacheSimulation {
       const { key } = sent.command;
       if (sent.command.kind === 'take' && this.#random() < 0.02)
         fromShard.push({ kind: this.#random() < 0.5 ? 'refused' : 'unanswered', key });
-      else this.#apply(cache.session, sent);
+      else this.#applyOnShard(cache.session, sent);
       return;
     }
     if (fromShard.length === 0) return;
@@ -242,13 +242,13 @@ export class CacheSimulation {
     });
   }
 
-  #apply(session: number, { command, left_ms }: SimulatedCache['toShard'][number]): void {
+  #applyOnShard(session: number, { command, left_ms }: SimulatedCache['toShard'][number]): void {
     this.trace.push(`the shard applies ${command.kind} ${command.key} of session ${session}`);
-    if (command.kind === 'take') this.directory.take(session, command.key, command.mode, command.backup);
+    if (command.kind === 'take') this.shard.take(session, command.key, command.mode, command.backup);
     else {
       const { key, grant, keep, backup, record } = command;
       const sent = record && { value: record.value, version: record.version, expire_left_ms: left_ms };
-      this.directory.give(session, key, grant, keep, backup, sent);
+      this.shard.give(session, key, grant, keep, backup, sent);
     }
   }
 
@@ -260,7 +260,7 @@ export class CacheSimulation {
   /** Returns true if the shard has every acknowledged write and no state depends on a session without a valid lease. */
   #hasRecovered(): boolean {
     const validSessions = new Set([0, ...this.caches.filter(({ hasLease }) => hasLease).map(({ session }) => session)]);
-    const rows = this.#keys.map((key) => ({ key, ...this.directory.row(key) }));
+    const rows = this.#keys.map((key) => ({ key, ...this.shard.row(key) }));
     this.#isRecovered =
       rows.every(({ key, version }) => version >= (this.#highestVersions.get(key) ?? 0)) &&
       rows.every((row) =>
@@ -282,13 +282,13 @@ export class CacheSimulation {
 
   /** Delivers one message between an owner and a backup replica, or recovers a cache line of a lost owner. */
   #deliverBackupMessage(): void {
-    const orphan = this.#pickRandom(this.directory.orphans());
+    const orphan = this.#pickRandom(this.shard.orphans());
     const successor = this.caches.find(({ session }) => session === orphan?.backup);
     if (orphan !== undefined && successor !== undefined) {
       const record = successor.backups.seal(orphan.owner).get(orphan.key) ?? null;
       const sent = record && { value: record.value, version: record.version, expire_left_ms: 0 };
       this.trace.push(`${successor.id} recovers for session ${orphan.owner}: ${orphan.key} ${record?.version}`);
-      this.directory.recover(successor.session, orphan.owner, orphan.key, sent);
+      this.shard.recover(successor.session, orphan.owner, orphan.key, sent);
       return;
     }
     const message = this.#backupMessages.splice(Math.floor(this.#random() * this.#backupMessages.length), 1)[0];
@@ -312,7 +312,7 @@ export class CacheSimulation {
   #injectFailure(cache: SimulatedCache): void {
     const roll = this.#random();
     this.#isRecovered = false;
-    this.failures++;
+    this.failureCount++;
     cache.hasLease = false;
     if (roll < 0.4) {
       this.trace.push(`${cache.id} crashes`);
@@ -320,7 +320,7 @@ export class CacheSimulation {
       cache.controller = this.#createController();
       cache.waiting.clear();
       // Commands sent before the crash can still arrive before the shard learns of the crash.
-      for (const command of cache.toShard) if (this.#random() < 0.5) this.#apply(cache.session, command);
+      for (const command of cache.toShard) if (this.#random() < 0.5) this.#applyOnShard(cache.session, command);
       this.#restart(cache);
       return;
     }
@@ -364,13 +364,13 @@ export class CacheSimulation {
     return this.#endedSessions.has(session) || this.#sweptSessions.has(session);
   }
 
-  #sweep(): void {
+  #sweepEndedSession(): void {
     const [session] = this.#endedSessions;
     if (session === undefined) return;
     this.#endedSessions.delete(session);
     this.#sweptSessions.add(session);
     this.trace.push(`the shard sweeps session ${session}`);
-    this.directory.sweep(session);
+    this.shard.sweep(session);
   }
 
   #tick(cache: SimulatedCache): void {
@@ -432,9 +432,9 @@ export class CacheSimulation {
     this.trace.push(`${cache.id} returns ${key} ${text}, version ${version}`);
     expect(cache.waiting.delete(request), 'a request gets exactly one response').to.equal(true);
     expect(version, `${cache.id} returned a stale version of ${key}`).to.be.at.least(minVersion);
-    const known = this.#values.get(`${key} ${version}`);
+    const known = this.#valuesByKeyAndVersion.get(`${key} ${version}`);
     if (known !== undefined) expect(text, `version ${version} of ${key}`).to.equal(known);
-    this.#values.set(`${key} ${version}`, text);
+    this.#valuesByKeyAndVersion.set(`${key} ${version}`, text);
     this.#highestVersions.set(key, Math.max(version, this.#highestVersions.get(key) ?? 0));
     this.responseCount++;
   }

@@ -9,13 +9,13 @@ export interface VersionedValue {
   readonly expire_left_ms: number;
 }
 
-interface TakeRequest {
+interface GrantRequest {
   readonly session: number;
   readonly mode: TakeMode;
   readonly backup: number;
 }
 
-interface Row {
+interface FakeKeyRow {
   value: Buffer | null;
   version: number;
   expires_at_ms: number;
@@ -25,7 +25,7 @@ interface Row {
   backup: number;
   /** True if the owner's session has ended and its backup replica has not recovered the cache line yet. */
   isOrphan: boolean;
-  waiting: TakeRequest[];
+  waiting: GrantRequest[];
 }
 
 /** A message from the shard to a session. Delivery order is not guaranteed. */
@@ -43,14 +43,14 @@ export type ShardMessage =
   | { readonly kind: 'refused' | 'unanswered'; readonly key: string };
 
 export class FakeCacheShard {
-  readonly rows = new Map<string, Row>();
+  readonly rows = new Map<string, FakeKeyRow>();
   /** Number of commands received, by kind. */
-  readonly commands = { take: 0, give: 0 };
+  readonly commandCounts = { take: 0, give: 0 };
   readonly #notify: (session: number, message: ShardMessage) => void;
   readonly #endedSessions = new Set<number>();
   /** Maximum number of caches that can share one cache line. */
   readonly #sharers_max: number;
-  #index = 0;
+  #lastGrantId = 0;
   now_ms = 0;
 
   constructor(notify: (session: number, message: ShardMessage) => void, sharers_max = Number.POSITIVE_INFINITY) {
@@ -58,7 +58,7 @@ export class FakeCacheShard {
     this.#sharers_max = sharers_max;
   }
 
-  row(key: string): Row {
+  row(key: string): FakeKeyRow {
     let row = this.rows.get(key);
     if (row === undefined) {
       row = {
@@ -83,9 +83,9 @@ export class FakeCacheShard {
 
   take(session: number, key: string, mode: TakeMode, backup: number): void {
     if (this.#endedSessions.has(session)) return;
-    this.commands.take++;
+    this.commandCounts.take++;
     this.row(key).waiting.push({ session, mode, backup });
-    this.#serve(key);
+    this.#serveWaiters(key);
   }
 
   give(
@@ -97,10 +97,10 @@ export class FakeCacheShard {
     record: VersionedValue | null,
   ): void {
     if (this.#endedSessions.has(session)) return;
-    this.commands.give++;
+    this.commandCounts.give++;
     const row = this.row(key);
     if (row.holders.get(session) !== grant || row.isOrphan) return;
-    if (record !== null) this.#write(row, record);
+    if (record !== null) this.#writeValue(row, record);
     if (keep === 'E') {
       row.backup = backup;
       this.#notify(session, { kind: 'flushed', key, grant, version: row.version, backup });
@@ -109,13 +109,13 @@ export class FakeCacheShard {
     if (keep === 'I') row.holders.delete(session);
     row.isOwned = false;
     row.backup = 0;
-    this.#serve(key);
+    this.#serveWaiters(key);
   }
 
   /** Sends the recalls for a request early, before the request is committed to the log. */
   recallEarly(session: number, key: string, mode: TakeMode): void {
     const row = this.row(key);
-    if (row.waiting.length === 0 && !row.isOrphan) this.#recall(key, session, mode);
+    if (row.waiting.length === 0 && !row.isOrphan) this.#recallConflicting(key, session, mode);
   }
 
   /**
@@ -125,9 +125,9 @@ export class FakeCacheShard {
   recover(backup: number, owner: number, key: string, record: VersionedValue | null): void {
     const row = this.row(key);
     if (row.backup !== backup || !row.holders.has(owner)) return;
-    if (record !== null && record.version > row.version) this.#write(row, record);
-    this.#free(row);
-    this.#serve(key);
+    if (record !== null && record.version > row.version) this.#writeValue(row, record);
+    this.#freeCacheLine(row);
+    this.#serveWaiters(key);
   }
 
   /** Removes the state of an ended session. */
@@ -137,12 +137,12 @@ export class FakeCacheShard {
       row.waiting = row.waiting.filter((request) => request.session !== session);
       if (row.holders.has(session)) {
         if (!row.isOwned) row.holders.delete(session);
-        else if (row.backup === 0) this.#free(row);
+        else if (row.backup === 0) this.#freeCacheLine(row);
         else row.isOrphan = true;
       }
       // If both the owner and its backup replica have ended, the cache line is freed with its last flushed value.
-      if (row.isOrphan && this.#endedSessions.has(row.backup)) this.#free(row);
-      this.#serve(key);
+      if (row.isOrphan && this.#endedSessions.has(row.backup)) this.#freeCacheLine(row);
+      this.#serveWaiters(key);
     }
   }
 
@@ -153,11 +153,11 @@ export class FakeCacheShard {
     );
   }
 
-  #serve(key: string): void {
+  #serveWaiters(key: string): void {
     const row = this.row(key);
     for (let first = row.waiting[0]; first !== undefined && !row.isOrphan; first = row.waiting[0]) {
       const { session, mode, backup } = first;
-      if (this.#recall(key, session, mode)) return;
+      if (this.#recallConflicting(key, session, mode)) return;
       const others = row.holders.size - (row.holders.has(session) ? 1 : 0);
       row.waiting.shift();
       const ttl_ms = row.expires_at_ms === Number.POSITIVE_INFINITY ? 0 : Math.max(1, row.expires_at_ms - this.now_ms);
@@ -168,7 +168,7 @@ export class FakeCacheShard {
         this.#notify(session, { kind: 'grant', key, grant });
         continue;
       }
-      const grant = ++this.#index;
+      const grant = ++this.#lastGrantId;
       row.holders.set(session, grant);
       row.isOwned = isExclusive;
       row.backup = row.isOwned ? backup : 0;
@@ -182,7 +182,7 @@ export class FakeCacheShard {
   }
 
   /** Sends recalls to the holders that conflict with the request. Returns false if there are none. */
-  #recall(key: string, session: number, mode: TakeMode): boolean {
+  #recallConflicting(key: string, session: number, mode: TakeMode): boolean {
     const { holders, isOwned } = this.row(key);
     const others = [...holders].filter(([holder]) => holder !== session);
     if (others.length === 0 || (mode !== 'X' && !isOwned)) return false;
@@ -191,13 +191,13 @@ export class FakeCacheShard {
     return true;
   }
 
-  #write(row: Row, { value, version, expire_left_ms }: VersionedValue): void {
+  #writeValue(row: FakeKeyRow, { value, version, expire_left_ms }: VersionedValue): void {
     row.value = value;
     row.version = version;
     row.expires_at_ms = expire_left_ms === 0 ? Number.POSITIVE_INFINITY : this.now_ms + expire_left_ms;
   }
 
-  #free(row: Row): void {
+  #freeCacheLine(row: FakeKeyRow): void {
     row.holders.clear();
     row.isOwned = false;
     row.backup = 0;

@@ -68,8 +68,8 @@ export class FakeCluster {
       this.nodes.push(node);
     }
     for (const group of Object.values(this.groups)) {
-      group.work.now = () => env.externalScheduler.now();
-      group.work.after = (ms, task) => env.externalScheduler.after(ms, task);
+      group.workQueues.now = () => env.externalScheduler.now();
+      group.workQueues.after = (ms, task) => env.externalScheduler.after(ms, task);
       group.settle = (session, lane, outcome) =>
         this.nodes.find(({ id }) => id === group.leader)?.pushOutcome(group, session, lane, outcome);
       this.elect(group.name, this.nodes.find((node) => node.replicaGroups.has(group.name))?.id ?? '');
@@ -110,7 +110,7 @@ export class FakeCluster {
   }
 
   /** Moves a shard's replica to another node. If `from` is the leader, leadership moves too. */
-  move(name: string, from: string, to: string): void {
+  moveReplica(name: string, from: string, to: string): void {
     this.node(from).replicaGroups.delete(name);
     this.node(to).replicaGroups.add(name);
     if (this.group(name).leader === from) this.elect(name, to);
@@ -147,7 +147,7 @@ export class FakeCluster {
   }
 
   /** Expires a session in all Raft groups. */
-  expire(session: number): void {
+  expireSession(session: number): void {
     for (const group of Object.values(this.groups)) group.endSession(session);
   }
 

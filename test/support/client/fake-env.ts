@@ -32,7 +32,8 @@ export class FakeEnv implements Env {
     };
     this.network = {
       connect: (address, handlers) => this.#network.forProcess(client).connect(address, handlers),
-      listen: (address, accept, done) => this.#network.forProcess(this.#host(address)).listen(address, accept, done),
+      listen: (address, accept, done) =>
+        this.#network.forProcess(this.#getOrCreateHost(address)).listen(address, accept, done),
     };
   }
 
@@ -55,7 +56,8 @@ export class FakeEnv implements Env {
     const end_ms = this.#time.now() + limit_ms;
     await flushPromises();
     while (!condition()) {
-      if (!this.#step(end_ms)) throw new Error(`condition not met within ${limit_ms} ms: ${condition.toString()}`);
+      if (!this.#runNextInstant(end_ms))
+        throw new Error(`condition not met within ${limit_ms} ms: ${condition.toString()}`);
       await flushPromises();
     }
   }
@@ -64,7 +66,7 @@ export class FakeEnv implements Env {
   async pass(ms: number): Promise<void> {
     const end_ms = this.#time.now() + ms;
     await flushPromises();
-    while (this.#step(end_ms)) await flushPromises();
+    while (this.#runNextInstant(end_ms)) await flushPromises();
   }
 
   /** Runs the simulation until `promise` settles, and returns its value or throws its error. */
@@ -134,14 +136,14 @@ export class FakeEnv implements Env {
     this.#network.onProcessExit(host);
   }
 
-  #host(address: string): SimulatedProcess {
+  #getOrCreateHost(address: string): SimulatedProcess {
     const host = this.#hosts.get(address) ?? this.#time.createProcess(address, true);
     this.#hosts.set(address, host);
     return host;
   }
 
   /** Runs all events of the next instant. Returns false if there is no event before `end_ms`. */
-  #step(end_ms: number): boolean {
+  #runNextInstant(end_ms: number): boolean {
     if (!this.#time.step(end_ms)) return false;
     while (this.#time.step(this.#time.now()));
     return true;

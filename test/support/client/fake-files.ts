@@ -23,7 +23,7 @@ interface FileVersionRow {
 
 /** Adds the file service to a fake cluster. */
 export class FakeFiles {
-  readonly rows = new Map<string, FileVersionRow[]>();
+  readonly versionsByPath = new Map<string, FileVersionRow[]>();
   /** The chunks on each node's disk, by node ID and then by hash. */
   readonly disks = new Map<string, Map<string, Buffer>>();
   /** One [node, hash] pair for every chunk write that a client has sent. */
@@ -47,12 +47,12 @@ export class FakeFiles {
   /** The number of upcoming puts to reject with RESTAGE. */
   restagesLeft = 0;
   readonly #cluster: FakeCluster;
-  #version = 0;
+  #lastVersion = 0;
   #writesInFlight = 0;
 
   constructor(cluster: FakeCluster) {
     this.#cluster = cluster;
-    cluster.groups.c.run = (name, body) => this.#applyCommand(name, body);
+    cluster.groups.c.onUnknownOperation = (name, body) => this.#applyCommand(name, body);
     for (const node of cluster.nodes) {
       this.disks.set(node.id, new Map());
       node.intercept = (message, connection) => {
@@ -170,7 +170,7 @@ export class FakeFiles {
   }
 
   #latestVersion(path: string): FileVersionRow | undefined {
-    return this.rows.get(path)?.[0];
+    return this.versionsByPath.get(path)?.[0];
   }
 
   #applyCommand(name: string, body: Buffer): FakeOutcome | undefined {
@@ -187,14 +187,14 @@ export class FakeFiles {
     if (condition !== null && condition[1] !== version)
       return { ok: false, result: encode(['CONFLICT', 'another version in the fake', { version }]) };
     const row = {
-      version: ++this.#version,
+      version: ++this.#lastVersion,
       root,
       size,
       sha256: sha256 ?? root,
       state,
       description: description ?? ['', []],
     } as const;
-    this.rows.set(path, [row, ...(this.rows.get(path) ?? [])]);
+    this.versionsByPath.set(path, [row, ...(this.versionsByPath.get(path) ?? [])]);
     return { ok: true, result: encode([row.version]) };
   }
 
@@ -203,7 +203,9 @@ export class FakeFiles {
     if (name !== 'file.find' && name !== 'file.look') return false;
     const [path, wanted] = decode(body) as ArgumentOf<'file.find'>;
     const row =
-      wanted === 0 ? this.#latestVersion(path) : this.rows.get(path)?.find(({ version }) => version === wanted);
+      wanted === 0
+        ? this.#latestVersion(path)
+        : this.versionsByPath.get(path)?.find(({ version }) => version === wanted);
     const nodes = this.#cluster.nodes.map(({ id }) => id);
     const found = row && [row.version, row.root, row.size, row.sha256, row.state, 0, nodes, []];
     const { term, index } = this.#cluster.groups.c;

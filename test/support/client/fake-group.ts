@@ -9,7 +9,7 @@ import { FakeWorkQueues } from './fake-work-queues.js';
 /** The result of a command, or 'pending' while the command waits. */
 export type FakeOutcome = { ok: boolean; result: Buffer } | 'pending';
 
-interface LaneState {
+interface FakeLane {
   last: number;
   confirmed: number;
   replies: Map<number, FakeOutcome>;
@@ -44,7 +44,7 @@ export class FakeGroup {
   term = 0;
   leader = '';
   index = 0;
-  readonly lanes = new Map<number, LaneState>();
+  readonly lanes = new Map<number, FakeLane>();
   readonly sessions = new Map<number, string>();
   readonly #queues = new Map<string, FakeQueue>();
   /** The values of all queues, in the order in which they were enqueued. */
@@ -58,13 +58,15 @@ export class FakeGroup {
   readonly confirmedOutcomes: number[] = [];
   readonly locks = new FakeLockService(
     () => this.index,
-    (session, lane, outcome) => this.#settle({ session, lane }, outcome),
+    (session, lane, outcome) => this.#completeWaiter({ session, lane }, outcome),
   );
-  readonly work = new FakeWorkQueues((session, lane, outcome) => this.#settle({ session, lane }, outcome));
+  readonly workQueues = new FakeWorkQueues((session, lane, outcome) =>
+    this.#completeWaiter({ session, lane }, outcome),
+  );
   /**
    * Hook for operations that the fake does not implement. Returns undefined if it does not handle the operation either.
    */
-  run: (name: string, body: Buffer) => FakeOutcome | undefined = () => undefined;
+  onUnknownOperation: (name: string, body: Buffer) => FakeOutcome | undefined = () => undefined;
   /** The maximum wait of the most recently applied command, in ms, if that command is pending. */
   wait_ms = 0;
   /** Called when a pending command gets its outcome. */
@@ -90,7 +92,7 @@ export class FakeGroup {
       this.sessions.set(this.index, client);
       return result(this.index);
     }
-    const lane = this.#lane(session);
+    const lane = this.#getOrCreateLane(session);
     for (let n = lane.confirmed + 1; n <= command.confirmed; n++) lane.replies.delete(n);
     lane.confirmed = Math.max(lane.confirmed, command.confirmed);
     for (const [n, { waited }] of lane.unconfirmedDeliveries)
@@ -109,8 +111,8 @@ export class FakeGroup {
   timeOut(session: number, lane: number): void {
     this.locks.timeOut(session, lane);
     const waiting = this.#removeWaiters((candidate) => candidate.session === session && candidate.lane === lane);
-    for (const waiter of waiting) this.#settle(waiter, result(null));
-    if (this.work.removeWaiter(session, lane)) this.#settle({ session, lane }, result([]));
+    for (const waiter of waiting) this.#completeWaiter(waiter, result(null));
+    if (this.workQueues.removeWaiter(session, lane)) this.#completeWaiter({ session, lane }, result([]));
   }
 
   /** Removes a session's state from this Raft group. */
@@ -118,7 +120,7 @@ export class FakeGroup {
     this.lanes.delete(session);
     this.sessions.delete(session);
     this.locks.endSession(session);
-    this.work.endSession(session);
+    this.workQueues.endSession(session);
     this.#removeWaiters((candidate) => candidate.session === session);
   }
 
@@ -129,7 +131,7 @@ export class FakeGroup {
     return removed;
   }
 
-  #lane(session: number): LaneState {
+  #getOrCreateLane(session: number): FakeLane {
     let lane = this.lanes.get(session);
     if (lane === undefined) {
       lane = { last: 0, confirmed: 0, replies: new Map(), outcomes: new Map(), unconfirmedDeliveries: new Map() };
@@ -138,12 +140,15 @@ export class FakeGroup {
     return lane;
   }
 
-  #handleDuplicate(lane: LaneState, command: Envelope): FakeOutcome {
+  #handleDuplicate(lane: FakeLane, command: Envelope): FakeOutcome {
     const { session, lane: number } = command;
     const outcome = lane.outcomes.get(number);
     const lent = lane.unconfirmedDeliveries.get(number);
-    if (command.operation === OPERATIONS['lane.void'].number && this.work.hasUnconfirmedDelivery(session, number)) {
-      this.work.cancel(session, number);
+    if (
+      command.operation === OPERATIONS['lane.void'].number &&
+      this.workQueues.hasUnconfirmedDelivery(session, number)
+    ) {
+      this.workQueues.cancel(session, number);
       (lane.outcomes.has(number) ? lane.outcomes : lane.replies).set(number, rejection('VOID'));
     }
     if (lent !== undefined && command.operation === OPERATIONS['lane.void'].number) {
@@ -153,14 +158,14 @@ export class FakeGroup {
     }
     if (outcome === 'pending' && command.operation === OPERATIONS['lane.void'].number) {
       this.#removeWaiters((candidate) => candidate.session === session && candidate.lane === number);
-      this.locks.abandon(session, number);
-      this.work.cancel(session, number);
+      this.locks.removeWaiter(session, number);
+      this.workQueues.cancel(session, number);
       lane.outcomes.set(number, rejection('VOID'));
     }
     return lane.outcomes.get(number) ?? lane.replies.get(number) ?? rejection('LANE_FORGOTTEN');
   }
 
-  #execute(lane: LaneState, command: Envelope): FakeOutcome {
+  #execute(lane: FakeLane, command: Envelope): FakeOutcome {
     const name = findOperation(command.operation)?.name ?? '';
     this.executed.push([name, command.session, command.lane]);
     this.fences.push(command.fence);
@@ -176,7 +181,7 @@ export class FakeGroup {
       case 'lane.confirm':
         for (const number of (decode(command.body) as [number[]])[0]) {
           lane.unconfirmedDeliveries.delete(number);
-          this.work.confirmDelivery(command.session, number);
+          this.workQueues.confirmDelivery(command.session, number);
           if (lane.outcomes.get(number) !== 'pending' && lane.outcomes.delete(number))
             this.confirmedOutcomes.push(number);
         }
@@ -191,7 +196,7 @@ export class FakeGroup {
         return result(this.#enqueue(command.name, (decode(command.body) as [Buffer])[0]));
       case 'queue.produce': {
         // Produced messages are stored twice: in `work` for consume, and in this group's queue for dequeue.
-        const workOutcome = this.work.apply(name, command.name, command.session, command.lane, command.body);
+        const workOutcome = this.workQueues.apply(name, command.name, command.session, command.lane, command.body);
         if (workOutcome === undefined || workOutcome === 'pending' || !workOutcome.ok)
           return workOutcome ?? rejection('UNKNOWN_COMMAND');
         const [newMessages] = decode(command.body) as [[Buffer][]];
@@ -201,12 +206,12 @@ export class FakeGroup {
       case 'queue.dequeue':
         return this.#dequeue(lane, command, name === 'queue.take');
       default: {
-        const workOutcome = this.work.apply(name, command.name, command.session, command.lane, command.body);
+        const workOutcome = this.workQueues.apply(name, command.name, command.session, command.lane, command.body);
         if (workOutcome !== undefined) {
           if (workOutcome === 'pending') this.wait_ms = (decode(command.body) as number[])[1] ?? 0;
           return workOutcome;
         }
-        const hookOutcome = this.run(name, command.body);
+        const hookOutcome = this.onUnknownOperation(name, command.body);
         if (hookOutcome !== undefined) return hookOutcome;
         const ran = this.locks.apply(name, command.session, command.lane, command.body);
         this.wait_ms = ran?.wait_ms ?? 0;
@@ -225,13 +230,18 @@ export class FakeGroup {
     if (waiter === undefined) queue.messages.push({ id, body });
     else {
       if (waiter.needsConfirmation)
-        this.#lane(waiter.session).unconfirmedDeliveries.set(waiter.lane, { queue: name, id, body, waited: true });
-      this.#settle(waiter, result([id, body]));
+        this.#getOrCreateLane(waiter.session).unconfirmedDeliveries.set(waiter.lane, {
+          queue: name,
+          id,
+          body,
+          waited: true,
+        });
+      this.#completeWaiter(waiter, result([id, body]));
     }
     return id;
   }
 
-  #dequeue(lane: LaneState, command: Envelope, needsConfirmation: boolean): FakeOutcome {
+  #dequeue(lane: FakeLane, command: Envelope, needsConfirmation: boolean): FakeOutcome {
     const queue = this.queue(command.name);
     const message = queue.messages.shift();
     if (message !== undefined) {
@@ -245,7 +255,7 @@ export class FakeGroup {
     return 'pending';
   }
 
-  #settle(waiter: { session: number; lane: number } | undefined, outcome: FakeOutcome): void {
+  #completeWaiter(waiter: { session: number; lane: number } | undefined, outcome: FakeOutcome): void {
     if (waiter === undefined) return;
     this.lanes.get(waiter.session)?.outcomes.set(waiter.lane, outcome);
     this.settle(waiter.session, waiter.lane, outcome);

@@ -10,7 +10,7 @@ interface FakeHold {
   count: number;
 }
 
-interface LockRow {
+interface FakeLockRow {
   token: number;
   holds: FakeHold[];
 }
@@ -37,7 +37,7 @@ const rejection = (code: string, details: object = {}): FakeOutcome => ({
 
 /** A fake lock service with a single first-come, first-served wait queue for all locks and semaphores. */
 export class FakeLockService {
-  readonly rows = new Map<string, LockRow>();
+  readonly rows = new Map<string, FakeLockRow>();
   readonly permits = new Map<string, { limit: number; held: Map<string, number> }>();
   /** [operation, owner, locks or semaphore] of every executed command, in order. */
   readonly executed: [name: string, owner: number, target: unknown][] = [];
@@ -45,25 +45,25 @@ export class FakeLockService {
   readonly births: number[] = [];
   /** If set, the next acquire or convert is rejected with this error. */
   rejectNextWith: { code: string; details: object } | undefined;
-  readonly #settle: (session: number, lane: number, outcome: FakeOutcome) => void;
-  readonly #index: () => number;
+  readonly #completeWaiter: (session: number, lane: number, outcome: FakeOutcome) => void;
+  readonly #currentLogIndex: () => number;
   #waiters: LockWaiter[] = [];
   readonly #eventsBySession = new Map<number, LockEventRow[]>();
   /** The highest lock event sequence number, by session. */
   readonly #lastEventSequence = new Map<number, number>();
 
   constructor(index: () => number, settle: (session: number, lane: number, outcome: FakeOutcome) => void) {
-    this.#index = index;
-    this.#settle = settle;
+    this.#currentLogIndex = index;
+    this.#completeWaiter = settle;
   }
 
   /** The number of commands that are waiting for a lock or for permits. */
-  get waiting(): number {
+  get waiterCount(): number {
     return this.#waiters.filter(({ isQueued }) => isQueued).length;
   }
 
   /** Returns the total hold count of a lock over all owners. */
-  held(lock: string): number {
+  holdCount(lock: string): number {
     return (this.rows.get(lock)?.holds ?? []).reduce((sum, { count }) => sum + count, 0);
   }
 
@@ -140,7 +140,7 @@ export class FakeLockService {
   }
 
   /** Removes a waiting command. Returns false if the command was not waiting in this service. */
-  abandon(session: number, lane: number): boolean {
+  removeWaiter(session: number, lane: number): boolean {
     const before = this.#waiters.length;
     this.#waiters = this.#waiters.filter((item) => item.session !== session || item.lane !== lane);
     return this.#waiters.length < before;
@@ -149,7 +149,8 @@ export class FakeLockService {
   /** Times out a waiting command. */
   timeOut(session: number, lane: number): void {
     const waiter = this.#waiters.find((item) => item.session === session && item.lane === lane);
-    if (waiter !== undefined && this.abandon(session, lane)) this.#settle(session, lane, waiter.timeoutOutcome);
+    if (waiter !== undefined && this.removeWaiter(session, lane))
+      this.#completeWaiter(session, lane, waiter.timeoutOutcome);
   }
 
   /** Releases all locks and permits of an ended session, and removes its waiting commands. */
@@ -173,7 +174,7 @@ export class FakeLockService {
     }
     if (kind !== 'asked') {
       row.holds = [];
-      row.token = this.#index();
+      row.token = this.#currentLogIndex();
     }
     this.#serveWaiters();
   }
@@ -203,13 +204,13 @@ export class FakeLockService {
     queueMicrotask(() => {
       for (const { session, lane, attempt } of [...this.#waiters]) {
         const outcome = attempt();
-        if (outcome !== undefined && this.abandon(session, lane)) this.#settle(session, lane, outcome);
+        if (outcome !== undefined && this.removeWaiter(session, lane)) this.#completeWaiter(session, lane, outcome);
       }
     });
   }
 
-  #rowOf(lock: string): LockRow {
-    const row = this.rows.get(lock) ?? { token: this.#index(), holds: [] };
+  #getOrCreateRow(lock: string): FakeLockRow {
+    const row = this.rows.get(lock) ?? { token: this.#currentLogIndex(), holds: [] };
     this.rows.set(lock, row);
     return row;
   }
@@ -218,13 +219,13 @@ export class FakeLockService {
     if (!requested.every(([lock, mode]) => this.#isCompatible(lock, mode, session, owner))) return undefined;
     return result(
       requested.map(([lock, mode]) => {
-        const row = this.#rowOf(lock);
+        const row = this.#getOrCreateRow(lock);
         let own = row.holds.find((hold) => hold.session === session && hold.owner === owner);
         if (own === undefined) {
           own = { session, owner, mode: 0, count: 0 };
           row.holds.push(own);
         }
-        if (mode === LOCK_MODES.x && own.mode !== mode) row.token = this.#index();
+        if (mode === LOCK_MODES.x && own.mode !== mode) row.token = this.#currentLogIndex();
         own.mode = Math.max(own.mode, mode);
         own.count++;
         return [lock, own.mode, row.token];
@@ -233,18 +234,18 @@ export class FakeLockService {
   }
 
   #convert(session: number, owner: number, lock: string, mode: number): FakeOutcome | undefined {
-    const row = this.#rowOf(lock);
+    const row = this.#getOrCreateRow(lock);
     const own = row.holds.find((hold) => hold.session === session && hold.owner === owner);
     if (own === undefined) return rejection('NOT_HOLDER');
     if (mode > own.mode && !this.#isCompatible(lock, mode, session, owner)) return undefined;
-    if ((mode === LOCK_MODES.x) !== (own.mode === LOCK_MODES.x)) row.token = this.#index();
+    if ((mode === LOCK_MODES.x) !== (own.mode === LOCK_MODES.x)) row.token = this.#currentLogIndex();
     own.mode = mode;
     this.#serveWaiters();
     return result([lock, mode, row.token]);
   }
 
   #release(session: number, owner: number, lock: string, count: number): FakeOutcome {
-    const row = this.#rowOf(lock);
+    const row = this.#getOrCreateRow(lock);
     const own = row.holds.find((hold) => hold.session === session && hold.owner === owner);
     if (own === undefined) return rejection('NOT_HOLDER');
     own.count -= count;
@@ -255,7 +256,7 @@ export class FakeLockService {
 
   #isCompatible(lock: string, mode: number, session: number, owner: number): boolean {
     const { s, u } = LOCK_MODES;
-    return this.#rowOf(lock).holds.every(
+    return this.#getOrCreateRow(lock).holds.every(
       (hold) =>
         (hold.session === session && hold.owner === owner) ||
         (hold.mode === s && mode <= u) ||

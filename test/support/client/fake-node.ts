@@ -14,7 +14,7 @@ export class FakeNode {
   readonly address: string;
   readonly cluster: FakeCluster;
   readonly connections = new Set<Connection>();
-  readonly view = new Map<string, LeaderView>();
+  readonly leaderViews = new Map<string, LeaderView>();
   /** The Raft groups of which this node has a replica. */
   readonly replicaGroups = new Set(['c']);
   /** The member IDs that this node reports to clients (default: all). `map` is that list's version, or 0 if unknown. */
@@ -23,7 +23,7 @@ export class FakeNode {
   /** True while the node is paused, as if by SIGSTOP. */
   stopped = false;
   /** If true, responses to commands are dropped. */
-  mute = false;
+  dropsResponses = false;
   /** Hook that sees each message first. Returns true if it has handled the message. */
   intercept: (message: WireMessage, connection: Connection) => boolean = () => false;
   /** If set, every hello is rejected with this error code. */
@@ -37,7 +37,7 @@ export class FakeNode {
   readonly subscribers = new Map<Connection, number>();
   /** The connection on which a session's last command arrived, by Raft group and session. */
   readonly #sessionConnections = new Map<string, Connection>();
-  #sequence = 0;
+  #statusSequence = 0;
 
   constructor(cluster: FakeCluster, id: string, address: string) {
     this.cluster = cluster;
@@ -98,14 +98,14 @@ export class FakeNode {
 
   /** Updates this node's view of a Raft group's leader, and notifies its clients if the view changed. */
   learnLeader(group: string, view: LeaderView): void {
-    const known = this.view.get(group);
+    const known = this.leaderViews.get(group);
     if (known?.term === view.term && known.leader === view.leader) return;
-    this.view.set(group, view);
+    this.leaderViews.set(group, view);
     for (const connection of this.connections) this.#sendLeaders(connection);
   }
 
   reply(connection: Connection, correlation: number, envelope: Envelope, outcome: FakeOutcome): void {
-    if (this.mute) return;
+    if (this.dropsResponses) return;
     const { group } = envelope;
     const { term, index } = this.cluster.group(group);
     if (outcome === 'pending') connection.send({ kind: 'pending', correlation, group, term, index });
@@ -118,15 +118,15 @@ export class FakeNode {
 
   pushOutcome(group: FakeGroup, session: number, lane: number, outcome: FakeOutcome): void {
     const connection = this.#sessionConnections.get(`${group.name} ${session}`);
-    if (outcome === 'pending' || this.mute || this.stopped) return;
+    if (outcome === 'pending' || this.dropsResponses || this.stopped) return;
     const { name, term, index } = group;
     connection?.send({ kind: 'outcome', group: name, session, lane, term, index, ...outcome });
   }
 
   /** Pushes a status update to all subscribers. */
-  publish(state: object, whole = false): void {
+  publishStatus(state: object, whole = false): void {
     for (const connection of this.subscribers.keys())
-      connection.send({ kind: 'status', sequence: ++this.#sequence, whole, state });
+      connection.send({ kind: 'status', sequence: ++this.#statusSequence, whole, state });
   }
 
   #checkHello({ to, cluster }: MessageOf<'hello'>): MessageOf<'welcome'> | ConcordError {
@@ -153,7 +153,7 @@ export class FakeNode {
     connection.send({
       kind: 'leaders',
       members: members.map(({ id, address }) => [id, address]),
-      groups: [...this.view].flatMap(([group, { term, leader }]) =>
+      groups: [...this.leaderViews].flatMap(([group, { term, leader }]) =>
         this.replicaGroups.has(group) ? [[group, term, leader] as const] : [],
       ),
       shards: this.cluster.knowsShardCount ? this.cluster.shards.length : 0,
@@ -192,7 +192,7 @@ export class FakeNode {
         if (message.interval_ms > 0)
           connection.send({
             kind: 'status',
-            sequence: ++this.#sequence,
+            sequence: ++this.#statusSequence,
             whole: true,
             state: { node: this.id, leads: 0, groups: {} },
           });
@@ -211,7 +211,7 @@ export class FakeNode {
       return;
     }
     this.#sessionConnections.set(`${group} ${session}`, connection);
-    const term = this.view.get(group)?.term ?? 0;
+    const term = this.leaderViews.get(group)?.term ?? 0;
     const body = Buffer.from(envelope.body);
     this.cluster.propose({
       node: this,
@@ -246,7 +246,7 @@ export class FakeNode {
   /** Rejects a request unless this node leads `group`. Returns true if the request was rejected. */
   #rejectUnlessLeader(connection: Connection, correlation: number, group: string): boolean {
     if (this.#rejectUnlessReplica(connection, correlation, group)) return true;
-    const leader = this.view.get(group)?.leader ?? '';
+    const leader = this.leaderViews.get(group)?.leader ?? '';
     if (leader === this.id) return false;
     const address = this.#addressOf(leader);
     if (leader === '') this.fail(connection, correlation, 'NO_LEADER');

@@ -30,7 +30,7 @@ const rejection = (code: string): WorkOutcome => ({ ok: false, result: encode([c
 
 export class FakeWorkQueues {
   readonly #queues = new Map<string, FakeMessage[]>();
-  #waiting: WaitingConsumer[] = [];
+  #waitingConsumers: WaitingConsumer[] = [];
   /** [operation, argument] of every executed command. */
   readonly executed: [string, unknown[]][] = [];
   /** If true, acts like the previous release, which does not support `queue.fail`. */
@@ -39,10 +39,10 @@ export class FakeWorkQueues {
   produceErrorCode = '';
   now: () => number = () => 0;
   after: (ms: number, task: () => void) => void = () => {};
-  readonly #settle: (session: number, lane: number, outcome: WorkOutcome) => void;
+  readonly #completeWaiter: (session: number, lane: number, outcome: WorkOutcome) => void;
 
   constructor(settle: (session: number, lane: number, outcome: WorkOutcome) => void) {
-    this.#settle = settle;
+    this.#completeWaiter = settle;
   }
 
   queue(name: string): FakeMessage[] {
@@ -66,7 +66,7 @@ export class FakeWorkQueues {
         const item = { queue, session, lane, maxCount, visibility_ms };
         const delivered = this.#deliver(item);
         if (delivered.length > 0 || wait_ms === 0) return success(delivered);
-        this.#waiting.push(item);
+        this.#waitingConsumers.push(item);
         return 'pending';
       }
       case 'queue.ack':
@@ -78,9 +78,9 @@ export class FakeWorkQueues {
 
   /** Removes a waiting command. Returns false if the command was not waiting. */
   removeWaiter(session: number, lane: number): boolean {
-    const before = this.#waiting.length;
-    this.#waiting = this.#waiting.filter((item) => item.session !== session || item.lane !== lane);
-    return this.#waiting.length < before;
+    const before = this.#waitingConsumers.length;
+    this.#waitingConsumers = this.#waitingConsumers.filter((item) => item.session !== session || item.lane !== lane);
+    return this.#waitingConsumers.length < before;
   }
 
   /** Cancels a command whose response was not confirmed, and requeues the messages that it received. */
@@ -102,9 +102,9 @@ export class FakeWorkQueues {
   }
 
   endSession(session: number): void {
-    this.#waiting = this.#waiting.filter((item) => item.session !== session);
+    this.#waitingConsumers = this.#waitingConsumers.filter((item) => item.session !== session);
     for (const message of [...this.#queues.values()].flat())
-      if (message.state === 'taken' && message.session === session) this.#fail(message, 0);
+      if (message.state === 'taken' && message.session === session) this.#recordFailure(message, 0);
     this.#serveWaiters();
   }
 
@@ -164,13 +164,13 @@ export class FakeWorkQueues {
     const release = releaseOrReason === true;
     const backoff_ms = delay_ms ?? (release ? 0 : 1000);
     if (release) message.state = backoff_ms === 0 ? 'ready' : 'delayed';
-    else this.#fail(message, backoff_ms);
+    else this.#recordFailure(message, backoff_ms);
     message.due_ms = this.now() + backoff_ms;
     this.after(backoff_ms, () => this.#serveWaiters());
     return success([message.state, backoff_ms]);
   }
 
-  #fail(message: FakeMessage, backoff_ms: number): void {
+  #recordFailure(message: FakeMessage, backoff_ms: number): void {
     message.failures++;
     message.state = message.failures >= 5 ? 'dead' : backoff_ms === 0 ? 'ready' : 'delayed';
   }
@@ -180,16 +180,16 @@ export class FakeWorkQueues {
     for (const message of [...this.#queues.values()].flat()) {
       if (message.due_ms > this.now()) continue;
       if (message.state === 'delayed') message.state = 'ready';
-      if (message.state === 'taken') this.#fail(message, 0);
+      if (message.state === 'taken') this.#recordFailure(message, 0);
     }
   }
 
   #serveWaiters(): void {
-    for (const item of [...this.#waiting]) {
+    for (const item of [...this.#waitingConsumers]) {
       const delivered = this.#deliver(item);
       if (delivered.length === 0) continue;
-      this.#waiting.splice(this.#waiting.indexOf(item), 1);
-      this.#settle(item.session, item.lane, success(delivered));
+      this.#waitingConsumers.splice(this.#waitingConsumers.indexOf(item), 1);
+      this.#completeWaiter(item.session, item.lane, success(delivered));
     }
   }
 }

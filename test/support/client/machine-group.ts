@@ -12,7 +12,7 @@ import { FakeGroup, type FakeOutcome } from './fake-group.js';
 export class MachineGroup extends FakeGroup {
   readonly #machine = createCoordinationMachine().machine;
   readonly #scheduler: Scheduler;
-  #tickAt_ms = Number.POSITIVE_INFINITY;
+  #nextTickAt_ms = Number.POSITIVE_INFINITY;
 
   constructor(scheduler: Scheduler) {
     super('c');
@@ -53,11 +53,11 @@ export class MachineGroup extends FakeGroup {
 
   #scheduleTick(): void {
     const due_ms = this.#machine.deadline();
-    if (due_ms >= this.#tickAt_ms) return;
-    this.#tickAt_ms = due_ms;
+    if (due_ms >= this.#nextTickAt_ms) return;
+    this.#nextTickAt_ms = due_ms;
     this.#scheduler.after(Math.max(1, Math.ceil(due_ms - this.#scheduler.now())), () => {
-      if (this.#tickAt_ms !== due_ms) return;
-      this.#tickAt_ms = Number.POSITIVE_INFINITY;
+      if (this.#nextTickAt_ms !== due_ms) return;
+      this.#nextTickAt_ms = Number.POSITIVE_INFINITY;
       this.#applyEntry(encodeTickEntry());
     });
   }

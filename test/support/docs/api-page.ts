@@ -1,13 +1,13 @@
 /** Renders protocol/client/docs/api.md from the library's declarations and their doc comments. */
 import { join, relative } from 'node:path';
 import { projectRoot } from '../../mutations/project-files.js';
-import { type Declaration, type Export, readExports } from './declarations.js';
+import { type Declaration, type ExportedDeclaration, readExports } from './declarations.js';
 
-const DIST = join(projectRoot(), 'dist');
-const WIDTH = 120;
+const DIST_DIRECTORY = join(projectRoot(), 'dist');
+const LINE_WIDTH = 120;
 
 /** The sections of the page, and the modules whose exports each one lists. */
-const SECTIONS: Readonly<Record<string, readonly string[]>> = {
+const MODULES_BY_SECTION: Readonly<Record<string, readonly string[]>> = {
   Connection: ['protocol/client/index', 'protocol/client/types', 'protocol/client/links/member'],
   'Calls, sessions and tracing': ['protocol/client/session/types', 'protocol/schema/operations'],
   Queues: ['protocol/client/queues/types'],
@@ -32,8 +32,10 @@ This page lists every export of \`concord\` and \`concord-client\`, and under [T
 general [error codes](../../docs/error-codes.md), such as TIMEOUT or UNREACHABLE. A \`?\` marks an optional field.`;
 
 /** The exports of `concord` and `concord/testing`. */
-export function readPublicExports(): Export[] {
-  const exports = ['protocol/client/index.d.ts', 'tui/testing.d.ts'].flatMap((file) => readExports(join(DIST, file)));
+export function readPublicExports(): ExportedDeclaration[] {
+  const exports = ['protocol/client/index.d.ts', 'tui/testing.d.ts'].flatMap((file) =>
+    readExports(join(DIST_DIRECTORY, file)),
+  );
   // Omit the members of constants, which are data. The error codes have their own page.
   return exports.map((item) => (item.signature.startsWith('const ') ? { ...item, members: [] } : item));
 }
@@ -47,12 +49,12 @@ export function parseDoc(doc: string): Readonly<Record<'text' | 'defaultValue' |
 }
 
 /** @throws Error if an export belongs to no section */
-export function renderApiPage(exports: readonly Export[]): string {
+export function renderApiPage(exports: readonly ExportedDeclaration[]): string {
   const current = exports.filter(({ doc }) => parseDoc(doc).deprecated === '');
-  const moduleOf = ({ file }: Export) => relative(DIST, file).replace(/\.d\.ts$/, '');
-  const unlisted = current.find((item) => !Object.values(SECTIONS).flat().includes(moduleOf(item)));
+  const moduleOf = ({ file }: ExportedDeclaration) => relative(DIST_DIRECTORY, file).replace(/\.d\.ts$/, '');
+  const unlisted = current.find((item) => !Object.values(MODULES_BY_SECTION).flat().includes(moduleOf(item)));
   if (unlisted !== undefined) throw new Error(`no section lists ${moduleOf(unlisted)}, which exports ${unlisted.name}`);
-  const sections = Object.entries(SECTIONS).map(([title, modules]) => ({
+  const sections = Object.entries(MODULES_BY_SECTION).map(([title, modules]) => ({
     title,
     items: modules.flatMap((module) => current.filter((item) => moduleOf(item) === module)),
   }));
@@ -94,10 +96,10 @@ function renderEntry({ name, signature, doc, members }: Declaration, names: Read
   const related = [...new Set(typeNames)].filter((word) => word !== name && names.has(word));
   return [
     `\`\`\`ts\n${breakSignature(signature)}\n\`\`\``,
-    wrap(text),
+    wrapText(text),
     members.length === 0 ? '' : renderFieldTable(members),
-    throws === '' ? '' : wrap(`Throws ${throws.replace(/\.?$/, '.')}`),
-    related.length === 0 ? '' : wrap(`Related types: ${related.map(renderLink).join(', ')}.`),
+    throws === '' ? '' : wrapText(`Throws ${throws.replace(/\.?$/, '.')}`),
+    related.length === 0 ? '' : wrapText(`Related types: ${related.map(renderLink).join(', ')}.`),
   ];
 }
 
@@ -133,7 +135,7 @@ function isMethod({ signature }: Declaration): boolean {
 
 /** Puts each variant of a long union, or each parameter of a long function, on its own line. */
 function breakSignature(signature: string): string {
-  if (signature.length <= WIDTH) return signature;
+  if (signature.length <= LINE_WIDTH) return signature;
   if (signature.includes(' | {')) return signature.replace(/ \| (?=\{)/g, '\n  | ');
   let depth = 0;
   return signature.replace(/=>|[()[\]{}<>]|, /g, (token) => {
@@ -143,12 +145,12 @@ function breakSignature(signature: string): string {
   });
 }
 
-function wrap(text: string): string {
+function wrapText(text: string): string {
   const lines: string[] = [];
   // A code span stays on one line.
   for (const word of text.match(/(?:`[^`]*`|\S)+/g) ?? []) {
     const last = lines.at(-1);
-    if (last === undefined || last.length + 1 + word.length > WIDTH) lines.push(word);
+    if (last === undefined || last.length + 1 + word.length > LINE_WIDTH) lines.push(word);
     else lines[lines.length - 1] = `${last} ${word}`;
   }
   return lines.join('\n');

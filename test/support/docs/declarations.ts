@@ -16,26 +16,26 @@ export interface Declaration {
   readonly members: readonly Declaration[];
 }
 
-export interface Export extends Declaration {
+export interface ExportedDeclaration extends Declaration {
   /** The `.d.ts` file that contains the declaration. */
   readonly file: string;
 }
 
 const INDENT = '    ';
-const TOP_LEVEL_NAME = /^export (?:declare )?(?:interface|type|class|function|const) (\w+)/;
-const MEMBER_NAME = /^(?:readonly |get |static )*([\w$]+|\[[\w.]+\])[?:(< ]/;
-const RE_EXPORT = /^export (?:type )?(?:\*|\{(.*)\}) from '(.*)\.js';$/;
+const TOP_LEVEL_NAME_PATTERN = /^export (?:declare )?(?:interface|type|class|function|const) (\w+)/;
+const MEMBER_NAME_PATTERN = /^(?:readonly |get |static )*([\w$]+|\[[\w.]+\])[?:(< ]/;
+const REEXPORT_PATTERN = /^export (?:type )?(?:\*|\{(.*)\}) from '(.*)\.js';$/;
 
 /**
  * Returns all exports of a `.d.ts` file, including re-exports.
  * @throws Error if the file has unsupported syntax
  */
-export function readExports(file: string): Export[] {
+export function readExports(file: string): ExportedDeclaration[] {
   return splitBlocks(readFileSync(file, 'utf8').split('\n')).flatMap((block) => {
     const [firstLine = ''] = block.lines;
     if (!firstLine.startsWith('export ') || firstLine === 'export {};') return [];
-    const [, list, from] = RE_EXPORT.exec(firstLine) ?? [];
-    if (from === undefined) return [{ ...parseBlock(block, TOP_LEVEL_NAME), file }];
+    const [, list, from] = REEXPORT_PATTERN.exec(firstLine) ?? [];
+    if (from === undefined) return [{ ...parseBlock(block, TOP_LEVEL_NAME_PATTERN), file }];
     const all = readExports(join(dirname(file), `${from}.d.ts`));
     if (list === undefined) return all;
     return list.split(',').map((item) => {
@@ -47,13 +47,13 @@ export function readExports(file: string): Export[] {
 }
 
 /** A line that is not indented, the lines that continue it, and the doc comment before it. */
-interface Block {
+interface DeclarationBlock {
   readonly doc: string;
   readonly lines: string[];
 }
 
-function splitBlocks(lines: readonly string[]): Block[] {
-  const blocks: Block[] = [];
+function splitBlocks(lines: readonly string[]): DeclarationBlock[] {
+  const blocks: DeclarationBlock[] = [];
   let comment: string[] = [];
   for (const line of lines) {
     if (line.startsWith('/*')) comment = [line];
@@ -68,7 +68,7 @@ function splitBlocks(lines: readonly string[]): Block[] {
   return blocks;
 }
 
-function parseBlock({ doc, lines }: Block, namePattern: RegExp): Declaration {
+function parseBlock({ doc, lines }: DeclarationBlock, namePattern: RegExp): Declaration {
   const [firstLine = ''] = lines;
   const [, name] = namePattern.exec(firstLine) ?? [];
   if (name === undefined) throw new Error(`cannot parse the declaration ${firstLine}`);
@@ -76,7 +76,7 @@ function parseBlock({ doc, lines }: Block, namePattern: RegExp): Declaration {
   const signature = collapseWhitespace(lines.join(' ').replace(/\/\*\*.*?\*\//g, ''))
     .replace(/^export (declare )?|readonly (?=\w+\??:)|;(?= \}|$)/g, '')
     .replaceAll('"', "'");
-  return { name, signature, doc, members: splitBlocks(nested).map((block) => parseBlock(block, MEMBER_NAME)) };
+  return { name, signature, doc, members: splitBlocks(nested).map((block) => parseBlock(block, MEMBER_NAME_PATTERN)) };
 }
 
 function collapseWhitespace(text: string): string {

@@ -21,7 +21,7 @@ const SENDER_LABELS: Record<SenderRole, string> = {
 /** Labels for the Raft group that serves a service's operations. */
 const GROUP_LABELS: Record<ServiceDeclaration['home'], string> = { c: '`c`', shard: 'shard', any: 'any' };
 
-const TYPES_BY_MAX = new Map([
+const INTEGER_TYPES_BY_MAX = new Map([
   [0xffff_ffff, 'u32'],
   [Number.MAX_SAFE_INTEGER, 'u53'],
 ]);
@@ -31,13 +31,13 @@ const SECTION_GENERATORS = { shards, envelope, operations, messages, limits };
 export type WireSectionName = keyof typeof SECTION_GENERATORS;
 
 /** An example in the documentation: the array in text notation, and its encoded bytes. */
-export interface Example {
+export interface WireExample {
   readonly array: string;
   readonly hex: string;
 }
 
 /** Returns the text between the markers of the generated section `name`. */
-export function generatedSection(page: string, name: string): string {
+export function readGeneratedSection(page: string, name: string): string {
   return splitAtMarkers(page, name)[1];
 }
 
@@ -52,14 +52,14 @@ export function regenerateSections(page: string, names: readonly WireSectionName
 }
 
 /** Returns the example of each message, by message name. */
-export function messageExamples(page: string): Map<string, Example> {
+export function readMessageExamples(page: string): Map<string, WireExample> {
   return new Map(
-    parseSubsections(generatedSection(page, 'messages')).map(([name, body]) => [name, extractExample(body)]),
+    parseSubsections(readGeneratedSection(page, 'messages')).map(([name, body]) => [name, extractExample(body)]),
   );
 }
 
 /** Extracts the single example from a text. */
-export function extractExample(body: string): Example {
+export function extractExample(body: string): WireExample {
   const lines = body.split('\n');
   const array = lines.find((line) => /^\[\d/.test(line)) ?? '';
   const hex = lines.filter((line) => /^[0-9a-f]{2}( [0-9a-f]{2})*$/.test(line)).join(' ');
@@ -84,32 +84,48 @@ function shards(content: string): string {
   const names = [...content.matchAll(/^\| `([^`]+)`/gm)].map(([, name = '']) => name);
   const rows = names.map((name) => {
     const hash = hashName(name).toString(16).padStart(8, '0');
-    return row(code(name), code(hashedPart(name)), code(hash), shardOf(name, 32), shardOf(name, 7));
+    return renderRow(
+      renderCode(name),
+      renderCode(hashedPart(name)),
+      renderCode(hash),
+      shardOf(name, 32),
+      shardOf(name, 7),
+    );
   });
-  return [tableHeader('Name', 'Hashed part', 'CRC-32', 'Shard of 32', 'Shard of 7'), ...rows].join('\n');
+  return [renderTableHeader('Name', 'Hashed part', 'CRC-32', 'Shard of 32', 'Shard of 7'), ...rows].join('\n');
 }
 
 function envelope(content: string): string {
   const meanings = parseTableCells(content);
   const rows = Object.entries({ version: { typeName: '1' }, ...ENVELOPE_FIELDS }).map(([name, field]) =>
-    row(code(name), field.typeName, meaningOf(meanings, name)),
+    renderRow(renderCode(name), field.typeName, meaningOf(meanings, name)),
   );
   const { array } = extractExample(content);
   return [
-    tableHeader('Field', 'Type', 'Meaning'),
+    renderTableHeader('Field', 'Type', 'Meaning'),
     ...rows,
     '',
-    ...exampleBlock(array, encode(parseNotation(array))),
+    ...renderExampleBlock(array, encode(parseNotation(array))),
   ].join('\n');
 }
 
 function operations(): string {
   const rows = SERVICES.flatMap(({ home, operations }: ServiceDeclaration) =>
     Object.entries(operations).map(([name, { number, form, argument, result, meaning }]) =>
-      row(code(name), number, form, GROUP_LABELS[home], code(formatType(argument)), code(result.typeName), meaning),
+      renderRow(
+        renderCode(name),
+        number,
+        form,
+        GROUP_LABELS[home],
+        renderCode(formatType(argument)),
+        renderCode(result.typeName),
+        meaning,
+      ),
     ),
   );
-  return [tableHeader('Operation', 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join('\n');
+  return [renderTableHeader('Operation', 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join(
+    '\n',
+  );
 }
 
 /** Formats the type of an argument, with the name and range of each number and encoded value. */
@@ -120,7 +136,7 @@ function formatType({ typeName, shape, bound }: Field<unknown>): string {
   }
   if (bound !== undefined) {
     const { name, min, max, note } = bound;
-    const type = TYPES_BY_MAX.get(max);
+    const type = INTEGER_TYPES_BY_MAX.get(max);
     const range = min === 0 && type !== undefined ? type : `${min} to ${max}`;
     return `${name}: ${shape?.kind === 'text' ? 'text of ' : ''}${range}${note ? ` (${note})` : ''}`;
   }
@@ -146,12 +162,12 @@ function messages(content: string): string {
       const meanings = parseTableCells(body);
       const description = /^[A-Z].*(\n.+)*/m.exec(body)?.[0] ?? 'TODO';
       const rows = Object.entries<Field<unknown>>(fields).map(([field, { typeName }]) =>
-        row(code(field), typeName, meaningOf(meanings, field)),
+        renderRow(renderCode(field), typeName, meaningOf(meanings, field)),
       );
       const { array } = extractExample(body);
-      const heading = `### ${code(name)} · ${number} · ${SENDER_LABELS[sender]}`;
-      const fieldTable = rows.length === 0 ? [] : [tableHeader('Field', 'Type', 'Meaning'), ...rows, ''];
-      return [heading, '', description, '', ...fieldTable, ...exampleBlock(array, encodeFrame(array))].join('\n');
+      const heading = `### ${renderCode(name)} · ${number} · ${SENDER_LABELS[sender]}`;
+      const fieldTable = rows.length === 0 ? [] : [renderTableHeader('Field', 'Type', 'Meaning'), ...rows, ''];
+      return [heading, '', description, '', ...fieldTable, ...renderExampleBlock(array, encodeFrame(array))].join('\n');
     })
     .join('\n\n');
 }
@@ -159,12 +175,12 @@ function messages(content: string): string {
 function limits(content: string): string {
   const meanings = parseTableCells(content);
   const rows = Object.entries(LIMITS).map(([name, value]) =>
-    row(code(name), value.toLocaleString('en-US'), meaningOf(meanings, name)),
+    renderRow(renderCode(name), value.toLocaleString('en-US'), meaningOf(meanings, name)),
   );
   const serviceRows = Object.entries<LimitDeclaration>(mergeDeclarations('limits')).map(([name, { value, meaning }]) =>
-    row(code(name), value.toLocaleString('en-US'), meaning),
+    renderRow(renderCode(name), value.toLocaleString('en-US'), meaning),
   );
-  return [tableHeader('Name', 'Value', 'What it limits'), ...rows, ...serviceRows].join('\n');
+  return [renderTableHeader('Name', 'Value', 'What it limits'), ...rows, ...serviceRows].join('\n');
 }
 
 /** Returns the name and text of each subsection that begins with "### name". */
@@ -196,19 +212,19 @@ function meaningOf(meanings: Map<string, string[]>, name: string): string {
   return meanings.get(name)?.at(-1) || 'TODO';
 }
 
-function tableHeader(...headers: string[]): string {
-  return `${row(...headers)}\n${row(...headers.map(() => '---'))}`;
+function renderTableHeader(...headers: string[]): string {
+  return `${renderRow(...headers)}\n${renderRow(...headers.map(() => '---'))}`;
 }
 
-function row(...values: (string | number)[]): string {
+function renderRow(...values: (string | number)[]): string {
   return `| ${values.join(' | ')} |`;
 }
 
-function code(text: string): string {
+function renderCode(text: string): string {
   return `\`${text}\``;
 }
 
-function exampleBlock(array: string, bytes: Buffer): string[] {
+function renderExampleBlock(array: string, bytes: Buffer): string[] {
   const pairs = bytes.toString('hex').match(/../g) ?? [];
   const lines: string[] = [];
   for (let i = 0; i < pairs.length; i += 32) lines.push(pairs.slice(i, i + 32).join(' '));

@@ -32,11 +32,11 @@ function parseDiagram<I, O>(
     const [client = '', object = 'it'] = (line.trim().split(' ')[0] ?? '').split('@');
     for (const { 0: bracket, 1: text = '', index: at } of line.matchAll(/\[([^\]]*)\]/g)) {
       const [requestText = '', sign = '', responseText = ''] = text.split(/([=?!])/);
-      const request = input(words(requestText));
+      const request = input(splitTokens(requestText));
       const end = at + bracket.length - 1;
       let handle = 0;
       const finish = () => {
-        if (sign === '=') recorder.ok(handle, output(words(responseText), request), end);
+        if (sign === '=') recorder.ok(handle, output(splitTokens(responseText), request), end);
         else if (sign === '!') recorder.rejected(handle, end);
         else recorder.unknown(handle);
       };
@@ -51,7 +51,7 @@ function parseDiagram<I, O>(
   return recorder.history();
 }
 
-function words(text: string): string[] {
+function splitTokens(text: string): string[] {
   return text.split(' ').filter((token) => token !== '');
 }
 

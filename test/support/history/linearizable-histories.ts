@@ -31,7 +31,7 @@ export interface HistoryOptions {
   readonly moves_min: number;
   readonly moves_max: number;
   /** Percentage of calls that are lost, late, never run or rejected. */
-  readonly trouble: number;
+  readonly faultPercent: number;
 }
 
 /** Generates random history steps whose call inputs come from `input`. */
@@ -39,10 +39,10 @@ export function anyHistorySteps<I>(
   input: fc.Arbitrary<I>,
   options: HistoryOptions,
 ): fc.Arbitrary<readonly HistoryStep<I>[]> {
-  const { clients, moves_min, moves_max, trouble } = options;
+  const { clients, moves_min, moves_max, faultPercent } = options;
   const fate = fc.oneof(
-    { arbitrary: fc.constant<CallOutcome>('answered'), weight: 100 - trouble },
-    { arbitrary: fc.constantFrom<CallOutcome>('lost', 'late', 'never', 'refused'), weight: trouble },
+    { arbitrary: fc.constant<CallOutcome>('answered'), weight: 100 - faultPercent },
+    { arbitrary: fc.constantFrom<CallOutcome>('lost', 'late', 'never', 'refused'), weight: faultPercent },
   );
   const step = fc.record({ who: fc.nat(clients), input, fate, ms: fc.nat(1), pick: fc.nat(3) });
   return fc.array(step, { minLength: moves_min, maxLength: moves_max, size: 'max' });

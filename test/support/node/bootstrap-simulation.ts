@@ -8,15 +8,15 @@ import type { Random } from '../../../protocol/platform/env.js';
 
 /** A handshake message in flight. It is dropped if its sender or receiver has restarted since it was sent. */
 interface HandshakeMessage {
-  readonly from: SimulatedNode;
-  readonly to: SimulatedNode;
+  readonly from: BootstrappingNode;
+  readonly to: BootstrappingNode;
   readonly startCountSum: number;
   readonly kind: 'hello' | 'welcome' | 'introduction';
   readonly content: PeerIntroduction;
 }
 
 /** The bootstrap state of one simulated node, on disk and in memory. */
-class SimulatedNode {
+class BootstrappingNode {
   readonly id: string;
   readonly #members: readonly string[];
   disk: Identity;
@@ -51,26 +51,27 @@ class SimulatedNode {
 
 /** One simulated bootstrap. If `canLoseData` is set, one node can lose its data directory once, at any time. */
 export class BootstrapSimulation {
-  readonly nodes: readonly SimulatedNode[];
+  readonly nodes: readonly BootstrappingNode[];
   readonly trace: string[] = [];
   /** ID of the node that lost its data directory, or ''. */
   lostNodeId = '';
   readonly #random: Random;
-  readonly #inFlight: HandshakeMessage[] = [];
+  readonly #messagesInFlight: HandshakeMessage[] = [];
   /** The cluster name and incarnations on the first node that bootstrapped. They must never change. */
-  #cluster: { readonly name: string; readonly incarnations: Readonly<Record<string, string>> } | null = null;
+  #bootstrappedCluster: { readonly name: string; readonly incarnations: Readonly<Record<string, string>> } | null =
+    null;
   #incarnationCount = 0;
   #canLoseData: boolean;
 
   constructor(random: Random, canLoseData: boolean, ids: readonly string[] = ['n1', 'n2', 'n3']) {
     this.#random = random;
     this.#canLoseData = canLoseData;
-    this.nodes = ids.map((id) => new SimulatedNode(id, ids, this.#nextIncarnation()));
+    this.nodes = ids.map((id) => new BootstrappingNode(id, ids, this.#nextIncarnation()));
     for (const node of this.nodes) node.start();
   }
 
   runSteps(steps: number): void {
-    for (let step = 0; step < steps; step++) this.#step();
+    for (let step = 0; step < steps; step++) this.#runRandomEvent();
   }
 
   /** Restarts stopped nodes, then completes all messages and writes until the state is stable. */
@@ -79,10 +80,10 @@ export class BootstrapSimulation {
     for (let round = 0; round < 12; round++) {
       for (const from of this.nodes) for (const to of this.nodes) if (from.id < to.id) this.#sendHello(from, to);
       for (let done = false; !done; ) {
-        done = this.#inFlight.length === 0;
-        while (this.#inFlight.length > 0) this.#deliver(0);
+        done = this.#messagesInFlight.length === 0;
+        while (this.#messagesInFlight.length > 0) this.#deliver(0);
         for (const node of this.nodes) while (node.pendingWrites.length > 0) this.#completeWrite(node);
-        done &&= this.#inFlight.length === 0;
+        done &&= this.#messagesInFlight.length === 0;
       }
     }
   }
@@ -100,16 +101,16 @@ export class BootstrapSimulation {
 
   /** The name of the cluster that was bootstrapped, or ''. */
   get cluster(): string {
-    return this.#cluster?.name ?? '';
+    return this.#bootstrappedCluster?.name ?? '';
   }
 
   /** True while every member still has the data directory with which the cluster was bootstrapped. */
   get hasOriginalData(): boolean {
-    const cluster = this.#cluster;
+    const cluster = this.#bootstrappedCluster;
     return cluster === null || this.nodes.every(({ id, disk }) => cluster.incarnations[id] === disk.incarnation);
   }
 
-  #step(): void {
+  #runRandomEvent(): void {
     const node = this.#pickRandom(this.nodes);
     switch (this.#random.uint32() % 10) {
       case 0:
@@ -122,7 +123,7 @@ export class BootstrapSimulation {
       case 3:
       case 4:
       case 5:
-        if (this.#inFlight.length > 0) this.#deliver(this.#random.uint32() % this.#inFlight.length);
+        if (this.#messagesInFlight.length > 0) this.#deliver(this.#random.uint32() % this.#messagesInFlight.length);
         break;
       case 6:
       case 7:
@@ -136,12 +137,12 @@ export class BootstrapSimulation {
     }
   }
 
-  #sendHello(from: SimulatedNode, to: SimulatedNode): void {
+  #sendHello(from: BootstrappingNode, to: BootstrappingNode): void {
     if (!from.stopped && !to.stopped) this.#send(from, to, 'hello');
   }
 
   #deliver(index: number): void {
-    const [message] = this.#inFlight.splice(index, 1);
+    const [message] = this.#messagesInFlight.splice(index, 1);
     if (message === undefined) return;
     const { from, to, kind, content } = message;
     if (message.startCountSum !== from.startCount + to.startCount || from.stopped || to.stopped) return;
@@ -158,21 +159,21 @@ export class BootstrapSimulation {
     if (outcome.action === 'remember') to.pendingWrites.push(to.bootstrap.identity);
     if (outcome.action === 'refuse' || outcome.action === 'stop') return;
     if (kind === 'hello') this.#send(to, from, 'welcome');
-    if (kind !== 'introduction') this.#introduce(to, from);
+    if (kind !== 'introduction') this.#sendIntroduction(to, from);
   }
 
-  #completeWrite(node: SimulatedNode): void {
+  #completeWrite(node: BootstrappingNode): void {
     const identity = node.pendingWrites.shift();
     if (identity === undefined) return;
     node.disk = identity;
     node.bootstrap.markDurable(identity);
     this.trace.push(`${node.id} has persisted ${identity.cluster} ${identity.bootstrapped ? 'bootstrapped' : ''}`);
     this.#checkSingleCluster(node);
-    for (const other of this.nodes) if (other !== node) this.#introduce(node, other);
+    for (const other of this.nodes) if (other !== node) this.#sendIntroduction(node, other);
   }
 
   /** Crashes and restarts the node. `written` decides whether its oldest pending write reached the disk. */
-  #crash(node: SimulatedNode, written: boolean): void {
+  #crash(node: BootstrappingNode, written: boolean): void {
     const [next] = node.pendingWrites;
     if (written && next !== undefined) node.disk = next;
     this.trace.push(`${node.id} crashes`);
@@ -180,7 +181,7 @@ export class BootstrapSimulation {
     this.#checkSingleCluster(node);
   }
 
-  #loseDataDirectory(node: SimulatedNode): void {
+  #loseDataDirectory(node: BootstrappingNode): void {
     this.#canLoseData = false;
     this.lostNodeId = node.id;
     this.trace.push(`${node.id} loses its data directory`);
@@ -188,12 +189,12 @@ export class BootstrapSimulation {
     node.start();
   }
 
-  #introduce(from: SimulatedNode, to: SimulatedNode): void {
+  #sendIntroduction(from: BootstrappingNode, to: BootstrappingNode): void {
     if (isComplete(from.bootstrap.durableIdentity)) this.#send(from, to, 'introduction');
   }
 
-  #send(from: SimulatedNode, to: SimulatedNode, kind: HandshakeMessage['kind']): void {
-    this.#inFlight.push({
+  #send(from: BootstrappingNode, to: BootstrappingNode, kind: HandshakeMessage['kind']): void {
+    this.#messagesInFlight.push({
       from,
       to,
       startCountSum: from.startCount + to.startCount,
@@ -203,16 +204,16 @@ export class BootstrapSimulation {
   }
 
   /** @throws Error if the node bootstrapped with another cluster name or other incarnations than the first node did */
-  #checkSingleCluster(node: SimulatedNode): void {
+  #checkSingleCluster(node: BootstrappingNode): void {
     const { bootstrapped, cluster, members, incarnation } = node.disk;
     if (!bootstrapped) return;
     const incarnations = { ...members, [node.id]: incarnation };
-    this.#cluster ??= { name: cluster, incarnations };
+    this.#bootstrappedCluster ??= { name: cluster, incarnations };
     const recentTrace = () => this.trace.slice(-40).join('\n');
-    if (cluster !== this.#cluster.name)
+    if (cluster !== this.#bootstrappedCluster.name)
       throw new Error(`${node.id} is bootstrapped into ${cluster}, a second cluster:\n${recentTrace()}`);
     for (const { id } of this.nodes)
-      if (incarnations[id] !== this.#cluster.incarnations[id])
+      if (incarnations[id] !== this.#bootstrappedCluster.incarnations[id])
         throw new Error(`${node.id} records ${id} as incarnation ${incarnations[id]}:\n${recentTrace()}`);
   }
 

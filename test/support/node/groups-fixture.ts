@@ -19,7 +19,7 @@ import { seededRandom } from '../../simulation/time.js';
 import { commandEnvelope } from '../services/test-replica.js';
 
 /** Granularity of simulated time. */
-const STEP_MS = 10;
+const TIME_STEP_MS = 10;
 /** Upper bound on the duration of an election. */
 const ELECTION_MS_MAX = 20_000;
 
@@ -78,18 +78,18 @@ function outcomeOf(message: WireMessage): unknown {
 export class GroupsFixture {
   now = 1000;
   readonly nodes = new Map<string, Groups>();
-  readonly #reads = new Map<string, ReadHandler>();
+  readonly #readHandlerOf = new Map<string, ReadHandler>();
   /** Replicas, such as "n1/c", whose writes never become durable. */
-  readonly stalled = new Set<string>();
+  readonly stalledReplicas = new Set<string>();
   /** Replicas, such as "n1/c", that receive no messages. */
-  readonly unreachable = new Set<string>();
+  readonly unreachableReplicas = new Set<string>();
   /** The newest entry version that n3 supports. The default, 2, has no wall-clock timestamps. */
   supportedVersion = 2;
   /** Wall-clock time according to a majority of nodes, in ms since 1970, or 0 if it is unknown. */
   wallTime = (): number | undefined => 0;
   /** Called once per loop iteration, like a node's background tasks. */
   onIteration: () => void = () => {};
-  #tasks: (() => void)[] = [];
+  #pendingTasks: (() => void)[] = [];
 
   constructor(
     ids: readonly string[] = ['n1'],
@@ -119,7 +119,7 @@ export class GroupsFixture {
             wake: () => {},
             wall: () => this.wallTime(),
             findOutdated: (_, version) => (version > this.supportedVersion ? 'n3' : ''),
-            readBatch: (place, done) => void this.#tasks.push(() => done(place as Buffer)),
+            readBatch: (place, done) => void this.#pendingTasks.push(() => done(place as Buffer)),
             readRow: () => undefined,
             rowsAfter: () => [].values(),
             onFileVersionRemoved: () => {},
@@ -138,7 +138,7 @@ export class GroupsFixture {
   }
 
   /** Returns the node's handler for reads and keepalives. */
-  reads(id: string): ReadHandler {
+  readHandlerOf(id: string): ReadHandler {
     const reportException = (_: string, error: unknown) => {
       throw error;
     };
@@ -147,8 +147,8 @@ export class GroupsFixture {
       notLeaderError: (replica: Replica) => this.notLeaderError(replica),
       reportException,
     };
-    const reads = this.#reads.get(id) ?? new ReadHandler(this.node(id), host);
-    this.#reads.set(id, reads);
+    const reads = this.#readHandlerOf.get(id) ?? new ReadHandler(this.node(id), host);
+    this.#readHandlerOf.set(id, reads);
     return reads;
   }
 
@@ -167,7 +167,7 @@ export class GroupsFixture {
 
   advance(ms: number): void {
     for (const end = this.now + ms; this.now < end; ) {
-      this.now += STEP_MS;
+      this.now += TIME_STEP_MS;
       for (const groups of this.nodes.values()) groups.multiRaft.tick(this.now);
       this.runUntilIdle();
     }
@@ -181,7 +181,7 @@ export class GroupsFixture {
   }
 
   runUntil(condition: () => boolean, limit_ms = ELECTION_MS_MAX): void {
-    for (const end = this.now + limit_ms; !condition(); this.advance(STEP_MS))
+    for (const end = this.now + limit_ms; !condition(); this.advance(TIME_STEP_MS))
       if (this.now >= end) throw new Error(`condition not met within ${limit_ms} ms: ${condition}`);
   }
 
@@ -227,8 +227,8 @@ export class GroupsFixture {
       hasProgress = false;
       this.onIteration();
       for (const [id, groups] of this.nodes) if (this.#runIteration(id, groups)) hasProgress = true;
-      const tasks = this.#tasks;
-      this.#tasks = [];
+      const tasks = this.#pendingTasks;
+      this.#pendingTasks = [];
       if (tasks.length > 0) hasProgress = true;
       for (const task of tasks) task();
     }
@@ -237,10 +237,10 @@ export class GroupsFixture {
   #runIteration(id: string, groups: Groups): boolean {
     groups.propose(this.now);
     const { messages, changes } = groups.takeOutput();
-    for (const { to, message } of messages) this.#tasks.push(() => this.#deliver(id, to, message));
+    for (const { to, message } of messages) this.#pendingTasks.push(() => this.#deliver(id, to, message));
     let hasProgress = groups.apply() || changes.length > 0;
     for (const group of groups.multiRaft.groups.values()) {
-      if (this.stalled.has(`${id}/${group.id}`)) continue;
+      if (this.stalledReplicas.has(`${id}/${group.id}`)) continue;
       const save = group.takeWrite(this.now);
       if (save === null) continue;
       for (const run of save.batches as EntryBatch[]) run.location = run.bytes;
@@ -251,10 +251,10 @@ export class GroupsFixture {
   }
 
   #deliver(from: string, to: string, message: PeerMessage): void {
-    const isReachable = (group: string) => !this.unreachable.has(`${to}/${group}`);
+    const isReachable = (group: string) => !this.unreachableReplicas.has(`${to}/${group}`);
     let delivered = message;
     // An unreachable replica missed the heartbeat, so the reply lists its Raft group as not following.
-    const missed = [...this.unreachable].flatMap((replica): [string, number][] =>
+    const missed = [...this.unreachableReplicas].flatMap((replica): [string, number][] =>
       replica.startsWith(`${from}/`) ? [[replica.slice(from.length + 1), 0]] : [],
     );
     if (message.kind === 'heartbeat_reply') delivered = { ...message, strays: [...message.strays, ...missed] };

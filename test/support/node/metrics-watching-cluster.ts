@@ -4,21 +4,21 @@ import { SimulatedCluster } from '../../simulation/cluster.js';
 
 export class MetricsWatchingCluster extends SimulatedCluster {
   /** The initial value of each series, keyed by node, metric name and labels. */
-  readonly #baseline = new Map<string, number>();
+  readonly #baselineValues = new Map<string, number>();
   /** Metrics that have risen above their baseline on any node. The baseline is 0 for a node that was not yet up. */
   readonly increased = new Set<string>();
   /**
    * Only these metrics are read, because reading all metrics after thousands of events would dominate the test's time.
    */
-  #watched: ReadonlySet<string> = new Set();
+  #watchedMetrics: ReadonlySet<string> = new Set();
 
   /** Starts watching the given metrics, with their current values as the baseline. */
   watchMetrics(watched: readonly MetricName[]): void {
-    this.#watched = new Set(watched);
-    this.#baseline.clear();
+    this.#watchedMetrics = new Set(watched);
+    this.#baselineValues.clear();
     this.increased.clear();
     for (const id of this.ids)
-      if (this.isUp(id)) this.#forEachValue(id, (key, _, value) => this.#baseline.set(key, value));
+      if (this.isUp(id)) this.#forEachValue(id, (key, _, value) => this.#baselineValues.set(key, value));
   }
 
   protected override check(): void {
@@ -26,14 +26,14 @@ export class MetricsWatchingCluster extends SimulatedCluster {
     super.check();
     for (const id of activeNodes)
       this.#forEachValue(id, (key, name, value) => {
-        if (value > (this.#baseline.get(key) ?? 0)) this.increased.add(name);
+        if (value > (this.#baselineValues.get(key) ?? 0)) this.increased.add(name);
       });
   }
 
   #forEachValue(id: string, visit: (key: string, name: string, value: number) => void): void {
     if (this.replica(id, 'c') === undefined) return;
     for (const { name: metric, rows } of this.node(id).metrics.series) {
-      if (!this.#watched.has(metric)) continue;
+      if (!this.#watchedMetrics.has(metric)) continue;
       for (const [name, labels, value] of rows() satisfies MetricRow[])
         visit(`${id} ${name} ${Object.values(labels).join()}`, name, value);
     }

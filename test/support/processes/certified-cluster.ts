@@ -15,7 +15,7 @@ import { TlsNetwork } from '../../../protocol/tls/network.js';
 import { createSelfSigned } from '../../../protocol/tls/self-signed.js';
 import { type RealClusterOptions, TestCluster } from './cluster.js';
 
-const PEM_NAMES = ['cert', 'key', 'ca'] as const;
+const PEM_FILE_NAMES = ['cert', 'key', 'ca'] as const;
 
 export class CertifiedCluster implements AsyncDisposable {
   readonly cluster: TestCluster;
@@ -45,7 +45,7 @@ export class CertifiedCluster implements AsyncDisposable {
   }
 
   /** Creates a user or changes their permissions, and returns a new secret for them. */
-  async user(name: string, permissions: string): Promise<string> {
+  async createUser(name: string, permissions: string): Promise<string> {
     const rights = parsePermissions(permissions.split(' '));
     if (typeof rights === 'string') throw new Error(rights);
     const { text } = generateSecret(name, { tls_name: this.#credentials.name, authorityId: this.#credentials.rootId });
@@ -68,6 +68,6 @@ export function createNodeCertificateEnv() {
 
 /** Writes the certificate, key and CA files to a directory, and returns the node flags that refer to them. */
 export function writeCertificateFlags(directory: string): string[] {
-  for (const name of PEM_NAMES) writeFileSync(join(directory, name), PEM_FILES[name]);
-  return PEM_NAMES.flatMap((name) => [`--${name}`, join(directory, name)]);
+  for (const name of PEM_FILE_NAMES) writeFileSync(join(directory, name), PEM_FILES[name]);
+  return PEM_FILE_NAMES.flatMap((name) => [`--${name}`, join(directory, name)]);
 }

@@ -18,7 +18,7 @@ import { type LinkMode, LinkProxy } from './link-proxy.js';
 import { type NodeExit, RealNode, type RealNodeSettings } from './real-node.js';
 
 /** Default election timeout in these tests. An election starts after 300 to 600 ms without a leader. */
-const ELECTION_MS = 300;
+const ELECTION_TIMEOUT_MS = 300;
 /** Number of heartbeats per election timeout. */
 const HEARTBEATS_PER_ELECTION = 6;
 
@@ -60,26 +60,26 @@ export class TestCluster implements AsyncDisposable {
   readonly addresses: readonly string[];
   /** One proxy per ordered pair of connecting node and target node, because either node of a pair may open the link. */
   readonly #linkProxies: ReadonlyMap<readonly [string, string], LinkProxy>;
-  readonly #partition = new Map<string, LinkMode>();
+  readonly #linkModeByNode = new Map<string, LinkMode>();
   readonly #clients: Cluster[] = [];
   /** The replica states that the nodes last pushed, by Raft group. */
   readonly #replicaStates = new Map<string, ReplicaStates>();
-  #observer: Promise<Cluster> | null = null;
+  #observerClient: Promise<Cluster> | null = null;
 
   private constructor(
     directory: string,
     nodes: Map<string, RealNode>,
-    cables: ReadonlyMap<readonly [string, string], LinkProxy>,
+    linkProxies: ReadonlyMap<readonly [string, string], LinkProxy>,
   ) {
     this.directory = directory;
     this.nodes = nodes;
-    this.#linkProxies = cables;
+    this.#linkProxies = linkProxies;
     this.addresses = [...nodes.values()].map(({ plan }) => plan.listen);
   }
 
   static async make({
     nodes = 3,
-    election_ms = ELECTION_MS,
+    election_ms = ELECTION_TIMEOUT_MS,
     proxies: useProxies = false,
     name = 'test',
     shards = 1,
@@ -92,10 +92,10 @@ export class TestCluster implements AsyncDisposable {
     const ids = Array.from({ length: nodes }, (_, i) => `n${i + 1}`);
     const addresses = await findFreeAddresses(nodes);
     const listen = (id: string) => addresses[ids.indexOf(id)] ?? '';
-    const cables = new Map<readonly [string, string], LinkProxy>();
+    const linkProxies = new Map<readonly [string, string], LinkProxy>();
     if (useProxies)
       for (const from of ids)
-        for (const to of ids) if (from !== to) cables.set([from, to], await LinkProxy.open(listen(to)));
+        for (const to of ids) if (from !== to) linkProxies.set([from, to], await LinkProxy.open(listen(to)));
     // A node also tries a member's advertised address, which would bypass the proxy. So advertise addresses where
     // nothing listens.
     const unused = useProxies ? await findFreeAddresses(nodes) : [];
@@ -104,7 +104,7 @@ export class TestCluster implements AsyncDisposable {
     const timing = election_ms === null ? [] : ['--election-ms', `${election_ms}`, '--heartbeat-ms', `${heartbeat_ms}`];
     const created = ids.map((id) => {
       const address = (to: string) =>
-        [...cables].find(([ends]) => ends[0] === id && ends[1] === to)?.[1].address ?? listen(to);
+        [...linkProxies].find(([ends]) => ends[0] === id && ends[1] === to)?.[1].address ?? listen(to);
       const peers = ids.map((to) => `${to}=${address(to)}`).join(',');
       // Use small log segments, so that a test fills several within seconds.
       const plan: RealNodeSettings = {
@@ -127,7 +127,7 @@ export class TestCluster implements AsyncDisposable {
       };
       return [id, new RealNode(plan)] as const;
     });
-    return new TestCluster(directory, new Map(created), cables);
+    return new TestCluster(directory, new Map(created), linkProxies);
   }
 
   /** Starts a new node that joins the cluster, with the first node's flags plus `flags`. Resolves when it listens. */
@@ -173,12 +173,12 @@ export class TestCluster implements AsyncDisposable {
 
   /** Partitions a node from all other nodes. Clients can still reach it. */
   partition(id: string, mode: Exclude<LinkMode, 'open'> = 'silent'): void {
-    this.#partition.set(id, mode);
+    this.#linkModeByNode.set(id, mode);
     this.#updateProxies();
   }
 
   heal(id: string): void {
-    this.#partition.delete(id);
+    this.#linkModeByNode.delete(id);
     this.#updateProxies();
   }
 
@@ -187,7 +187,7 @@ export class TestCluster implements AsyncDisposable {
    * its ID.
    */
   async leader(group: string): Promise<string> {
-    await this.#observe();
+    await this.#connectObserver();
     let leader = '';
     const hasLeader = () => {
       leader = this.#agreedLeader(group);
@@ -199,7 +199,7 @@ export class TestCluster implements AsyncDisposable {
 
   /** Fetches the current state of a Raft group's replica on one node. */
   async replica(group: string, id: string): Promise<GroupState> {
-    const observerClient = await this.#observe();
+    const observerClient = await this.#connectObserver();
     const { value } = await observerClient.admin('status', {}, { node: id });
     const state = (value as NodeState).groups[group];
     if (state === undefined) throw new Error(`${id} has no replica of ${group}`);
@@ -220,7 +220,7 @@ export class TestCluster implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const node of this.nodes.values()) if (!node.isActive) node.resume();
-    const observerClient = await this.#observer?.catch(() => null);
+    const observerClient = await this.#observerClient?.catch(() => null);
     await Promise.all([...this.#clients, ...(observerClient ? [observerClient] : [])].map((client) => client.close()));
     await this.kill();
     for (const proxy of this.#linkProxies.values()) proxy.close();
@@ -234,31 +234,33 @@ export class TestCluster implements AsyncDisposable {
 
   #updateProxies(): void {
     for (const [[a, b], proxy] of this.#linkProxies)
-      proxy.mode = this.#partition.get(a) ?? this.#partition.get(b) ?? 'open';
+      proxy.mode = this.#linkModeByNode.get(a) ?? this.#linkModeByNode.get(b) ?? 'open';
   }
 
-  #observe(): Promise<Cluster> {
-    this.#observer ??= connect({ nodes: this.addresses, timeout_ms: 30_000, clientId: 'watcher' }).then((client) => {
-      client.observe(
-        (event) => {
-          if (event.kind === 'down') for (const replicas of this.#replicaStates.values()) replicas.delete(event.node);
-          if (event.kind !== 'status') return;
-          for (const [group, state] of Object.entries(event.state.groups ?? {})) {
-            const replicas = this.#replicaStates.get(group) ?? new Map<string, GroupState>();
-            if (state === null) replicas.delete(event.node);
-            else this.#replicaStates.set(group, replicas.set(event.node, state));
-          }
-        },
-        { interval_ms: 100 },
-      );
-      return client;
-    });
-    return this.#observer;
+  #connectObserver(): Promise<Cluster> {
+    this.#observerClient ??= connect({ nodes: this.addresses, timeout_ms: 30_000, clientId: 'watcher' }).then(
+      (client) => {
+        client.observe(
+          (event) => {
+            if (event.kind === 'down') for (const replicas of this.#replicaStates.values()) replicas.delete(event.node);
+            if (event.kind !== 'status') return;
+            for (const [group, state] of Object.entries(event.state.groups ?? {})) {
+              const replicas = this.#replicaStates.get(group) ?? new Map<string, GroupState>();
+              if (state === null) replicas.delete(event.node);
+              else this.#replicaStates.set(group, replicas.set(event.node, state));
+            }
+          },
+          { interval_ms: 100 },
+        );
+        return client;
+      },
+    );
+    return this.#observerClient;
   }
 
   #agreedLeader(group: string): string {
     const reachable = [...(this.#replicaStates.get(group) ?? [])].filter(
-      ([id]) => this.node(id).isActive && !this.#partition.has(id),
+      ([id]) => this.node(id).isActive && !this.#linkModeByNode.has(id),
     );
     const leaderEntry = reachable.find(([id, { role, term }]) => {
       const followers = reachable.filter(([, state]) => state.leader === id && state.term === term);

@@ -5,21 +5,21 @@
 import { randomBytes } from 'node:crypto';
 import { connect, type Socket } from 'node:net';
 import { encode } from '../../../protocol/encoding/codec.js';
-import { createBomb, frameBytes, frameMessage, helloFrame } from './raw-client.js';
+import { createDecodeBomb, frameBytes, frameMessage, helloFrame } from './raw-client.js';
 
-const CONNECTIONS = 64;
-const INTERVAL_MS = 100;
+const CONNECTIONS_PER_INTERVAL = 64;
+const CONNECT_INTERVAL_MS = 100;
 
 const [host, port] = (process.argv[2] ?? '').split(':');
-const BOMB = createBomb();
+const DECODE_BOMB = createDecodeBomb();
 /**
  * The payloads, one kind per connection: with and without a hello, framed and unframed, with a decode bomb at each
  * decoded level.
  */
-const PAYLOADS: readonly (() => Buffer)[] = [
-  () => frameBytes(BOMB),
-  () => Buffer.concat([helloFrame(), frameBytes(BOMB)]),
-  () => Buffer.concat([helloFrame(), frameMessage({ kind: 'command', correlation: 1, envelope: BOMB })]),
+const INVALID_PAYLOADS: readonly (() => Buffer)[] = [
+  () => frameBytes(DECODE_BOMB),
+  () => Buffer.concat([helloFrame(), frameBytes(DECODE_BOMB)]),
+  () => Buffer.concat([helloFrame(), frameMessage({ kind: 'command', correlation: 1, envelope: DECODE_BOMB })]),
   () => randomBytes(4096),
   () => Buffer.concat([helloFrame(), frameBytes(randomBytes(4096))]),
   () => Buffer.concat([helloFrame(), frameBytes(encode([10, 'no correlation', {}]))]),
@@ -36,11 +36,11 @@ function sendPayload(index: number): void {
   socket.on('close', () => openSockets.delete(socket));
   socket.on('connect', () => {
     connectionCount++;
-    socket.write(PAYLOADS[index % PAYLOADS.length]?.() ?? BOMB);
+    socket.write(INVALID_PAYLOADS[index % INVALID_PAYLOADS.length]?.() ?? DECODE_BOMB);
   });
   socket.resume();
   // Close the connection after one interval, however the node has reacted.
-  setTimeout(() => socket.destroy(), INTERVAL_MS);
+  setTimeout(() => socket.destroy(), CONNECT_INTERVAL_MS);
 }
 
 process.on('message', (command) => {
@@ -48,7 +48,9 @@ process.on('message', (command) => {
   timers = [];
   if (command === 'on') {
     connectionCount = 0;
-    timers = Array.from({ length: CONNECTIONS }, (_, index) => setInterval(() => sendPayload(index), INTERVAL_MS));
+    timers = Array.from({ length: CONNECTIONS_PER_INTERVAL }, (_, index) =>
+      setInterval(() => sendPayload(index), CONNECT_INTERVAL_MS),
+    );
   } else {
     for (const socket of openSockets) socket.destroy();
     process.send?.(connectionCount);

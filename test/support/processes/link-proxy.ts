@@ -17,7 +17,7 @@ interface SocketPair {
 export class LinkProxy {
   readonly #server: Server;
   readonly #target: { host: string; port: number };
-  readonly #pairs = new Set<SocketPair>();
+  readonly #socketPairs = new Set<SocketPair>();
   #mode: LinkMode = 'open';
 
   private constructor(target: string) {
@@ -39,7 +39,7 @@ export class LinkProxy {
   set mode(mode: LinkMode) {
     if (mode === this.#mode) return;
     this.#mode = mode;
-    for (const pair of this.#pairs) this.#applyMode(pair);
+    for (const pair of this.#socketPairs) this.#applyMode(pair);
   }
 
   close(): void {
@@ -51,7 +51,7 @@ export class LinkProxy {
     incoming.setNoDelay(true);
     incoming.pause();
     const pair: SocketPair = { incoming, outgoing: null };
-    this.#pairs.add(pair);
+    this.#socketPairs.add(pair);
     this.#propagateClose(pair, incoming);
     this.#applyMode(pair);
   }
@@ -60,7 +60,7 @@ export class LinkProxy {
     const { incoming } = pair;
     switch (this.#mode) {
       case 'open':
-        pair.outgoing ??= this.#dial(pair);
+        pair.outgoing ??= this.#connectToTarget(pair);
         incoming.pipe(pair.outgoing).pipe(incoming);
         break;
       case 'silent':
@@ -77,7 +77,7 @@ export class LinkProxy {
     }
   }
 
-  #dial(pair: SocketPair): Socket {
+  #connectToTarget(pair: SocketPair): Socket {
     const outgoing = dial(this.#target);
     outgoing.setNoDelay(true);
     this.#propagateClose(pair, outgoing);
@@ -88,7 +88,7 @@ export class LinkProxy {
   #propagateClose(pair: SocketPair, side: Socket): void {
     side.on('error', () => {});
     side.on('close', (failed) => {
-      this.#pairs.delete(pair);
+      this.#socketPairs.delete(pair);
       const other = side === pair.incoming ? pair.outgoing : pair.incoming;
       if (failed) other?.destroy();
       else other?.destroySoon();

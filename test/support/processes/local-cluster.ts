@@ -11,8 +11,8 @@ import { type AttachOptions, attachOrStartSupervisor, stopLocalCluster } from '.
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import type { LocalNode, ProcessState, Supervisor } from '../../../tui/supervisor/types.js';
 
-const STUB_NODE = fileURLToPath(new URL('./stub-node.js', import.meta.url));
-const STUB_CLI = fileURLToPath(new URL('./stub-terminal.js', import.meta.url));
+const STUB_NODE_PATH = fileURLToPath(new URL('./stub-node.js', import.meta.url));
+const STUB_CLI_PATH = fileURLToPath(new URL('./stub-terminal.js', import.meta.url));
 
 /** Timeout for a condition, in ms. Longer than any step takes on a busy machine. */
 const WAIT_TIMEOUT_MS = 30_000;
@@ -38,7 +38,7 @@ export class LocalCluster implements AsyncDisposable {
   readonly spareAddress: string;
   readonly #supervisors: Supervisor[] = [];
   readonly #cliProcesses: ChildProcess[] = [];
-  readonly #tmpdir = tmpdir();
+  readonly #originalTmpdir = tmpdir();
 
   private constructor(home: string, addresses: readonly string[]) {
     this.home = home;
@@ -76,7 +76,7 @@ export class LocalCluster implements AsyncDisposable {
 
   /** Attaches this process to the supervisor as a client. */
   async attach(options: Partial<AttachOptions> = {}): Promise<Supervisor> {
-    const supervisor = await attachOrStartSupervisor(this.#options(options));
+    const supervisor = await attachOrStartSupervisor(this.#attachOptions(options));
     this.#supervisors.push(supervisor);
     return supervisor;
   }
@@ -92,7 +92,7 @@ export class LocalCluster implements AsyncDisposable {
   async startCli(
     options: Partial<AttachOptions> = {},
   ): Promise<{ process: ChildProcess; nodes: LocalNode[]; cluster: string }> {
-    const child = spawn(process.execPath, [STUB_CLI, JSON.stringify(this.#options(options))], {
+    const child = spawn(process.execPath, [STUB_CLI_PATH, JSON.stringify(this.#attachOptions(options))], {
       stdio: ['ignore', 'pipe', 'inherit'],
     });
     this.#cliProcesses.push(child);
@@ -106,7 +106,9 @@ export class LocalCluster implements AsyncDisposable {
 
   /** The supervisor and node processes that are running for this test. */
   get processes(): ProcessInfo[] {
-    return listProcesses().filter(({ command }) => command.includes(`${this.home}/`) && !command.includes(STUB_CLI));
+    return listProcesses().filter(
+      ({ command }) => command.includes(`${this.home}/`) && !command.includes(STUB_CLI_PATH),
+    );
   }
 
   get supervisors(): ProcessInfo[] {
@@ -114,7 +116,7 @@ export class LocalCluster implements AsyncDisposable {
   }
 
   get nodes(): ProcessInfo[] {
-    return this.processes.filter(({ command }) => command.includes(STUB_NODE) && command.includes('--keeper-fd'));
+    return this.processes.filter(({ command }) => command.includes(STUB_NODE_PATH) && command.includes('--keeper-fd'));
   }
 
   /** Resolves when all supervisor and node processes of this test have exited. */
@@ -134,12 +136,12 @@ export class LocalCluster implements AsyncDisposable {
       }
     }
     await this.waitUntilStopped();
-    Object.assign(process.env, { TMPDIR: this.#tmpdir });
+    Object.assign(process.env, { TMPDIR: this.#originalTmpdir });
     rmSync(this.home, { recursive: true });
   }
 
-  #options(options: Partial<AttachOptions>): AttachOptions {
-    return { config: this.config, temp: false, nodeProgram: STUB_NODE, ...options };
+  #attachOptions(options: Partial<AttachOptions>): AttachOptions {
+    return { config: this.config, temp: false, nodeProgram: STUB_NODE_PATH, ...options };
   }
 }
 

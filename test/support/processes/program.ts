@@ -7,9 +7,9 @@ import { until } from '../until.js';
 export const LIBRARY_PATH = fileURLToPath(new URL('../../../protocol/client/index.js', import.meta.url));
 
 /** Running child processes, which are killed when this process exits. */
-const running = new Set<ChildProcess>();
+const runningChildren = new Set<ChildProcess>();
 process.on('exit', () => {
-  for (const child of running) child.kill('SIGKILL');
+  for (const child of runningChildren) child.kill('SIGKILL');
 });
 
 export class ChildProgram {
@@ -23,7 +23,7 @@ export class ChildProgram {
   /** `args` are the arguments for the `node` executable. */
   constructor(...args: readonly string[]) {
     const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
-    running.add(child);
+    runningChildren.add(child);
     this.process = child;
     child.stdout?.setEncoding('utf8').on('data', (text) => {
       this.stdout += text;
@@ -33,7 +33,7 @@ export class ChildProgram {
     });
     this.ended = new Promise((resolve) => {
       child.once('close', (code) => {
-        running.delete(child);
+        runningChildren.delete(child);
         resolve(code);
       });
     });

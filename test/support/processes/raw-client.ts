@@ -4,7 +4,7 @@ import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { messageToArray, type WireMessage } from '../../../protocol/wire/messages.js';
 import { hello as greeting } from '../protocol/handshake-messages.js';
 
-const BOMB_BYTES = 256 << 10;
+const DECODE_BOMB_BYTES = 256 << 10;
 
 /**
  * Kinds of MessagePack decode bombs. `arrays`: nested arrays that each claim as many items as bytes remain, which a
@@ -14,9 +14,9 @@ const BOMB_BYTES = 256 << 10;
 export const BOMB_KINDS = ['arrays', 'maps', 'deep', 'lies'] as const;
 
 /** Creates a 256 KiB payload that crashes a process which decodes it without validation. */
-export function createBomb(kind: (typeof BOMB_KINDS)[number] = 'arrays'): Buffer {
-  if (kind === 'deep') return Buffer.alloc(BOMB_BYTES, 0x91);
-  const bytes = Buffer.alloc(BOMB_BYTES, kind === 'maps' ? 0xdf : 0xdd);
+export function createDecodeBomb(kind: (typeof BOMB_KINDS)[number] = 'arrays'): Buffer {
+  if (kind === 'deep') return Buffer.alloc(DECODE_BOMB_BYTES, 0x91);
+  const bytes = Buffer.alloc(DECODE_BOMB_BYTES, kind === 'maps' ? 0xdf : 0xdd);
   for (let at = 1; at + 4 <= bytes.length; at += 5) {
     const remaining = bytes.length - at - 4;
     bytes.writeUInt32BE(kind === 'arrays' ? remaining : kind === 'maps' ? Math.floor(remaining / 2) : 0xffffffff, at);

@@ -7,7 +7,7 @@ import { heapFlags, nodeEnvironment } from '../../../tui/supervisor/node-process
 import { until } from '../until.js';
 
 const NODE_PROGRAM = fileURLToPath(new URL('../../../node/main.js', import.meta.url));
-const TAIL_LINES = 40;
+const LOG_TAIL_LINES = 40;
 
 /** The settings with which a test starts a node. */
 export interface RealNodeSettings {
@@ -45,9 +45,9 @@ export interface NodeLogLine {
 }
 
 /** Running node processes, which are killed when this process exits. */
-const running = new Set<ChildProcess>();
+const runningNodes = new Set<ChildProcess>();
 process.on('exit', () => {
-  for (const child of running) child.kill('SIGKILL');
+  for (const child of runningNodes) child.kill('SIGKILL');
 });
 
 /** A node process that tests can start, stop, kill and pause. */
@@ -94,7 +94,7 @@ export class RealNode {
       env: nodeEnvironment(),
       stdio: ['ignore', 'ignore', 'pipe', 'pipe'],
     });
-    running.add(child);
+    runningNodes.add(child);
     this.#child = child;
     this.#stderr = '';
     this.#isPaused = false;
@@ -103,7 +103,7 @@ export class RealNode {
     });
     this.#ended = new Promise((resolve) => {
       child.on('close', (code, signal) => {
-        running.delete(child);
+        runningNodes.delete(child);
         this.#child = null;
         resolve({ code, signal, stderr: this.#stderr });
       });
@@ -170,7 +170,7 @@ export class RealNode {
   /** Formats the node's state and last log lines, for the output of a failed test. */
   tail(): string {
     const lines = this.log()
-      .slice(-TAIL_LINES)
+      .slice(-LOG_TAIL_LINES)
       .map(({ time, msg, level: _, node: __, ...fields }) => `  ${time.slice(11)} ${msg} ${JSON.stringify(fields)}`);
     const state = this.#child === null ? 'down' : this.#isPaused ? 'paused' : `pid ${this.pid}`;
     return [`--- ${this.id} (${state}) ${this.#stderr}`.trimEnd(), ...lines].join('\n');

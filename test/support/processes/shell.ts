@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 const NODE_PROGRAM = fileURLToPath(new URL('../../../node/main.js', import.meta.url));
-const PRELUDE = 'set -o pipefail; concord() { "$N" "$T" "$@"; }; concord-node() { "$N" "$M" "$@"; };';
+const BASH_PRELUDE = 'set -o pipefail; concord() { "$N" "$T" "$@"; }; concord-node() { "$N" "$M" "$@"; };';
 
 export interface ShellResult {
   readonly code: number;
@@ -15,7 +15,7 @@ export interface ShellResult {
 export function runBash(cwd: string, line: string, variables: NodeJS.ProcessEnv = {}): Promise<ShellResult> {
   const env = { ...process.env, N: process.execPath, T: CLI_PROGRAM, M: NODE_PROGRAM, ...variables };
   return new Promise((resolve) => {
-    const child = execFile('bash', ['-c', `${PRELUDE} ${line}`], { cwd, env }, (error, out, err) =>
+    const child = execFile('bash', ['-c', `${BASH_PRELUDE} ${line}`], { cwd, env }, (error, out, err) =>
       resolve({ code: error === null ? 0 : Number(error.code ?? -1), out, err }),
     );
     child.stdin?.end();

@@ -10,9 +10,9 @@ import { until } from '../until.js';
 import type { NodeLogLine } from './real-node.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
-const WINDOW_MS = 500;
+const MEASUREMENT_WINDOW_MS = 500;
 /** Number of concurrent commands. */
-const WORKERS = 64;
+const LOAD_CONCURRENCY = 64;
 
 /** Acknowledged commands per second, for each measurement window. */
 export interface ThroughputSamples {
@@ -77,10 +77,10 @@ class QueueLoad {
   /** The number of completed commands. */
   completed = 0;
   #stopped = false;
-  readonly #workers: readonly Promise<void>[];
+  readonly #loops: readonly Promise<void>[];
 
   constructor(client: Cluster) {
-    this.#workers = Array.from({ length: WORKERS }, () => this.#work(client));
+    this.#loops = Array.from({ length: LOAD_CONCURRENCY }, () => this.#runLoop(client));
   }
 
   /**
@@ -89,10 +89,10 @@ class QueueLoad {
    */
   async stop(): Promise<void> {
     this.#stopped = true;
-    await Promise.all(this.#workers);
+    await Promise.all(this.#loops);
   }
 
-  async #work(client: Cluster): Promise<void> {
+  async #runLoop(client: Cluster): Promise<void> {
     const queue = client.queue();
     while (!this.#stopped) {
       await queue.enqueue(this.completed);
@@ -104,10 +104,10 @@ class QueueLoad {
 
 async function measureThroughput(load: QueueLoad, duration_ms: number): Promise<number[]> {
   const samples: number[] = [];
-  while (samples.length * WINDOW_MS < duration_ms) {
+  while (samples.length * MEASUREMENT_WINDOW_MS < duration_ms) {
     const before = load.completed;
     const start = performance.now();
-    await sleep(WINDOW_MS);
+    await sleep(MEASUREMENT_WINDOW_MS);
     samples.push(((load.completed - before) * 1000) / (performance.now() - start));
   }
   return samples;

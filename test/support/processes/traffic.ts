@@ -11,7 +11,7 @@ import { until } from '../until.js';
  */
 const SEND_INTERVAL_MS = 10;
 /** Number of concurrent dequeues while the queue is drained. */
-const DRAIN_WINDOW = 256;
+const DRAIN_CONCURRENCY = 256;
 
 export interface TrafficOptions {
   /** Maximum number of enqueues in flight. Default: 64. */
@@ -27,20 +27,20 @@ export class EnqueueTraffic {
   /** Maps each number whose enqueue failed to the error, which can be definite or indefinite. */
   readonly failed = new Map<number, ConcordError>();
   readonly #client: Cluster;
-  readonly #window: number;
+  readonly #inFlight_max: number;
   readonly #timeout_ms: number;
-  #sent = 0;
+  #sentCount = 0;
   #isStopped = false;
 
   constructor(client: Cluster, { window = 64, timeout_ms = 30_000 }: TrafficOptions = {}) {
     this.#client = client;
-    this.#window = window;
+    this.#inFlight_max = window;
     this.#timeout_ms = timeout_ms;
-    void this.#run();
+    void this.#sendUntilStopped();
   }
 
   get sent(): number {
-    return this.#sent;
+    return this.#sentCount;
   }
 
   /** Resolves when `count` more enqueues have been acknowledged. */
@@ -78,13 +78,13 @@ export class EnqueueTraffic {
       if (this.failed.get(number)?.definite === true) expect.fail(`${number} was rejected but is in the queue`);
       last = number;
     }
-    for (let missing = last + 1; missing <= this.#sent; missing++) this.#assertNotAcknowledged(missing);
+    for (let missing = last + 1; missing <= this.#sentCount; missing++) this.#assertNotAcknowledged(missing);
     expect(await consumer.queue().size()).to.equal(0);
     return messages.length;
   }
 
   get #pendingCount(): number {
-    return this.#sent - this.acknowledged.size - this.failed.size;
+    return this.#sentCount - this.acknowledged.size - this.failed.size;
   }
 
   #assertNotAcknowledged(number: number): void {
@@ -95,7 +95,7 @@ export class EnqueueTraffic {
     const [number, error] = [...this.failed].at(-1) ?? [0, null];
     const failure =
       error === null ? '' : `, ${this.failed.size} failed, the last ${number}: ${error.code} ${error.message}`;
-    return `${this.#sent} sent, ${this.acknowledged.size} acknowledged${failure}`;
+    return `${this.#sentCount} sent, ${this.acknowledged.size} acknowledged${failure}`;
   }
 
   #recordFailure(number: number, error: ConcordError): void {
@@ -104,9 +104,9 @@ export class EnqueueTraffic {
     if (error.code === 'CLOSED') this.#isStopped = true;
   }
 
-  async #run(): Promise<void> {
+  async #sendUntilStopped(): Promise<void> {
     while (!this.#isStopped) {
-      while (this.#pendingCount < this.#window) void this.#send(++this.#sent);
+      while (this.#pendingCount < this.#inFlight_max) void this.#send(++this.#sentCount);
       await sleep(SEND_INTERVAL_MS);
     }
   }
@@ -127,7 +127,7 @@ async function drain(client: Cluster): Promise<{ id: number; body: unknown }[]> 
   const inFlight: Promise<{ id: number; body: unknown } | undefined>[] = [];
   let isEmpty = false;
   do {
-    while (!isEmpty && inFlight.length < DRAIN_WINDOW) inFlight.push(queue.dequeue({ timeout_ms: 30_000 }));
+    while (!isEmpty && inFlight.length < DRAIN_CONCURRENCY) inFlight.push(queue.dequeue({ timeout_ms: 30_000 }));
     const message = await inFlight.shift();
     if (message === undefined) isEmpty = true;
     else messages.push(message);

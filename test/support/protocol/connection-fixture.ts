@@ -17,9 +17,9 @@ import { Loopback } from '../loopback.js';
 import { ADDRESS, hello, welcome } from './handshake-messages.js';
 
 /** Sample messages: `keepalive` is sent by a client, `answer` by a node, and `vote` by a peer. */
-export const keepalive: WireMessage = { kind: 'keepalive', correlation: 7, session: 42 };
-export const answer: WireMessage = { kind: 'answer', correlation: 7, value: true };
-export const vote: WireMessage = { kind: 'timeout_now', group: 's0', term: 3 };
+export const CLIENT_MESSAGE: WireMessage = { kind: 'keepalive', correlation: 7, session: 42 };
+export const NODE_MESSAGE: WireMessage = { kind: 'answer', correlation: 7, value: true };
+export const PEER_MESSAGE: WireMessage = { kind: 'timeout_now', group: 's0', term: 3 };
 
 /** Connection handlers that record every event, message and close reason. */
 export class RecordingHandlers implements ConnectionHandlers {
@@ -91,14 +91,14 @@ export class ConnectionFixture {
   server = new RecordingHandlers();
   /** The server socket of the most recently accepted connection. */
   serverSocket: Socket | undefined;
-  judge: (hello: MessageOf<'hello'>) => MessageOf<'welcome'> | ConcordError = () => welcome();
+  authorize: (hello: MessageOf<'hello'>) => MessageOf<'welcome'> | ConcordError = () => welcome();
 
   constructor() {
     this.env.network.listen(
       ADDRESS,
       (socket) => {
         this.serverSocket = socket;
-        return accept(socket, this.env.scheduler, { authorize: (greeting) => this.judge(greeting) }, this.server);
+        return accept(socket, this.env.scheduler, { authorize: (greeting) => this.authorize(greeting) }, this.server);
       },
       () => {},
     );

@@ -16,7 +16,7 @@ export const arbitraryInteger = (max: number): fc.Arbitrary<number> => {
 };
 
 /** Generates an integer from 0 to 2^32 - 1, and occasionally a larger one. */
-export const mostlyU32 = fc.oneof(
+export const arbitraryMostlyU32 = fc.oneof(
   { weight: 20, arbitrary: arbitraryInteger(2 ** 32 - 1) },
   { weight: 1, arbitrary: fc.constantFrom(2 ** 32, 2 ** 53 - 1) },
 );

@@ -4,7 +4,7 @@ import type { Members, NodeId } from '../../../node/raft/types.js';
 import type { DataLossKind } from './raft-disk.js';
 import { GROUP, textEntry } from './raft-harness.js';
 import { RaftViolation } from './raft-safety-checker.js';
-import type { PendingRead } from './raft-simulated-node.js';
+import type { SimulatedRead } from './raft-simulated-node.js';
 import { linkKey, RaftSimulation } from './raft-simulation.js';
 
 export class RaftCluster extends RaftSimulation {
@@ -15,7 +15,7 @@ export class RaftCluster extends RaftSimulation {
       const machine = this.machine(id);
       if (machine.multi !== null) continue;
       machine.start(this.now);
-      for (const other of this.ids) if (!this.severed.has(linkKey(id, other))) this.join(id, other);
+      for (const other of this.ids) if (!this.severedLinks.has(linkKey(id, other))) this.join(id, other);
       for (const raft of this.machine(id).multi?.groups.values() ?? [])
         if (raft.isRepairing) this.requestTerms(machine, raft);
     }
@@ -44,7 +44,7 @@ export class RaftCluster extends RaftSimulation {
   loseData(id: NodeId, kind: DataLossKind, from = 1, group = GROUP): boolean {
     const underRepair = this.ids.filter((other) => other !== id && this.machine(other).diskOf(group).repairing);
     if (this.isUp(id) || 2 * (underRepair.length + 1) >= this.voters_min) return false;
-    this.note(`${id} loses data: ${kind} from ${from}`);
+    this.addTrace(`${id} loses data: ${kind} from ${from}`);
     this.machine(id).diskOf(group).loseData(kind, from);
     return true;
   }
@@ -64,13 +64,13 @@ export class RaftCluster extends RaftSimulation {
 
   /** Closes the link between two nodes and notifies both. The link stays closed until `join`. */
   sever(a: NodeId, b: NodeId): void {
-    this.severed.add(linkKey(a, b));
+    this.severedLinks.add(linkKey(a, b));
     this.unlink(a, b);
   }
 
   /** Opens the link between two nodes if both are up, and undoes `sever`. */
   join(a: NodeId, b: NodeId): void {
-    this.severed.delete(linkKey(a, b));
+    this.severedLinks.delete(linkKey(a, b));
     if (a === b || this.machine(a).multi === null || this.machine(b).multi === null || this.links.has(linkKey(a, b)))
       return;
     this.links.set(linkKey(a, b), ++this.linkNumber);
@@ -83,7 +83,7 @@ export class RaftCluster extends RaftSimulation {
 
   /** Silently drops all messages from `from` to `to`. */
   block(from: NodeId, to: NodeId): void {
-    this.blocked.add(`${from}>${to}`);
+    this.blockedDirections.add(`${from}>${to}`);
   }
 
   /** Silently drops all messages to and from a node. */
@@ -96,8 +96,8 @@ export class RaftCluster extends RaftSimulation {
 
   /** Restores all links and disks, and resumes paused nodes. */
   heal(): void {
-    this.blocked.clear();
-    this.severed.clear();
+    this.blockedDirections.clear();
+    this.severedLinks.clear();
     Object.assign(this.network, { lose: 0, double: 0, latency_ms: 1 });
     for (const id of this.ids) {
       this.setDiskLatency(id, 1);
@@ -117,16 +117,16 @@ export class RaftCluster extends RaftSimulation {
     return result;
   }
 
-  read(id: NodeId, group = GROUP): PendingRead {
+  read(id: NodeId, group = GROUP): SimulatedRead {
     const machine = this.machine(id);
-    const pendingRead: PendingRead = { node: id, minIndex: this.checker.committed(group), result: null };
+    const pendingRead: SimulatedRead = { node: id, minIndex: this.checker.committed(group), result: null };
     machine.reads.push(pendingRead);
     this.group(id, group).requestReadIndex(machine.reads.length, machine.multi?.nextRound ?? 0, this.now);
     this.runIteration(machine);
     return pendingRead;
   }
 
-  transfer(id: NodeId, to: NodeId, group = GROUP): boolean {
+  transferLeadership(id: NodeId, to: NodeId, group = GROUP): boolean {
     const started = this.group(id, group).transferLeadership(to, this.now);
     this.runIteration(this.machine(id));
     return started;
@@ -135,7 +135,7 @@ export class RaftCluster extends RaftSimulation {
   /** Sets the target membership of `group` on every running node. */
   setTarget(target: Members, group = GROUP): void {
     this.voters_min = Math.min(this.voters_min, target.voters.length);
-    for (const id of this.up) {
+    for (const id of this.runningIds) {
       this.group(id, group).setTargetMembers(target, this.now);
       this.runIteration(this.machine(id));
     }
@@ -166,19 +166,19 @@ export class RaftCluster extends RaftSimulation {
   // --- inspection ---
 
   /** IDs of the running nodes. */
-  get up(): NodeId[] {
+  get runningIds(): NodeId[] {
     return this.ids.filter((id) => this.isUp(id));
   }
 
   /** Returns the ID of the leader with the highest term, or '' if there is no leader. */
   leader(group = GROUP): NodeId {
-    const leaders = this.up.filter((id) => this.group(id, group).isLeader);
+    const leaders = this.runningIds.filter((id) => this.group(id, group).isLeader);
     return leaders.sort((a, b) => this.group(b, group).term - this.group(a, group).term)[0] ?? '';
   }
 
   /** Returns the IDs of all running nodes except the leader. */
   followers(group = GROUP): NodeId[] {
-    return this.up.filter((id) => id !== this.leader(group));
+    return this.runningIds.filter((id) => id !== this.leader(group));
   }
 
   /** Returns the members in the leader's configuration, or an empty list if there is no leader. */
@@ -193,7 +193,7 @@ export class RaftCluster extends RaftSimulation {
     const members = this.members(group);
     return (
       leader !== '' &&
-      this.up.every((id) => {
+      this.runningIds.every((id) => {
         if (!members.includes(id)) return true;
         const { leader: known, commit, last, repairing } = this.group(id, group).view();
         const applied = this.machine(id).appliedEntries(group).length;

@@ -5,7 +5,11 @@ import { CONFIGURATION_ENTRY, type Configuration } from '../../../node/raft/type
 import { ack, GROUP, newLeader, type RaftHarness } from './raft-harness.js';
 
 export const SINGLE_VOTER: Configuration = { voters: ['n1'], outgoing: [], learners: [] };
-export const JOINT: Configuration = { voters: ['n1', 'n2', 'n3'], outgoing: ['n1', 'n4', 'n5'], learners: ['n6'] };
+export const JOINT_CONFIGURATION: Configuration = {
+  voters: ['n1', 'n2', 'n3'],
+  outgoing: ['n1', 'n4', 'n5'],
+  learners: ['n6'],
+};
 
 /** Creates an entry batch with one configuration entry. */
 export const configurationBatch = (term: number, first: number, configuration: Configuration) =>

@@ -14,40 +14,40 @@ export const DATA_LOSS_KINDS = ['all', 'log', 'tail', 'checkpoint'] as const;
 export type DataLossKind = (typeof DATA_LOSS_KINDS)[number];
 
 export class ReplicaDisk {
-  state: HardState = { term: 0, vote: '' };
-  runs: EntryBatch[] = [];
+  hardState: HardState = { term: 0, vote: '' };
+  entryBatches: EntryBatch[] = [];
   checkpoint: StoredCheckpoint | null = null;
   /** True from a data loss until the repair completes. A real node stores this flag in its identity file. */
   repairing = false;
   /** The log starts after this index. Earlier entry batches have been compacted. */
   #startIndex = 0;
   /** The terms of lost entries by index, and the index of the lost checkpoint. Cleared when the repair completes. */
-  readonly #lost = new Map<number, number>();
-  #lostCheckpoint = 0;
+  readonly #lostTermByIndex = new Map<number, number>();
+  #lostCheckpointIndex = 0;
 
   /**
    * Writes the hard state, then the new log start, then the entry batches. `bytes` holds the batches' contents from
    * when the write began.
    */
   write({ hardState, start, batches }: LogWrite, bytes: readonly (Buffer | null)[]): void {
-    if (hardState !== null) this.state = hardState;
+    if (hardState !== null) this.hardState = hardState;
     if (start !== null) {
       if (this.termAt(start.index) === start.term)
-        this.runs = this.runs.filter((run) => lastIndexOf(run) > start.index);
-      else this.runs = [];
+        this.entryBatches = this.entryBatches.filter((batch) => lastIndexOf(batch) > start.index);
+      else this.entryBatches = [];
       this.#startIndex = start.index;
     }
-    batches.forEach((run, i) => {
-      const place = bytes[i] ?? Buffer.alloc(0);
-      run.location = place;
-      this.#append(place);
+    batches.forEach((batch, i) => {
+      const location = bytes[i] ?? Buffer.alloc(0);
+      batch.location = location;
+      this.#append(location);
     });
   }
 
   /** Deletes the entry batches that end at or before `index`. */
   compact(index: number): void {
-    while (this.runs[0] !== undefined && lastIndexOf(this.runs[0]) <= index)
-      this.#startIndex = lastIndexOf(this.runs.shift() as EntryBatch);
+    while (this.entryBatches[0] !== undefined && lastIndexOf(this.entryBatches[0]) <= index)
+      this.#startIndex = lastIndexOf(this.entryBatches.shift() as EntryBatch);
   }
 
   /**
@@ -55,35 +55,35 @@ export class ReplicaDisk {
    */
   recoverLog(): EntryBatch[] {
     const { checkpoint } = this;
-    const follows = checkpoint !== null && this.runs[0]?.first === checkpoint.index + 1;
+    const follows = checkpoint !== null && this.entryBatches[0]?.first === checkpoint.index + 1;
     if (checkpoint !== null && !follows && this.termAt(checkpoint.index) !== checkpoint.term) return [];
-    return this.runs.map((run) => ({ ...run }));
+    return this.entryBatches.map((batch) => ({ ...batch }));
   }
 
   /** Destroys data. For the kind 'tail', `from` is the index of the first lost entry. */
   loseData(kind: DataLossKind, from = 1): void {
-    for (const run of this.runs)
-      for (let index = run.first; index <= lastIndexOf(run); index++) this.#lost.set(index, run.term);
-    this.#lostCheckpoint = Math.max(this.#lostCheckpoint, this.checkpoint?.index ?? 0);
+    for (const batch of this.entryBatches)
+      for (let index = batch.first; index <= lastIndexOf(batch); index++) this.#lostTermByIndex.set(index, batch.term);
+    this.#lostCheckpointIndex = Math.max(this.#lostCheckpointIndex, this.checkpoint?.index ?? 0);
     this.repairing = true;
-    if (kind === 'all' || kind === 'log') this.state = { term: 0, vote: '' };
+    if (kind === 'all' || kind === 'log') this.hardState = { term: 0, vote: '' };
     if (kind === 'all' || kind === 'checkpoint') this.checkpoint = null;
-    if (kind === 'all' || kind === 'log') this.runs = [];
+    if (kind === 'all' || kind === 'log') this.entryBatches = [];
     if (kind === 'tail') this.#truncate(from);
     // Without a checkpoint, a log that does not start at index 1 is unusable.
-    if (this.checkpoint === null && (this.runs[0]?.first ?? 1) > 1) this.runs = [];
-    if (this.runs.length === 0) this.#startIndex = 0;
+    if (this.checkpoint === null && (this.entryBatches[0]?.first ?? 1) > 1) this.entryBatches = [];
+    if (this.entryBatches.length === 0) this.#startIndex = 0;
   }
 
   finishRepair(): void {
     this.repairing = false;
-    this.#lost.clear();
-    this.#lostCheckpoint = 0;
+    this.#lostTermByIndex.clear();
+    this.#lostCheckpointIndex = 0;
   }
 
   /** Returns the term of the log entry at `index`, or undefined if the disk does not have it. */
   termAt(index: number): number | undefined {
-    return this.runs.find((run) => run.first <= index && index <= lastIndexOf(run))?.term;
+    return this.entryBatches.find((batch) => batch.first <= index && index <= lastIndexOf(batch))?.term;
   }
 
   /** True if the checkpoint covers `index`, or the log has an entry of `term` there. */
@@ -95,23 +95,25 @@ export class ReplicaDisk {
    * True if the disk has the entry or lost it. A lost entry still counts, because a replica under repair does not vote.
    */
   hasOrLostEntry(index: number, term: number): boolean {
-    return this.hasEntry(index, term) || index <= this.#lostCheckpoint || this.#lost.get(index) === term;
+    return (
+      this.hasEntry(index, term) || index <= this.#lostCheckpointIndex || this.#lostTermByIndex.get(index) === term
+    );
   }
 
   // Appends an entry batch as log replay would: a later batch truncates the entries that it overlaps.
   #append(location: Buffer): void {
-    const run = { ...decodeEntryBatch(location), bytes: null, location };
-    this.#truncate(run.first);
-    const last = this.runs.at(-1);
+    const batch = { ...decodeEntryBatch(location), bytes: null, location };
+    this.#truncate(batch.first);
+    const last = this.entryBatches.at(-1);
     const next = (last === undefined ? this.#startIndex : lastIndexOf(last)) + 1;
-    if (run.first > next)
-      throw new Error(`gap on disk: an entry batch starts at ${run.first}, but the log ends at ${next - 1}`);
-    this.runs.push(run);
+    if (batch.first > next)
+      throw new Error(`gap on disk: an entry batch starts at ${batch.first}, but the log ends at ${next - 1}`);
+    this.entryBatches.push(batch);
   }
 
   #truncate(index: number): void {
-    while ((this.runs.at(-1)?.first ?? 0) >= index) this.runs.pop();
-    const last = this.runs.at(-1);
+    while ((this.entryBatches.at(-1)?.first ?? 0) >= index) this.entryBatches.pop();
+    const last = this.entryBatches.at(-1);
     if (last !== undefined) last.count = Math.min(last.count, index - last.first);
   }
 }

@@ -59,7 +59,7 @@ export class RaftHarness {
   /** Number of times that the replica reported a change of role, term, leader or configuration. */
   changed = 0;
   /** Writes that have started but are not yet durable. */
-  readonly saving: LogWrite[] = [];
+  readonly pendingWrites: LogWrite[] = [];
   #round = 0;
 
   constructor(options: RaftHarnessOptions = {}) {
@@ -159,7 +159,7 @@ export class RaftHarness {
   }
 
   /** Starts a heartbeat round to `peers`. Returns the round number and the heartbeat row for each peer. */
-  beat(...peers: NodeId[]): { round: number; rows: ReturnType<RaftGroup['heartbeatFor']>[] } {
+  startRound(...peers: NodeId[]): { round: number; rows: ReturnType<RaftGroup['heartbeatFor']>[] } {
     this.#round++;
     return { round: this.#round, rows: peers.map((peer) => this.raft.heartbeatFor(peer, this.#round, this.now)) };
   }
@@ -176,15 +176,15 @@ export class RaftHarness {
   // --- disk ---
 
   /** Starts a write if the replica has anything to persist. */
-  startSave(): this {
+  startWrite(): this {
     const save = this.raft.takeWrite(this.now);
-    if (save !== null) this.saving.push(save);
+    if (save !== null) this.pendingWrites.push(save);
     return this;
   }
 
   /** Makes the oldest pending write durable. */
-  finishSave(): this {
-    const save = this.saving.shift();
+  finishWrite(): this {
+    const save = this.pendingWrites.shift();
     if (save === undefined) throw new Error('no write is pending');
     for (const entryBatch of save.batches) entryBatch.location = entryBatch.bytes;
     this.raft.onWriteDurable(save.sequence, this.now);
@@ -193,7 +193,7 @@ export class RaftHarness {
 
   /** Completes writes until the replica has nothing left to persist. */
   sync(): this {
-    for (this.startSave(); this.saving.length > 0; this.startSave()) this.finishSave();
+    for (this.startWrite(); this.pendingWrites.length > 0; this.startWrite()) this.finishWrite();
     return this;
   }
 
@@ -234,12 +234,12 @@ export class RaftHarness {
     return this.#collectOutput();
   }
 
-  repairTerm(term: number): this {
+  enterRepairTerm(term: number): this {
     this.raft.enterRepairTerm(term, this.now);
     return this.#collectOutput();
   }
 
-  repairDone(): this {
+  endRepair(): this {
     this.raft.endRepair();
     return this.#collectOutput();
   }

@@ -52,13 +52,13 @@ export class LogWithModel {
   readonly log: RaftLog;
   /** The reference array. Element 0 is the entry at log index 1. */
   readonly model: { term: number; payload: string }[] = [];
-  durable = 0;
-  applied = 0;
+  durableIndex = 0;
+  appliedIndex = 0;
   /** Entries at or below this index are compacted. */
-  start = 0;
-  #unsaved: EntryBatch[] = [];
+  startIndex = 0;
+  #unwrittenBatches: EntryBatch[] = [];
   /** The write in progress: its entry batches, and the last index that it makes durable. */
-  #saving: { runs: { run: EntryBatch; bytes: Buffer }[]; last: number } | null = null;
+  #pendingWrite: { runs: { run: EntryBatch; bytes: Buffer }[]; last: number } | null = null;
   #entryCount = 0;
 
   constructor(cacheMax: number) {
@@ -73,49 +73,49 @@ export class LogWithModel {
         const payloads = command.sizes.map((size) => `${++this.#entryCount}${'.'.repeat(size)}`);
         const appended = entryBatch(term, log.last + 1, payloads, this.#entryCount);
         log.append(appended);
-        this.#unsaved.push(appended);
+        this.#unwrittenBatches.push(appended);
         for (const payload of payloads) model.push({ term, payload });
         break;
       }
       case 'truncate': {
-        const index = this.applied + 1 + command.at;
-        if (index > log.last || index <= this.start) return;
+        const index = this.appliedIndex + 1 + command.at;
+        if (index > log.last || index <= this.startIndex) return;
         log.truncate(index);
         model.length = index - 1;
-        this.durable = Math.min(this.durable, index - 1);
-        if (this.#saving !== null) this.#saving.last = Math.min(this.#saving.last, index - 1);
-        this.#unsaved = this.#unsaved.filter((unsaved) => unsaved.first < index);
+        this.durableIndex = Math.min(this.durableIndex, index - 1);
+        if (this.#pendingWrite !== null) this.#pendingWrite.last = Math.min(this.#pendingWrite.last, index - 1);
+        this.#unwrittenBatches = this.#unwrittenBatches.filter((unsaved) => unsaved.first < index);
         break;
       }
       case 'compact': {
-        log.compact(Math.min(command.at, this.applied));
+        log.compact(Math.min(command.at, this.appliedIndex));
         expect(log.start.index, 'compaction does not exceed the requested or applied index').to.be.at.most(
-          Math.max(this.start, Math.min(command.at, this.applied)),
+          Math.max(this.startIndex, Math.min(command.at, this.appliedIndex)),
         );
-        this.start = log.start.index;
+        this.startIndex = log.start.index;
         break;
       }
       case 'begin':
-        this.#installSnapshot(this.applied + 1 + command.at, command.agrees);
+        this.#installSnapshot(this.appliedIndex + 1 + command.at, command.agrees);
         break;
       case 'save':
-        if (this.#saving !== null) return;
-        this.#saving = {
-          runs: this.#unsaved.map((unsaved) => ({ run: unsaved, bytes: Buffer.from(unsaved.bytes ?? '') })),
+        if (this.#pendingWrite !== null) return;
+        this.#pendingWrite = {
+          runs: this.#unwrittenBatches.map((unsaved) => ({ run: unsaved, bytes: Buffer.from(unsaved.bytes ?? '') })),
           last: log.last,
         };
-        this.#unsaved = [];
+        this.#unwrittenBatches = [];
         break;
       case 'saved':
-        if (this.#saving === null) return;
-        for (const { run: written, bytes } of this.#saving.runs) written.location = bytes;
-        log.markDurable(this.#saving.last);
-        this.durable = Math.max(this.durable, this.#saving.last);
-        this.#saving = null;
+        if (this.#pendingWrite === null) return;
+        for (const { run: written, bytes } of this.#pendingWrite.runs) written.location = bytes;
+        log.markDurable(this.#pendingWrite.last);
+        this.durableIndex = Math.max(this.durableIndex, this.#pendingWrite.last);
+        this.#pendingWrite = null;
         break;
       case 'apply':
-        this.applied = this.durable;
-        log.evict(this.applied);
+        this.appliedIndex = this.durableIndex;
+        log.evict(this.appliedIndex);
         break;
       case 'load': {
         const found = log.batchAt(command.at);
@@ -137,22 +137,22 @@ export class LogWithModel {
     expect(log.moveStart({ index, term }), 'later entries are kept only if the terms match').to.equal(
       term === localTerm,
     );
-    this.start = index;
-    this.applied = index;
-    this.durable = Math.max(index, term === localTerm ? this.durable : 0);
+    this.startIndex = index;
+    this.appliedIndex = index;
+    this.durableIndex = Math.max(index, term === localTerm ? this.durableIndex : 0);
     while (model.length < index) model.push({ term, payload: '' });
     if (term !== localTerm) {
       model.length = index;
       model[index - 1] = { term, payload: '' };
-      if (this.#saving !== null) this.#saving.last = Math.min(this.#saving.last, index);
+      if (this.#pendingWrite !== null) this.#pendingWrite.last = Math.min(this.#pendingWrite.last, index);
     }
-    this.#unsaved = this.#unsaved.filter((unsaved) => log.contains(unsaved));
-    const [first] = this.#unsaved;
-    if (first !== undefined && first.first <= index) this.#unsaved[0] = log.trimFirstBatch();
+    this.#unwrittenBatches = this.#unwrittenBatches.filter((unsaved) => log.contains(unsaved));
+    const [first] = this.#unwrittenBatches;
+    if (first !== undefined && first.first <= index) this.#unwrittenBatches[0] = log.trimFirstBatch();
   }
 
   #checkSlice(from: number, bytes_max: number, runs_max: number): void {
-    if (from > this.log.last || from <= this.start) return;
+    if (from > this.log.last || from <= this.startIndex) return;
     const { batches, bytes, last, missing } = this.log.slice(from, bytes_max, runs_max);
     expect(batches.length === 0, 'returns either entry batches or missing batches').to.equal(missing.length > 0);
     if (missing.length > 0) {
@@ -179,11 +179,14 @@ export class LogWithModel {
     const { log, model } = this;
     expect(log.last).to.equal(model.length);
     expect(log.lastTerm).to.equal(model.at(-1)?.term ?? 0);
-    expect(log.durable).to.equal(this.durable);
-    expect(log.start).to.deep.equal({ index: this.start, term: this.start === 0 ? 0 : model[this.start - 1]?.term });
+    expect(log.durable).to.equal(this.durableIndex);
+    expect(log.start).to.deep.equal({
+      index: this.startIndex,
+      term: this.startIndex === 0 ? 0 : model[this.startIndex - 1]?.term,
+    });
     for (let index = 0; index <= model.length + 1; index++) {
       const term = index === 0 ? 0 : model[index - 1]?.term;
-      expect(log.termAt(index), `term at ${index}`).to.equal(index < this.start ? undefined : term);
+      expect(log.termAt(index), `term at ${index}`).to.equal(index < this.startIndex ? undefined : term);
     }
     let cached = 0;
     for (let index = log.first; index <= log.last; ) {

@@ -29,18 +29,18 @@ export class RaftViolation extends Error {
 export class RaftSafetyChecker {
   readonly #nodes: () => readonly CheckedNode[];
   /** The elected leader for each Raft group and term. */
-  readonly #leaders = new Map<string, NodeId>();
-  readonly #votes = new Map<string, NodeId>();
+  readonly #leaderByTerm = new Map<string, NodeId>();
+  readonly #candidateByVoter = new Map<string, NodeId>();
   /** Maps Raft group, index and term to the entry's contents and the term of the preceding entry. */
   readonly #entries = new Map<string, string>();
-  readonly #checkedCounts = new WeakMap<EntryBatch, number>();
+  readonly #checkedCountByBatch = new WeakMap<EntryBatch, number>();
   /** Every committed entry of each Raft group, from index 0. */
-  readonly #committed = new Map<string, CommittedEntry[]>();
-  readonly #commits = new WeakMap<RaftGroup, number>();
-  readonly #terms = new WeakMap<RaftGroup, number>();
+  readonly #committedByGroup = new Map<string, CommittedEntry[]>();
+  readonly #commitIndexByReplica = new WeakMap<RaftGroup, number>();
+  readonly #termByReplica = new WeakMap<RaftGroup, number>();
   /** The applied entries of each Raft group, as first applied by any node. */
   readonly #applied = new Map<string, string[]>();
-  readonly #checkedAppliedCounts = new WeakMap<RaftGroup, number>();
+  readonly #checkedAppliedByReplica = new WeakMap<RaftGroup, number>();
 
   constructor(nodes: () => readonly CheckedNode[]) {
     this.#nodes = nodes;
@@ -55,9 +55,9 @@ export class RaftSafetyChecker {
   checkNode(node: CheckedNode): void {
     for (const raft of node.multi?.groups.values() ?? []) {
       raft.checkInvariants();
-      const before = this.#terms.get(raft) ?? 0;
+      const before = this.#termByReplica.get(raft) ?? 0;
       if (raft.term < before) throw new RaftViolation(`${node.id}: term decreased to ${raft.term} from ${before}`);
-      this.#terms.set(raft, raft.term);
+      this.#termByReplica.set(raft, raft.term);
       this.#checkLogMatching(node.id, raft);
       this.#checkStateMachineSafety(node, raft);
       this.#checkAppliedState(node, raft);
@@ -72,7 +72,7 @@ export class RaftSafetyChecker {
     if (disk === undefined) return;
     const violation = (detail: string) =>
       new RaftViolation(`${node.id} sent ${message.kind} to ${to} in term ${message.term}: ${detail}`);
-    const { term, vote } = disk.state;
+    const { term, vote } = disk.hardState;
     const required = requiredDurability(message);
     if (required === 'vote' && (term !== message.term || vote !== votedCandidate(message, node.id, to)))
       throw violation(`its durable vote is ${vote || 'nobody'} in term ${term}`);
@@ -101,32 +101,32 @@ export class RaftSafetyChecker {
   }
 
   #checkLogMatching(id: NodeId, raft: RaftGroup): void {
-    const first = Math.max(raft.log.first, Math.min(raft.commit, this.#commits.get(raft) ?? 0) + 1);
+    const first = Math.max(raft.log.first, Math.min(raft.commit, this.#commitIndexByReplica.get(raft) ?? 0) + 1);
     let previous = raft.log.termAt(first - 1) ?? 0;
     for (let index = first; index <= raft.log.last; ) {
-      const run = raft.log.batchAt(index);
-      if (run === undefined)
+      const batch = raft.log.batchAt(index);
+      if (batch === undefined)
         throw new RaftViolation(`${id}: entry ${index} is missing from a log that ends at ${raft.log.last}`);
-      if (this.#checkedCounts.get(run) !== run.count && run.bytes !== null) {
-        let before = index === run.first ? previous : run.term;
-        forEachEntry(run.bytes, index, lastIndexOf(run), (at, entry, time) => {
+      if (this.#checkedCountByBatch.get(batch) !== batch.count && batch.bytes !== null) {
+        let before = index === batch.first ? previous : batch.term;
+        forEachEntry(batch.bytes, index, lastIndexOf(batch), (at, entry, time) => {
           const detail = `${before}:${time}:${entry.toString('base64')}`;
-          const key = `${raft.id}/${at}/${run.term}`;
+          const key = `${raft.id}/${at}/${batch.term}`;
           const known = this.#entries.get(key);
           if (known === undefined) this.#entries.set(key, detail);
           else if (known !== detail) throw new RaftViolation(`Log Matching: ${id} has a different entry at ${key}`);
-          before = run.term;
+          before = batch.term;
         });
-        if (index === run.first) this.#checkedCounts.set(run, run.count);
+        if (index === batch.first) this.#checkedCountByBatch.set(batch, batch.count);
       }
-      previous = run.term;
-      index = lastIndexOf(run) + 1;
+      previous = batch.term;
+      index = lastIndexOf(batch) + 1;
     }
   }
 
   #checkStateMachineSafety(node: CheckedNode, raft: RaftGroup): void {
     const committed = this.#committedEntries(raft.id);
-    const before = this.#commits.get(raft) ?? 0;
+    const before = this.#commitIndexByReplica.get(raft) ?? 0;
     if (raft.commit < before)
       throw new RaftViolation(`${node.id}: commit index decreased to ${raft.commit} from ${before}`);
     for (let index = before + 1; index <= raft.commit; index++) {
@@ -142,7 +142,7 @@ export class RaftSafetyChecker {
           `State Machine Safety: ${node.id} commits ${raft.id}/${index} with term ${term}, expected ${known.term}`,
         );
     }
-    this.#commits.set(raft, raft.commit);
+    this.#commitIndexByReplica.set(raft, raft.commit);
   }
 
   // Every replica must have the same state at the same index, whether it applied entries or installed a snapshot.
@@ -150,13 +150,13 @@ export class RaftSafetyChecker {
     const state = node.appliedEntries(raft.id);
     const known = this.#applied.get(raft.id) ?? [];
     this.#applied.set(raft.id, known);
-    for (let i = this.#checkedAppliedCounts.get(raft) ?? 0; i < state.length; i++) {
+    for (let i = this.#checkedAppliedByReplica.get(raft) ?? 0; i < state.length; i++) {
       const entry = state[i] ?? '';
       if (known[i] === undefined) known.push(entry);
       else if (known[i] !== entry)
         throw new RaftViolation(`${node.id} applied a different entry at index ${i + 1} of ${raft.id}`);
     }
-    this.#checkedAppliedCounts.set(raft, state.length);
+    this.#checkedAppliedByReplica.set(raft, state.length);
   }
 
   // A majority of the committing node's configuration must have the entry on disk. The same event can activate a new
@@ -176,10 +176,10 @@ export class RaftSafetyChecker {
 
   #checkElection(id: NodeId, raft: RaftGroup): void {
     const key = `${raft.id}/${raft.term}`;
-    const known = this.#leaders.get(key);
+    const known = this.#leaderByTerm.get(key);
     if (known === id) return;
     if (known !== undefined) throw new RaftViolation(`Election Safety: ${known} and ${id} both lead ${key}`);
-    this.#leaders.set(key, id);
+    this.#leaderByTerm.set(key, id);
     this.#committedEntries(raft.id).forEach(({ term, commitTerm }, index) => {
       // A leader can learn late that it has won, so it need not have entries that were committed in later terms.
       if (commitTerm < raft.term && index >= raft.log.start.index && raft.log.termAt(index) !== term)
@@ -191,14 +191,14 @@ export class RaftSafetyChecker {
 
   #checkSingleVote(id: NodeId, to: NodeId, group: string, term: number): void {
     const key = `${group}/${term}/${id}`;
-    const known = this.#votes.get(key) ?? to;
+    const known = this.#candidateByVoter.get(key) ?? to;
     if (known !== to) throw new RaftViolation(`${id} votes for both ${known} and ${to} in term ${term} of ${group}`);
-    this.#votes.set(key, to);
+    this.#candidateByVoter.set(key, to);
   }
 
   #committedEntries(group: string): CommittedEntry[] {
-    const entries = this.#committed.get(group) ?? [{ term: 0, commitTerm: -1 }];
-    this.#committed.set(group, entries);
+    const entries = this.#committedByGroup.get(group) ?? [{ term: 0, commitTerm: -1 }];
+    this.#committedByGroup.set(group, entries);
     return entries;
   }
 }

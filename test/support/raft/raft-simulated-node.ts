@@ -12,7 +12,7 @@ import { ReplicaDisk, type StoredCheckpoint } from './raft-disk.js';
 import { type CheckedNode, RaftViolation } from './raft-safety-checker.js';
 
 /** A read request and, once it completes, its result. */
-export interface PendingRead {
+export interface SimulatedRead {
   readonly node: NodeId;
   /** The highest committed index when the read was requested. A result below this index is stale. */
   readonly minIndex: number;
@@ -26,7 +26,7 @@ export interface RaftNodeOptions {
   readonly random: RandomSource;
 }
 
-interface PendingSave {
+interface PendingWrite {
   readonly group: RaftGroup;
   readonly save: LogWrite;
   /** The bytes of the entry batches when the write began, because a batch can be truncated during the write. */
@@ -40,19 +40,19 @@ export class SimulatedRaftNode implements CheckedNode {
   multi: MultiRaft | null = null;
   /** Latency of a disk write. With Infinity, writes hang. */
   disk_ms = 1;
-  savedAt = Number.POSITIVE_INFINITY;
+  writeDoneAt = Number.POSITIVE_INFINITY;
   /** Events that arrived while the node was paused, in order. Null if the node is not paused. */
   pausedEvents: (() => void)[] | null = null;
   /** Reads requested since the last start. As on a real node, read contexts restart from 1. */
-  reads: PendingRead[] = [];
+  reads: SimulatedRead[] = [];
   readonly #options: RaftNodeOptions;
-  #saving: PendingSave[] = [];
+  #pendingWrites: PendingWrite[] = [];
   /** The applied entries of each Raft group, from index 1. */
-  readonly #states = new Map<string, string[]>();
+  readonly #appliedByGroup = new Map<string, string[]>();
   /** Raft groups that are receiving a snapshot, and therefore apply no entries. */
-  readonly #suspended = new Set<string>();
+  readonly #suspendedGroups = new Set<string>();
   /** Checkpoints that are being written, by Raft group. */
-  readonly #flushing = new Map<string, StoredCheckpoint>();
+  readonly #flushingCheckpoints = new Map<string, StoredCheckpoint>();
 
   constructor(id: NodeId, options: RaftNodeOptions) {
     this.id = id;
@@ -69,15 +69,15 @@ export class SimulatedRaftNode implements CheckedNode {
   /** Discards all volatile state. Writes in progress are persisted completely if `written`, and are otherwise lost. */
   crash(written: boolean): void {
     if (written) {
-      this.#write();
-      for (const [group, checkpoint] of this.#flushing) this.diskOf(group).checkpoint = checkpoint;
+      this.#persistWrites();
+      for (const [group, checkpoint] of this.#flushingCheckpoints) this.diskOf(group).checkpoint = checkpoint;
     }
     this.multi = null;
     this.pausedEvents = null;
-    this.#saving = [];
-    this.#suspended.clear();
-    this.#flushing.clear();
-    this.savedAt = Number.POSITIVE_INFINITY;
+    this.#pendingWrites = [];
+    this.#suspendedGroups.clear();
+    this.#flushingCheckpoints.clear();
+    this.writeDoneAt = Number.POSITIVE_INFINITY;
   }
 
   /** The time of the node's next timer or disk completion. */
@@ -87,12 +87,12 @@ export class SimulatedRaftNode implements CheckedNode {
       nextHeartbeatAt: Number.POSITIVE_INFINITY,
       nextTickAt: Number.POSITIVE_INFINITY,
     };
-    return Math.min(this.savedAt, nextHeartbeatAt, nextTickAt);
+    return Math.min(this.writeDoneAt, nextHeartbeatAt, nextTickAt);
   }
 
   /** The writes in progress. */
-  get saving(): readonly LogWrite[] {
-    return this.#saving.map(({ save }) => save);
+  get pendingWrites(): readonly LogWrite[] {
+    return this.#pendingWrites.map(({ save }) => save);
   }
 
   diskOf(group: string): ReplicaDisk {
@@ -102,43 +102,43 @@ export class SimulatedRaftNode implements CheckedNode {
   }
 
   appliedEntries(group: string): readonly string[] {
-    return this.#states.get(group) ?? [];
+    return this.#appliedByGroup.get(group) ?? [];
   }
 
   setDiskLatency(ms: number, now: number): void {
     this.disk_ms = ms;
-    if (this.#saving.length > 0) this.savedAt = now + ms;
+    if (this.#pendingWrites.length > 0) this.writeDoneAt = now + ms;
   }
 
   /** Starts a disk write of the pending changes of all Raft groups, unless a write is in progress. */
   startWrite(now: number): void {
-    if (this.#saving.length > 0) return;
+    if (this.#pendingWrites.length > 0) return;
     for (const group of this.multi?.groups.values() ?? []) {
       const save = group.takeWrite(now);
-      if (save !== null) this.#saving.push({ group, save, bytes: save.batches.map(({ bytes }) => bytes) });
+      if (save !== null) this.#pendingWrites.push({ group, save, bytes: save.batches.map(({ bytes }) => bytes) });
     }
-    if (this.#saving.length > 0) this.savedAt = now + this.disk_ms;
+    if (this.#pendingWrites.length > 0) this.writeDoneAt = now + this.disk_ms;
   }
 
   /** Completes the disk write in progress, and notifies the Raft groups. */
   finishWrite(now: number): void {
-    this.#write();
-    this.savedAt = Number.POSITIVE_INFINITY;
-    for (const { group, save } of this.#saving.splice(0)) group.onWriteDurable(save.sequence, now);
+    this.#persistWrites();
+    this.writeDoneAt = Number.POSITIVE_INFINITY;
+    for (const { group, save } of this.#pendingWrites.splice(0)) group.onWriteDurable(save.sequence, now);
   }
 
   /** Applies the committed entries of `raft`, unless it is receiving a snapshot. */
   apply(raft: RaftGroup): void {
-    const state = this.#states.get(raft.id) ?? [];
-    this.#states.set(raft.id, state);
-    const paused = this.#suspended.has(raft.id);
+    const state = this.#appliedByGroup.get(raft.id) ?? [];
+    this.#appliedByGroup.set(raft.id, state);
+    const paused = this.#suspendedGroups.has(raft.id);
     while (!paused && state.length < raft.commit) {
-      const run = raft.log.batchAt(state.length + 1);
-      if (run === undefined)
+      const batch = raft.log.batchAt(state.length + 1);
+      if (batch === undefined)
         throw new RaftViolation(`${this.id}: entry ${state.length + 1} must be applied but is not in the log`);
-      const bytes = run.bytes ?? (run.location as Buffer);
-      const { term } = run;
-      forEachEntry(bytes, state.length + 1, Math.min(raft.commit, lastIndexOf(run)), (_, entry) =>
+      const bytes = batch.bytes ?? (batch.location as Buffer);
+      const { term } = batch;
+      forEachEntry(bytes, state.length + 1, Math.min(raft.commit, lastIndexOf(batch)), (_, entry) =>
         state.push(`${term}:${entry.toString('base64')}`),
       );
     }
@@ -156,7 +156,7 @@ export class SimulatedRaftNode implements CheckedNode {
     const applied = this.appliedEntries(raft.id);
     const index = applied.length;
     const term = raft.log.termAt(index);
-    if (index <= (this.diskOf(raft.id).checkpoint?.index ?? 0) || this.#suspended.has(raft.id)) return null;
+    if (index <= (this.diskOf(raft.id).checkpoint?.index ?? 0) || this.#suspendedGroups.has(raft.id)) return null;
     if (raft.durableTerm < raft.term || term === undefined) return null;
     return {
       index,
@@ -169,7 +169,7 @@ export class SimulatedRaftNode implements CheckedNode {
 
   /** Starts writing a checkpoint to disk. */
   startFlush(group: string, checkpoint: StoredCheckpoint): void {
-    this.#flushing.set(group, checkpoint);
+    this.#flushingCheckpoints.set(group, checkpoint);
   }
 
   /**
@@ -177,9 +177,9 @@ export class SimulatedRaftNode implements CheckedNode {
    * before the checkpoint.
    */
   finishFlush(raft: RaftGroup, tail: number): void {
-    const checkpoint = this.#flushing.get(raft.id);
+    const checkpoint = this.#flushingCheckpoints.get(raft.id);
     const disk = this.diskOf(raft.id);
-    this.#flushing.delete(raft.id);
+    this.#flushingCheckpoints.delete(raft.id);
     if (checkpoint === undefined || checkpoint.index <= (disk.checkpoint?.index ?? 0)) return;
     disk.checkpoint = checkpoint;
     raft.compact(Math.max(0, checkpoint.index - tail), checkpoint.index);
@@ -188,38 +188,38 @@ export class SimulatedRaftNode implements CheckedNode {
 
   /** Stops applying entries of `group` while it receives a snapshot. */
   suspend(group: string): void {
-    this.#suspended.add(group);
+    this.#suspendedGroups.add(group);
   }
 
   resume(group: string): void {
-    this.#suspended.delete(group);
+    this.#suspendedGroups.delete(group);
   }
 
   /** Installs a durable snapshot. Returns false if the replica has advanced and no longer accepts it. */
-  install(raft: RaftGroup, checkpoint: StoredCheckpoint, leaderTerm: number, now: number): boolean {
-    this.#suspended.delete(raft.id);
+  installSnapshot(raft: RaftGroup, checkpoint: StoredCheckpoint, leaderTerm: number, now: number): boolean {
+    this.#suspendedGroups.delete(raft.id);
     if (!raft.canInstall(checkpoint.index, leaderTerm)) return false;
-    this.#flushing.delete(raft.id);
+    this.#flushingCheckpoints.delete(raft.id);
     this.diskOf(raft.id).checkpoint = checkpoint;
     const { index, term, time, configuration } = checkpoint;
     if (!raft.installSnapshot({ index, term, time, configuration, leaderTerm }, now))
       throw new RaftViolation('Raft rejected a snapshot that it had allowed');
-    this.#states.set(raft.id, [...checkpoint.applied]);
+    this.#appliedByGroup.set(raft.id, [...checkpoint.applied]);
     return true;
   }
 
-  #write(): void {
-    for (const { group, save, bytes } of this.#saving) this.diskOf(group.id).write(save, bytes);
+  #persistWrites(): void {
+    for (const { group, save, bytes } of this.#pendingWrites) this.diskOf(group.id).write(save, bytes);
   }
 
   #recover(group: string, now: number): RaftGroup {
     const { configuration, settings, random } = this.#options;
-    const { state, checkpoint, repairing } = this.diskOf(group);
+    const { hardState, checkpoint, repairing } = this.diskOf(group);
     const batches = this.diskOf(group).recoverLog();
-    this.#states.set(group, [...(checkpoint?.applied ?? [])]);
-    const configurations = batches.flatMap((run) => {
-      const found = readConfiguration({ ...run, bytes: run.location as Buffer });
-      return found === null ? [] : [{ index: run.first, configuration: found }];
+    this.#appliedByGroup.set(group, [...(checkpoint?.applied ?? [])]);
+    const configurations = batches.flatMap((batch) => {
+      const found = readConfiguration({ ...batch, bytes: batch.location as Buffer });
+      return found === null ? [] : [{ index: batch.first, configuration: found }];
     });
     return new RaftGroup({
       group,
@@ -228,7 +228,7 @@ export class SimulatedRaftNode implements CheckedNode {
       configuration,
       settings,
       random,
-      hardState: state,
+      hardState,
       batches,
       configurations,
       checkpoint,

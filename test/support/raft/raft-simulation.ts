@@ -62,8 +62,8 @@ export class RaftSimulation {
   #events: ScheduledEvent[] = [];
   /** Open links, each with a unique number, so that messages in flight are lost when their link closes. */
   protected readonly links = new Map<string, number>();
-  protected readonly severed = new Set<string>();
-  protected readonly blocked = new Set<string>();
+  protected readonly severedLinks = new Set<string>();
+  protected readonly blockedDirections = new Set<string>();
   protected linkNumber = 0;
   /** The smallest number of voters in the initial or any target configuration. */
   protected voters_min: number;
@@ -98,7 +98,7 @@ export class RaftSimulation {
   }
 
   /** Returns a random integer from 0 to `below` - 1. */
-  pick(below: number): number {
+  randomBelow(below: number): number {
     return this.random.uint32() % below;
   }
 
@@ -106,8 +106,8 @@ export class RaftSimulation {
   crash(id: NodeId): void {
     const machine = this.machine(id);
     if (machine.multi === null) return;
-    this.note(`${id} crashes`);
-    machine.crash(this.pick(2) === 0);
+    this.addTrace(`${id} crashes`);
+    machine.crash(this.randomBelow(2) === 0);
     for (const other of this.ids) this.unlink(id, other);
   }
 
@@ -125,7 +125,7 @@ export class RaftSimulation {
     if (due > end) return false;
     this.now = Math.max(this.now, due);
     if (machine !== null) {
-      if (machine.savedAt <= this.now) machine.finishWrite(this.now);
+      if (machine.writeDoneAt <= this.now) machine.finishWrite(this.now);
       else machine.multi?.tick(this.now);
       this.runIteration(machine);
     } else if (event !== null) {
@@ -142,11 +142,11 @@ export class RaftSimulation {
     for (const raft of multi.groups.values()) {
       const out = raft.takeOutbox();
       if (out.changed)
-        this.note(
+        this.addTrace(
           `${machine.id} ${raft.id} ${raft.view().role} term ${raft.term} leader ${raft.leader} ${out.stepDownReason}`,
         );
       for (const { to, message } of out.messages) this.#send(machine, to, message);
-      for (const run of out.loads) this.#load(machine, raft, run);
+      for (const batch of out.loads) this.#loadBatch(machine, raft, batch);
       for (const peer of out.snapshots) this.#sendSnapshot(machine, raft, peer);
       if (out.repaired) this.#finishRepair(machine, raft);
       for (const result of out.reads) this.#onReadResult(machine, result);
@@ -159,11 +159,11 @@ export class RaftSimulation {
       throw new RaftViolation('cluster time is ahead of simulated time');
   }
 
-  #load(machine: SimulatedRaftNode, raft: RaftGroup, run: EntryBatch): void {
-    const stored = run.location as Buffer;
+  #loadBatch(machine: SimulatedRaftNode, raft: RaftGroup, batch: EntryBatch): void {
+    const stored = batch.location as Buffer;
     this.after(1, () => {
       if (machine.multi?.groups.get(raft.id) === raft)
-        this.dispatch(machine.id, () => raft.onBatchLoaded(run, stored, this.now));
+        this.dispatch(machine.id, () => raft.onBatchLoaded(batch, stored, this.now));
     });
   }
 
@@ -173,9 +173,9 @@ export class RaftSimulation {
     const { checkpoint } = machine.diskOf(raft.id);
     if (checkpoint === null) throw new RaftViolation(`${machine.id} has no checkpoint for ${to}`);
     this.snapshots++;
-    this.note(`${machine.id} sends ${to} a snapshot as of ${checkpoint.index}`);
+    this.addTrace(`${machine.id} sends ${to} a snapshot as of ${checkpoint.index}`);
     const leaderTerm = raft.term;
-    const offer_ms = 1 + this.pick(this.network.latency_ms);
+    const offer_ms = 1 + this.randomBelow(this.network.latency_ms);
     this.deliver(to, machine.id, offer_ms, (multi) => {
       if (multi.groups.get(raft.id)?.onHeartbeat(machine.id, leaderTerm, 0, 0, this.now) === null)
         this.machine(to).suspend(raft.id);
@@ -183,7 +183,7 @@ export class RaftSimulation {
     this.deliver(
       to,
       machine.id,
-      offer_ms + Math.min(2 * this.machine(to).disk_ms, SNAPSHOT_TIMEOUT_MS) + this.pick(20),
+      offer_ms + Math.min(2 * this.machine(to).disk_ms, SNAPSHOT_TIMEOUT_MS) + this.randomBelow(20),
       () => this.#receiveSnapshot(this.machine(to), raft.id, machine.id, checkpoint, leaderTerm),
     );
     this.after(SNAPSHOT_TIMEOUT_MS, () => {
@@ -201,15 +201,15 @@ export class RaftSimulation {
     leaderTerm: number,
   ): void {
     const raft = this.group(machine.id, group);
-    const taken = machine.install(raft, checkpoint, leaderTerm, this.now);
-    this.note(`${machine.id} ${taken ? 'takes' : 'leaves'} the snapshot from ${from} at index ${checkpoint.index}`);
+    const taken = machine.installSnapshot(raft, checkpoint, leaderTerm, this.now);
+    this.addTrace(`${machine.id} ${taken ? 'takes' : 'leaves'} the snapshot from ${from} at index ${checkpoint.index}`);
     if (taken) this.installed++;
-    if (taken && this.pick(8) === 0) {
+    if (taken && this.randomBelow(8) === 0) {
       this.after(0, () => this.crash(machine.id));
       return;
     }
     if (raft.commit < checkpoint.index) return;
-    this.deliver(from, machine.id, 1 + this.pick(this.network.latency_ms), (multi) =>
+    this.deliver(from, machine.id, 1 + this.randomBelow(this.network.latency_ms), (multi) =>
       multi.groups.get(group)?.onSnapshotSent(machine.id, checkpoint.index, this.now),
     );
   }
@@ -221,9 +221,9 @@ export class RaftSimulation {
     const sendRequests = () => {
       if (machine.multi?.groups.get(raft.id) !== raft || terms.size === others.length) return;
       for (const id of others)
-        this.deliver(id, machine.id, 1 + this.pick(this.network.latency_ms), (multi) => {
+        this.deliver(id, machine.id, 1 + this.randomBelow(this.network.latency_ms), (multi) => {
           const term = multi.groups.get(raft.id)?.term ?? 0;
-          this.deliver(machine.id, id, 1 + this.pick(this.network.latency_ms), () => {
+          this.deliver(machine.id, id, 1 + this.randomBelow(this.network.latency_ms), () => {
             if (machine.multi?.groups.get(raft.id) !== raft || terms.size === others.length) return;
             terms.set(id, Math.max(term, terms.get(id) ?? 0));
             if (terms.size === others.length) raft.enterRepairTerm(Math.max(...terms.values()), this.now);
@@ -236,23 +236,23 @@ export class RaftSimulation {
 
   // Persists the end of a repair. The node can crash before Raft is notified.
   #finishRepair(machine: SimulatedRaftNode, raft: RaftGroup): void {
-    this.after(1 + this.pick(5), () => {
+    this.after(1 + this.randomBelow(5), () => {
       if (machine.multi?.groups.get(raft.id) !== raft) return;
       machine.diskOf(raft.id).finishRepair();
       this.checker.checkRepaired(machine, raft);
       this.repairs++;
-      this.note(`${machine.id} is repaired`);
-      if (this.pick(8) === 0) this.crash(machine.id);
+      this.addTrace(`${machine.id} is repaired`);
+      if (this.randomBelow(8) === 0) this.crash(machine.id);
       else this.dispatch(machine.id, () => raft.endRepair());
     });
   }
 
   #send(machine: SimulatedRaftNode, to: NodeId, message: PeerMessage): void {
     this.checker.checkOutgoing(machine, to, message);
-    const copies = this.pick(100) < this.network.double ? 2 : 1;
+    const copies = this.randomBelow(100) < this.network.double ? 2 : 1;
     for (let i = 0; i < copies; i++) {
-      if (this.blocked.has(`${machine.id}>${to}`) || this.pick(100) < this.network.lose) continue;
-      const ms = 1 + this.pick(this.network.latency_ms);
+      if (this.blockedDirections.has(`${machine.id}>${to}`) || this.randomBelow(100) < this.network.lose) continue;
+      const ms = 1 + this.randomBelow(this.network.latency_ms);
       this.deliver(to, machine.id, ms, (multi) => multi.receive(machine.id, message, this.now));
     }
   }
@@ -305,7 +305,7 @@ export class RaftSimulation {
     this.#events.push({ due: this.now + ms, run });
   }
 
-  protected note(line: string): void {
+  protected addTrace(line: string): void {
     this.trace.push(`[${this.now.toFixed(1)}] ${line}`);
   }
 }

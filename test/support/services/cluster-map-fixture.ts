@@ -52,11 +52,11 @@ export class ClusterMapFixture {
     return this.client.run('member.leave', [id]);
   }
 
-  place(...moves: ShardMove[]): this {
+  placeShards(...moves: ShardMove[]): this {
     return this.applyEntry(encodePlaceEntry(moves));
   }
 
-  settle(group: string, epoch: number): this {
+  settlePlacement(group: string, epoch: number): this {
     return this.applyEntry(encodeSettledEntry([[group, epoch]]));
   }
 

@@ -13,12 +13,12 @@ import {
 import type { OPERATIONS } from '../../../protocol/schema/operations.js';
 import { anyValue, commandEnvelope, encodedValue } from './test-replica.js';
 
-const session = fc.constantFrom(1, 2, 3, 4, 5);
-const lane = fc.oneof(
+const anySessionId = fc.constantFrom(1, 2, 3, 4, 5);
+const anySequenceNumber = fc.oneof(
   { weight: 6, arbitrary: fc.integer({ min: 1, max: 6 }) },
   { weight: 1, arbitrary: fc.maxSafeNat() },
 );
-const argument: fc.Arbitrary<[keyof typeof OPERATIONS, unknown]> = fc.oneof(
+const anyOperation: fc.Arbitrary<[keyof typeof OPERATIONS, unknown]> = fc.oneof(
   fc.tuple(
     fc.constant('queue.enqueue' as const),
     fc.uint8Array({ maxLength: 40 }).map((bytes) => [Buffer.from(bytes)]),
@@ -31,7 +31,7 @@ const argument: fc.Arbitrary<[keyof typeof OPERATIONS, unknown]> = fc.oneof(
   ),
   fc.tuple(
     fc.constant('session.close' as const),
-    session.map((id) => [id]),
+    anySessionId.map((id) => [id]),
   ),
   fc.tuple(fc.constant('line.take' as const), fc.tuple(fc.integer({ min: 1, max: 3 }), fc.constantFrom(0, 1, 2))),
   fc.tuple(
@@ -60,9 +60,9 @@ const fence = fc.oneof(
     arbitrary: fc.tuple(fc.constantFrom('a', 'b:c'), fc.nat(9)).map(([lock, token]) => `${lock}:${token}`),
   },
 );
-const command = (group: 'c' | 's0') =>
+const anyCommand = (group: 'c' | 's0') =>
   fc
-    .tuple(session, lane, fc.nat(6), argument, fence, fc.constantFrom('', 'city'))
+    .tuple(anySessionId, anySequenceNumber, fc.nat(6), anyOperation, fence, fc.constantFrom('', 'city'))
     .map(([sessionId, number, confirmed, [operation, value], fenceText, name]) =>
       commandEnvelope(group, sessionId, number, operation as 'lane.void', value as [], {
         confirmed,
@@ -71,28 +71,28 @@ const command = (group: 'c' | 's0') =>
       }),
     );
 /** Encodes a log entry that opens a session. */
-export const openEntry = (client: string, ttl_ms: number): Buffer =>
+export const openSessionEntry = (client: string, ttl_ms: number): Buffer =>
   encodeCommandEntry(commandEnvelope('c', 0, 0, 'session.open', [client, ttl_ms]));
-const open = fc
+const anyOpenEntry = fc
   .tuple(fc.string({ maxLength: 5 }), fc.constantFrom(0, 1000, 10_000))
-  .map(([client, ttl_ms]) => openEntry(client, ttl_ms));
+  .map(([client, ttl_ms]) => openSessionEntry(client, ttl_ms));
 /** Generates timestamp entries with arbitrary wall-clock times. */
 export const anyTimestampEntry = fc
   .tuple(fc.constantFrom(0, 1, 1_700_000_000_000, 1_700_000_005_000, 1_800_000_000_000), fc.boolean())
   .map(([wall, set]) => encodeTimestampEntry(wall, set));
-const entry = (group: 'c' | 's0') =>
+const anyValidEntry = (group: 'c' | 's0') =>
   fc.oneof(
-    { weight: 6, arbitrary: command(group).map(encodeCommandEntry) },
+    { weight: 6, arbitrary: anyCommand(group).map(encodeCommandEntry) },
     {
       weight: 6,
-      arbitrary: fc.tuple(fc.nat(30), command(group)).map(([alive, bytes]) => encodeFirstCommandEntry(alive, bytes)),
+      arbitrary: fc.tuple(fc.nat(30), anyCommand(group)).map(([alive, bytes]) => encodeFirstCommandEntry(alive, bytes)),
     },
-    { weight: 3, arbitrary: open },
+    { weight: 3, arbitrary: anyOpenEntry },
     {
       weight: 1,
-      arbitrary: fc.tuple(fc.nat(20), fc.array(session)).map(([horizon, ids]) => encodeSweepEntry(horizon, ids)),
+      arbitrary: fc.tuple(fc.nat(20), fc.array(anySessionId)).map(([horizon, ids]) => encodeSweepEntry(horizon, ids)),
     },
-    { weight: 1, arbitrary: fc.array(session).map(encodeExpireEntry) },
+    { weight: 1, arbitrary: fc.array(anySessionId).map(encodeExpireEntry) },
     { weight: 1, arbitrary: fc.constant(encodeTickEntry()) },
     { weight: 1, arbitrary: fc.nat(9).map(encodeFencesEntry) },
     { weight: 1, arbitrary: anyTimestampEntry },
@@ -100,10 +100,10 @@ const entry = (group: 'c' | 's0') =>
 /** Generates log entries that are valid, have one wrong byte, are truncated, or are random bytes. */
 export const anyEntry = (group: 'c' | 's0') =>
   fc.oneof(
-    { weight: 8, arbitrary: entry(group) },
+    { weight: 8, arbitrary: anyValidEntry(group) },
     {
       weight: 2,
-      arbitrary: fc.tuple(entry(group), fc.nat(200), fc.nat(255)).map(([valid, at, byte]) => {
+      arbitrary: fc.tuple(anyValidEntry(group), fc.nat(200), fc.nat(255)).map(([valid, at, byte]) => {
         const corrupt = Buffer.from(valid);
         corrupt[at % corrupt.length] = byte;
         return corrupt;
@@ -111,7 +111,7 @@ export const anyEntry = (group: 'c' | 's0') =>
     },
     {
       weight: 1,
-      arbitrary: fc.tuple(entry(group), fc.nat(200)).map(([valid, at]) => valid.subarray(0, at % valid.length)),
+      arbitrary: fc.tuple(anyValidEntry(group), fc.nat(200)).map(([valid, at]) => valid.subarray(0, at % valid.length)),
     },
     { weight: 1, arbitrary: fc.uint8Array({ maxLength: 40 }).map((randomBytes) => Buffer.from(randomBytes)) },
     {

@@ -96,7 +96,7 @@ export class FileGroup {
    * Describes a file as 'version 3 of 5 bytes on n1 n2', or returns undefined if it does not exist. Appends ', other
    * bytes' if its hash is not that of `text`.
    */
-  find(path: string, text: string, version = 0): string | undefined {
+  describeFile(path: string, text: string, version = 0): string | undefined {
     const found = this.map.group.c.query('file.find', [path, version]) as FileFindResult | null;
     if (found === null) return undefined;
     const [number, root, size, sha256, , , on] = found;
@@ -105,7 +105,7 @@ export class FileGroup {
   }
 
   /** Returns the age of a file version in ms. By default, uses the newest version. */
-  age(path: string, version = 0): number | undefined {
+  ageOf(path: string, version = 0): number | undefined {
     return (this.map.group.c.query('file.find', [path, version]) as FileFindResult | null)?.[5];
   }
 

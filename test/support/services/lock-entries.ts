@@ -5,20 +5,20 @@
 import fc from 'fast-check';
 import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
-import { openEntry } from './entry-arbitraries.js';
+import { openSessionEntry } from './entry-arbitraries.js';
 import { commandEnvelope } from './test-replica.js';
 
 /** The sessions that are opened first. A session's ID is the index of the entry that opens it. */
-const SESSIONS = [1, 2, 3, 4];
-const session = fc.constantFrom(...SESSIONS);
-const owner = fc.constantFrom(1, 2);
-const lock = fc.constantFrom('a', 'b', 'c', '');
-const mode = fc.constantFrom(1, 2, 3, 3, 4);
-const wait = fc.constantFrom(0, 5, 40, 1000);
+const SESSION_IDS = [1, 2, 3, 4];
+const anySession = fc.constantFrom(...SESSION_IDS);
+const anyOwner = fc.constantFrom(1, 2);
+const anyLock = fc.constantFrom('a', 'b', 'c', '');
+const anyMode = fc.constantFrom(1, 2, 3, 3, 4);
+const anyWait_ms = fc.constantFrom(0, 5, 40, 1000);
 
 /** Generates a session's command. The sequence number is assigned later. */
 const command = <N extends OperationName>(name: N, argument: fc.Arbitrary<ArgumentOf<N>>) =>
-  fc.tuple(session, argument, fence).map(([sessionId, value, fenceText]) => ({
+  fc.tuple(anySession, argument, fence).map(([sessionId, value, fenceText]) => ({
     sessionId,
     name: name as OperationName,
     value: value as unknown,
@@ -34,15 +34,15 @@ const fence = fc.oneof(
       .map((sessionId) => sessionId.join(':')),
   },
 );
-const commands = fc.oneof(
+const anyLockCommand = fc.oneof(
   {
     weight: 8,
     arbitrary: command(
       'lock.acquire',
       fc.tuple(
-        owner,
-        fc.array(fc.tuple(lock, mode), { maxLength: 3 }),
-        wait,
+        anyOwner,
+        fc.array(fc.tuple(anyLock, anyMode), { maxLength: 3 }),
+        anyWait_ms,
         fc.constantFrom(0, 0, 8),
         fc.constantFrom(0, 6),
         fc.constantFrom(0, 3),
@@ -50,35 +50,35 @@ const commands = fc.oneof(
       ),
     ),
   },
-  { weight: 4, arbitrary: command('lock.release', fc.tuple(owner, lock, fc.constantFrom(0, 0, 9), fc.nat(2))) },
-  { weight: 3, arbitrary: command('lock.convert', fc.tuple(owner, lock, mode, wait, fc.constant(0))) },
-  { weight: 2, arbitrary: command('lock.revoke', fc.tuple(lock, fc.constantFrom(0, 5))) },
-  { weight: 2, arbitrary: command('lock.news', fc.tuple(fc.constantFrom(0, 0, 1, 2, 5), wait)) },
+  { weight: 4, arbitrary: command('lock.release', fc.tuple(anyOwner, anyLock, fc.constantFrom(0, 0, 9), fc.nat(2))) },
+  { weight: 3, arbitrary: command('lock.convert', fc.tuple(anyOwner, anyLock, anyMode, anyWait_ms, fc.constant(0))) },
+  { weight: 2, arbitrary: command('lock.revoke', fc.tuple(anyLock, fc.constantFrom(0, 5))) },
+  { weight: 2, arbitrary: command('lock.news', fc.tuple(fc.constantFrom(0, 0, 1, 2, 5), anyWait_ms)) },
   { weight: 1, arbitrary: command('lane.void', fc.constant([] as [])) },
   {
     weight: 1,
     arbitrary: command('lane.confirm', fc.tuple(fc.array(fc.integer({ min: 1, max: 12 }), { maxLength: 9 }))),
   },
-  { weight: 1, arbitrary: command('session.close', fc.tuple(session)) },
-  { weight: 2, arbitrary: command('sem.set', fc.tuple(lock, fc.nat(4))) },
-  { weight: 3, arbitrary: command('sem.acquire', fc.tuple(owner, lock, fc.nat(3), wait)) },
-  { weight: 2, arbitrary: command('sem.release', fc.tuple(owner, lock, fc.nat(3))) },
+  { weight: 1, arbitrary: command('session.close', fc.tuple(anySession)) },
+  { weight: 2, arbitrary: command('sem.set', fc.tuple(anyLock, fc.nat(4))) },
+  { weight: 3, arbitrary: command('sem.acquire', fc.tuple(anyOwner, anyLock, fc.nat(3), anyWait_ms)) },
+  { weight: 2, arbitrary: command('sem.release', fc.tuple(anyOwner, anyLock, fc.nat(3))) },
 );
 /** A command, an expiry of sessions, or a tick (null). */
 export type LockStep =
   | { readonly sessionId: number; readonly name: OperationName; readonly value: unknown; readonly fence: string }
   | { readonly ids: number[] }
   | null;
-const step: fc.Arbitrary<LockStep> = fc.oneof(
-  { weight: 20, arbitrary: commands as fc.Arbitrary<LockStep> },
-  { weight: 1, arbitrary: fc.array(session, { maxLength: 2 }).map((ids) => ({ ids })) },
+const anyLockStep: fc.Arbitrary<LockStep> = fc.oneof(
+  { weight: 20, arbitrary: anyLockCommand as fc.Arbitrary<LockStep> },
+  { weight: 1, arbitrary: fc.array(anySession, { maxLength: 2 }).map((ids) => ({ ids })) },
   { weight: 1, arbitrary: fc.constant(null) },
 );
 /**
  * Generates [step, delay before it in ms, lag]. The lag sets how far a cancellation or watermark trails the sequence
  * number.
  */
-export const lockSteps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 3, 9), fc.nat(4)), {
+export const lockSteps = fc.array(fc.tuple(anyLockStep, fc.constantFrom(0, 0, 0, 3, 9), fc.nat(4)), {
   maxLength: 120,
   size: 'max',
 });
@@ -87,10 +87,10 @@ export const lockSteps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 3, 9),
  * Converts steps to log entries, after entries that open the sessions. Sequence numbers are consecutive, except that
  * `lane.void` can target an earlier one.
  */
-export function lockEntries(list: readonly [LockStep, number, number][]): [Buffer, number][] {
+export function lockEntries(steps: readonly [LockStep, number, number][]): [Buffer, number][] {
   const lanes = new Map<number, number>();
-  const opened = SESSIONS.map((): [Buffer, number] => [openEntry('cli', 10_000), 0]);
-  const entries = list.map(([action, ms, lag]): [Buffer, number] => {
+  const opened = SESSION_IDS.map((): [Buffer, number] => [openSessionEntry('cli', 10_000), 0]);
+  const entries = steps.map(([action, ms, lag]): [Buffer, number] => {
     if (action === null) return [encodeTickEntry(), ms];
     if ('ids' in action) return [encodeExpireEntry(action.ids), ms];
     const last = lanes.get(action.sessionId) ?? 0;

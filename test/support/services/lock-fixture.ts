@@ -76,7 +76,7 @@ export class LockGroup {
   }
 
   /** Returns the result of `lock.find`, with holders and waiters formatted as 'session/owner mode'. */
-  lock(name: string): { token: number; holders: string[]; queue: string[] } | null {
+  findLock(name: string): { token: number; holders: string[]; queue: string[] } | null {
     const found = this.c.query('lock.find', [name]) as unknown[] | null;
     if (found === null) return null;
     const [, token, holders, queue] = found as [string, number, unknown[][], unknown[][]];
@@ -88,7 +88,7 @@ export class LockGroup {
   }
 
   /** Returns the non-zero resource usage of locks and semaphores, by the name of the limit. */
-  usage(): Record<string, number> {
+  resourceUsage(): Record<string, number> {
     const holdings = Object.entries(this.coordination.machine.resourceUsage());
     const lockUsage = holdings.filter(([name]) => name.startsWith('lock') || name.startsWith('sema'));
     return Object.fromEntries(lockUsage.flatMap(([name, { held }]) => (held > 0 ? [[name, held]] : [])));

@@ -11,7 +11,7 @@ export interface ModelHold {
   delay: number;
 }
 
-export interface ModelItem {
+export interface ModelRequestedLock {
   readonly lock: string;
   readonly mode: number;
   readonly isConversion: boolean;
@@ -26,7 +26,7 @@ export interface ModelRequest {
   readonly since: number;
   readonly deadline: number;
   readonly convert: boolean;
-  readonly items: readonly ModelItem[];
+  readonly items: readonly ModelRequestedLock[];
   readonly hold: number;
   readonly delay: number;
 }
@@ -43,7 +43,7 @@ export interface AcquireArguments {
   readonly convert: boolean;
 }
 
-export interface WaitEdge {
+export interface ModelWaitEdge {
   readonly from: ModelRequest;
   readonly to: string;
 }

@@ -7,20 +7,20 @@ import {
   type AcquireArguments,
   compareOwners,
   type ModelHold,
-  type ModelItem,
   type ModelRequest,
+  type ModelRequestedLock,
+  type ModelWaitEdge,
   modesConflict,
   ownerOf,
   sessionOf,
-  type WaitEdge,
 } from './lock-model-types.js';
 
 export class LockModel {
   holds: ModelHold[] = [];
   waiting: ModelRequest[] = [];
-  readonly tokens = new Map<string, number>();
-  readonly delays = new Map<string, number>();
-  readonly births = new Map<string, number>();
+  readonly tokenByLock = new Map<string, number>();
+  readonly delayEndByLock = new Map<string, number>();
+  readonly birthByOwner = new Map<string, number>();
   /** Lock events by session ID, each as [kind, owner, lock, token, ms]. */
   readonly events = new Map<number, unknown[][]>();
   settled: [string, unknown][] = [];
@@ -34,7 +34,7 @@ export class LockModel {
     this.time = time;
     for (;;) {
       const ends = this.holds.filter(({ end }) => end > 0 && end <= time);
-      const delays = [...this.delays].filter(([, until]) => until <= time);
+      const delays = [...this.delayEndByLock].filter(([, until]) => until <= time);
       const timedOut = this.waiting.filter(({ deadline }) => deadline <= time);
       const due = Math.min(
         ...ends.map((h) => h.end),
@@ -47,13 +47,13 @@ export class LockModel {
         .sort((a, b) => compareOwners(a.ownerKey, b.ownerKey) || (a.lock < b.lock ? -1 : 1));
       const [delay] = delays.filter(([, until]) => until === due).sort(([a], [b]) => (a < b ? -1 : 1));
       if (hold !== undefined) this.#evictHolder(hold, hold.revoked ? 2 : 1);
-      else if (delay !== undefined) this.delays.delete(delay[0]);
+      else if (delay !== undefined) this.delayEndByLock.delete(delay[0]);
       else
-        this.#fail(
+        this.#failRequest(
           timedOut.filter(({ deadline }) => deadline === due).sort((a, b) => a.position - b.position)[0],
           'LOCK_TIMEOUT',
         );
-      this.#serve();
+      this.#grantWaiters();
     }
   }
 
@@ -65,18 +65,18 @@ export class LockModel {
       const hold = this.#findHold(first[0], ownerKey);
       if (hold === undefined) return 'NOT_HOLDER';
       if (hold.mode > first[1]) {
-        if (this.tokens.get(hold.lock) === this.index) return 'NOT_HOLDER';
+        if (this.tokenByLock.get(hold.lock) === this.index) return 'NOT_HOLDER';
         const wasExclusive = hold.mode === 3;
         hold.mode = first[1];
-        if (wasExclusive) this.tokens.set(hold.lock, this.index);
+        if (wasExclusive) this.tokenByLock.set(hold.lock, this.index);
         for (const candidate of this.waiting.filter((r) => r.ownerKey === ownerKey))
           if (candidate.items.some((i) => i.lock === hold.lock && i.isCovered && i.mode > hold.mode))
-            this.#fail(candidate, 'NOT_HOLDER');
-        this.#serve();
+            this.#failRequest(candidate, 'NOT_HOLDER');
+        this.#grantWaiters();
       }
-      if (hold.mode === first[1]) return [hold.lock, hold.mode, this.tokens.get(hold.lock)];
+      if (hold.mode === first[1]) return [hold.lock, hold.mode, this.tokenByLock.get(hold.lock)];
     }
-    const items = args.locks.map(([lock, mode]): ModelItem => {
+    const items = args.locks.map(([lock, mode]): ModelRequestedLock => {
       const held = this.#findHold(lock, ownerKey)?.mode ?? 0;
       return { lock, mode, isConversion: held > 0, isCovered: held >= mode };
     });
@@ -86,11 +86,11 @@ export class LockModel {
       ...{ convert, items, hold, delay },
     };
     const requestedBirth = args.birth > 0 ? Math.min(args.birth, this.index) : this.index;
-    const birth = this.births.has(ownerKey) && args.birth === 0 ? Infinity : requestedBirth;
+    const birth = this.birthByOwner.has(ownerKey) && args.birth === 0 ? Infinity : requestedBirth;
     if (!items.some((item) => this.#isBlocked(item, request))) {
-      this.births.set(ownerKey, Math.min(birth, this.births.get(ownerKey) ?? Infinity));
+      this.birthByOwner.set(ownerKey, Math.min(birth, this.birthByOwner.get(ownerKey) ?? Infinity));
       const granted = this.#grant(request);
-      this.#breakCycles(ownerKey);
+      this.#breakDeadlocks(ownerKey);
       return granted;
     }
     for (const item of items) {
@@ -101,10 +101,10 @@ export class LockModel {
             return ['DEADLOCK', 'upgrade', [ownerKey, other.ownerKey]];
     }
     if (args.wait === 0) return 'WOULD_BLOCK';
-    this.births.set(ownerKey, Math.min(birth, this.births.get(ownerKey) ?? Infinity));
-    for (const { lock } of items) if (this.describeLock(lock) === null) this.tokens.set(lock, this.index);
+    this.birthByOwner.set(ownerKey, Math.min(birth, this.birthByOwner.get(ownerKey) ?? Infinity));
+    for (const { lock } of items) if (this.describeLock(lock) === null) this.tokenByLock.set(lock, this.index);
     this.waiting.push(request);
-    this.#breakCycles(ownerKey);
+    this.#breakDeadlocks(ownerKey);
     const own = this.settled.find(([candidate]) => candidate === key);
     this.settled = this.settled.filter((candidate) => candidate !== own);
     return own?.[1] ?? 'PENDING';
@@ -112,19 +112,19 @@ export class LockModel {
 
   release(session: number, owner: number, lock: string, token: number, count: number): unknown {
     const hold = this.#findHold(lock, `${session}/${owner}`);
-    const held = this.tokens.get(lock);
+    const held = this.tokenByLock.get(lock);
     if (hold === undefined) return 'NOT_HOLDER';
     if (token > 0 && token !== held) return 'STALE_TOKEN';
     if (count > hold.count) return 'INVALID';
     hold.count -= count === 0 ? hold.count : count;
     if (hold.count === 0) this.#endHold(hold);
-    this.#serve();
+    this.#grantWaiters();
     return [hold.mode, hold.count, held];
   }
 
   revoke(lock: string, after: number): unknown {
     const holds = this.holds.filter((hold) => hold.lock === lock).sort((a, b) => compareOwners(a.ownerKey, b.ownerKey));
-    const token = this.tokens.get(lock);
+    const token = this.tokenByLock.get(lock);
     for (const hold of holds) {
       if (after === 0) this.#evictHolder(hold, 2);
       else {
@@ -133,13 +133,13 @@ export class LockModel {
         this.#emitEvent(hold, 3, hold.end - this.time);
       }
     }
-    this.#serve();
+    this.#grantWaiters();
     return [after === 0 && holds.length > 0 ? token : 0, holds.length];
   }
 
   cancel(key: string): void {
     this.waiting = this.waiting.filter((candidate) => candidate.key !== key);
-    this.#serve();
+    this.#grantWaiters();
   }
 
   endSessions(sessions: readonly number[]): void {
@@ -151,7 +151,7 @@ export class LockModel {
         if (hold.delay > 0) this.#setLockDelay(hold.lock, this.time + hold.delay);
       }
     }
-    this.#serve();
+    this.#grantWaiters();
   }
 
   /** Returns the lock's token, and its holders and waiters as 'session/owner mode', or null if the lock is unused. */
@@ -163,13 +163,13 @@ export class LockModel {
       const item = request.items.find((candidate) => candidate.lock === lock && !candidate.isCovered);
       return item === undefined ? [] : [{ request, item }];
     });
-    if (holders.length === 0 && queue.length === 0 && !this.delays.has(lock)) return null;
+    if (holders.length === 0 && queue.length === 0 && !this.delayEndByLock.has(lock)) return null;
     queue.sort(
       (a, b) => Number(b.item.isConversion) - Number(a.item.isConversion) || a.request.position - b.request.position,
     );
     const letter = (mode: number) => '-sux'[mode];
     return {
-      token: this.tokens.get(lock),
+      token: this.tokenByLock.get(lock),
       holders: holders.map(({ ownerKey, mode }) => `${ownerKey} ${letter(mode)}`),
       queue: queue.map(({ request, item }) => `${request.ownerKey} ${letter(item.mode)}`),
     };
@@ -189,16 +189,16 @@ export class LockModel {
     return this.holds.find((hold) => hold.lock === lock && hold.ownerKey === ownerKey);
   }
 
-  #isBlocked(item: ModelItem, request: ModelRequest): boolean {
+  #isBlocked(item: ModelRequestedLock, request: ModelRequest): boolean {
     if (item.isCovered) return false;
-    return this.delays.has(item.lock) || this.#blockersOf(item, request).length > 0;
+    return this.delayEndByLock.has(item.lock) || this.#blockersOf(item, request).length > 0;
   }
 
   /**
    * Returns the owners that block a request's item: holders first, then earlier waiters, including the request's own
    * owner.
    */
-  #blockersOf(item: ModelItem, request: ModelRequest): string[] {
+  #blockersOf(item: ModelRequestedLock, request: ModelRequest): string[] {
     const holders = this.holds.filter(
       (h) => h.lock === item.lock && h.ownerKey !== request.ownerKey && modesConflict(h.mode, item.mode),
     );
@@ -218,7 +218,7 @@ export class LockModel {
     return [...holders.map(({ ownerKey }) => ownerKey).sort(compareOwners), ...inFront.map(({ ownerKey }) => ownerKey)];
   }
 
-  #serve(): void {
+  #grantWaiters(): void {
     for (;;) {
       const next = this.waiting.find((request) => !request.items.some((item) => this.#isBlocked(item, request)));
       if (next === undefined) break;
@@ -226,7 +226,7 @@ export class LockModel {
       this.settled.push([next.key, this.#grant(next)]);
     }
     const known = new Set([...this.holds, ...this.waiting].map(({ ownerKey }) => ownerKey));
-    for (const ownerKey of this.births.keys()) if (!known.has(ownerKey)) this.births.delete(ownerKey);
+    for (const ownerKey of this.birthByOwner.keys()) if (!known.has(ownerKey)) this.birthByOwner.delete(ownerKey);
   }
 
   #grant(request: ModelRequest): unknown {
@@ -235,25 +235,26 @@ export class LockModel {
       const hold = this.#findHold(lock, ownerKey);
       if (hold === undefined) {
         const end = hold_ms > 0 ? this.time + hold_ms : 0;
-        if (!this.holds.some((candidate) => candidate.lock === lock)) this.tokens.set(lock, this.index);
+        if (!this.holds.some((candidate) => candidate.lock === lock)) this.tokenByLock.set(lock, this.index);
         this.holds.push({ lock, ownerKey, mode, count: 1, since: this.time, end, revoked: false, delay });
       } else {
         if (!request.convert) hold.count++;
         hold.delay = Math.max(hold.delay, delay);
-        if (mode === 3 && hold.mode < 3) this.tokens.set(lock, this.index);
+        if (mode === 3 && hold.mode < 3) this.tokenByLock.set(lock, this.index);
         hold.mode = Math.max(hold.mode, mode);
       }
     }
-    const grants = items.map(({ lock }) => [lock, this.#findHold(lock, ownerKey)?.mode, this.tokens.get(lock)]);
+    const grants = items.map(({ lock }) => [lock, this.#findHold(lock, ownerKey)?.mode, this.tokenByLock.get(lock)]);
     return request.convert ? grants[0] : grants;
   }
 
   #endHold(hold: ModelHold): void {
     this.holds = this.holds.filter((candidate) => candidate !== hold);
-    if (this.tokens.get(hold.lock) === this.index) this.#setLockDelay(hold.lock, this.time + 1);
-    else if (hold.mode === 3) this.tokens.set(hold.lock, this.index);
+    if (this.tokenByLock.get(hold.lock) === this.index) this.#setLockDelay(hold.lock, this.time + 1);
+    else if (hold.mode === 3) this.tokenByLock.set(hold.lock, this.index);
     for (const candidate of this.waiting.filter((r) => r.ownerKey === hold.ownerKey))
-      if (candidate.items.some((i) => i.lock === hold.lock && i.isConversion)) this.#fail(candidate, 'NOT_HOLDER');
+      if (candidate.items.some((i) => i.lock === hold.lock && i.isConversion))
+        this.#failRequest(candidate, 'NOT_HOLDER');
   }
 
   #evictHolder(hold: ModelHold, kind: number): void {
@@ -263,33 +264,35 @@ export class LockModel {
 
   #emitEvent({ ownerKey, lock }: ModelHold, kind: number, ms: number): void {
     const rows = this.events.get(sessionOf(ownerKey)) ?? [];
-    this.events.set(sessionOf(ownerKey), [...rows, [kind, ownerOf(ownerKey), lock, this.tokens.get(lock), ms]]);
+    this.events.set(sessionOf(ownerKey), [...rows, [kind, ownerOf(ownerKey), lock, this.tokenByLock.get(lock), ms]]);
   }
 
   #setLockDelay(lock: string, until: number): void {
-    this.delays.set(lock, Math.max(until, this.delays.get(lock) ?? 0));
+    this.delayEndByLock.set(lock, Math.max(until, this.delayEndByLock.get(lock) ?? 0));
   }
 
-  #fail(request: ModelRequest | undefined, outcome: unknown): void {
+  #failRequest(request: ModelRequest | undefined, outcome: unknown): void {
     this.waiting = this.waiting.filter((candidate) => candidate !== request);
     if (request !== undefined) this.settled.push([request.key, outcome]);
   }
 
-  #breakCycles(ownerKey: string): void {
+  #breakDeadlocks(ownerKey: string): void {
     for (let cycle = this.#findCycle(ownerKey); cycle !== undefined; cycle = this.#findCycle(ownerKey)) {
-      const age = ({ from }: WaitEdge): number => this.births.get(from.ownerKey) ?? 0;
+      const age = ({ from }: ModelWaitEdge): number => this.birthByOwner.get(from.ownerKey) ?? 0;
       const [edge] = [...cycle].sort((a, b) => age(b) - age(a) || compareOwners(b.from.ownerKey, a.from.ownerKey));
-      const at = cycle.indexOf(edge as WaitEdge);
+      const at = cycle.indexOf(edge as ModelWaitEdge);
       const cycleOwners = [...cycle.slice(at), ...cycle.slice(0, at)].map(({ from }) => from.ownerKey);
-      this.#fail(edge?.from, ['DEADLOCK', 'cycle', cycleOwners]);
-      this.#serve();
+      this.#failRequest(edge?.from, ['DEADLOCK', 'cycle', cycleOwners]);
+      this.#grantWaiters();
     }
-    this.#serve();
+    this.#grantWaiters();
   }
 
   /** Returns a shortest cycle through owner `start` in the wait-for graph. */
-  #findCycle(start: string): WaitEdge[] | undefined {
-    const paths: { readonly ownerKey: string; readonly path: readonly WaitEdge[] }[] = [{ ownerKey: start, path: [] }];
+  #findCycle(start: string): ModelWaitEdge[] | undefined {
+    const paths: { readonly ownerKey: string; readonly path: readonly ModelWaitEdge[] }[] = [
+      { ownerKey: start, path: [] },
+    ];
     const seen = new Set([start]);
     for (const { ownerKey, path } of paths) {
       for (const from of this.waiting.filter((request) => request.ownerKey === ownerKey)) {

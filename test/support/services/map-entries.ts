@@ -12,29 +12,32 @@ import {
 import { createCoordinationMachine } from '../../../node/state-machine/create-machines.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
 import { testMember } from './cluster-map-fixture.js';
-import { openEntry } from './entry-arbitraries.js';
+import { openSessionEntry } from './entry-arbitraries.js';
 import { commandEnvelope } from './test-replica.js';
 
-const id = fc.constantFrom('n1', 'n2', 'n3', 'n4', 'n5');
-const shard = fc.constantFrom('s0', 's1', 's2');
-const ids = fc.array(id, { maxLength: 4 });
+const anyNodeId = fc.constantFrom('n1', 'n2', 'n3', 'n4', 'n5');
+const anyShard = fc.constantFrom('s0', 's1', 's2');
+const anyNodeIds = fc.array(anyNodeId, { maxLength: 4 });
 /** How far a proposal's epoch or index lags behind the current cluster map. */
 const late = fc.constantFrom(0, 0, 0, 0, 1, 2);
 
-const step = fc.oneof(
-  { weight: 1, arbitrary: fc.record({ found: ids, shards: fc.nat(3) }) },
-  { weight: 4, arbitrary: fc.record({ join: id, moved: fc.boolean(), other: fc.constantFrom(false, false, true) }) },
-  { weight: 4, arbitrary: fc.record({ leave: id }) },
-  { weight: 8, arbitrary: fc.record({ place: shard, late, replicas: ids, led: fc.boolean() }) },
-  { weight: 3, arbitrary: fc.record({ settle: shard, late }) },
-  { weight: 4, arbitrary: fc.record({ gone: id, late }) },
+const anyMapStep = fc.oneof(
+  { weight: 1, arbitrary: fc.record({ found: anyNodeIds, shards: fc.nat(3) }) },
+  {
+    weight: 4,
+    arbitrary: fc.record({ join: anyNodeId, moved: fc.boolean(), other: fc.constantFrom(false, false, true) }),
+  },
+  { weight: 4, arbitrary: fc.record({ leave: anyNodeId }) },
+  { weight: 8, arbitrary: fc.record({ place: anyShard, late, replicas: anyNodeIds, led: fc.boolean() }) },
+  { weight: 3, arbitrary: fc.record({ settle: anyShard, late }) },
+  { weight: 4, arbitrary: fc.record({ gone: anyNodeId, late }) },
 );
 
 /** Generates sequences of membership and placement changes. */
-export const mapSteps = fc.array(step, { maxLength: 120, size: 'max' });
+export const mapSteps = fc.array(anyMapStep, { maxLength: 120, size: 'max' });
 
 /** Converts steps to log entries, after an entry that opens the session for the commands. Time does not advance. */
-export function mapEntries(steps: readonly (typeof step extends fc.Arbitrary<infer S> ? S : never)[]): Buffer[] {
+export function mapEntries(steps: readonly (typeof anyMapStep extends fc.Arbitrary<infer S> ? S : never)[]): Buffer[] {
   const { machine, cluster } = createCoordinationMachine();
   const entries: Buffer[] = [];
   let lane = 0;
@@ -46,7 +49,7 @@ export function mapEntries(steps: readonly (typeof step extends fc.Arbitrary<inf
     lane++;
     applyEntry(encodeCommandEntry(commandEnvelope('c', 1, lane, name, argument, { confirmed: lane - 1 })));
   };
-  applyEntry(openEntry('cli', 10_000));
+  applyEntry(openSessionEntry('cli', 10_000));
   for (const change of steps) {
     if ('found' in change) {
       applyEntry(encodeBootstrapEntry('test#1', change.shards, 3, change.found.map(testMember)));

@@ -11,11 +11,11 @@ import { responseOf, TestReplica } from './test-replica.js';
 
 /** Session IDs of one producer and two workers. */
 export const PRODUCER = 11;
-export const ANN = 12;
-export const BEN = 13;
+export const WORKER_A = 12;
+export const WORKER_B = 13;
 
 /** The wall-clock time in the shard's first timestamp entry. */
-const EPOCH = 1_700_000_000_000;
+const START_WALL_TIME = 1_700_000_000_000;
 
 interface ProduceOptions {
   readonly delay_ms?: number;
@@ -32,7 +32,7 @@ export function createQueueShard(limits: Partial<QueueLimits> = {}, useOldRules 
   const serviceLimits = { queue: { ...QUEUE_LIMITS, ...limits } };
   const replica = new TestReplica(createShardMachine('s0', tables, serviceLimits, undefined, undefined, counts));
   replica.time = 1000;
-  if (!useOldRules) replica.apply(encodeTimestampEntry(EPOCH, false));
+  if (!useOldRules) replica.apply(encodeTimestampEntry(START_WALL_TIME, false));
   const lanes = new Map<number, number>();
   const run = <N extends OperationName>(session: number, operation: N, argument: ArgumentOf<N>, name = 'jobs') => {
     const lane = (lanes.get(session) ?? 0) + 1;
@@ -76,7 +76,9 @@ export function createQueueShard(limits: Partial<QueueLimits> = {}, useOldRules 
     end: (...sessions: number[]) => replica.apply(encodeSweepEntry(1000, sessions)),
     /** Simulates cluster downtime of `ms`, in which only the wall clock advances. */
     stop: (ms: number) =>
-      replica.apply(encodeTimestampEntry(EPOCH + replica.machine.timeline.dateAt(replica.time) - 1000 + ms, false)),
+      replica.apply(
+        encodeTimestampEntry(START_WALL_TIME + replica.machine.timeline.dateAt(replica.time) - 1000 + ms, false),
+      ),
   };
 }
 

@@ -24,12 +24,12 @@ export type StoreRows = ReadonlyMap<string, string>;
 const MESSAGE_PREFIXES = [MESSAGES_TABLE, VALUES_TABLE, DEDUP_IDS_TABLE].map((name) =>
   keyPrefixOf(name).toString('hex'),
 );
-const isMessage = (key: string) => MESSAGE_PREFIXES.some((store) => key.startsWith(store));
+const isMessageKey = (key: string) => MESSAGE_PREFIXES.some((store) => key.startsWith(store));
 
 export class StrictTables extends Tables {
   /** The expected state store contents: the loaded rows plus the changes of all flushed checkpoint views. */
   store = new Map<string, string>();
-  readonly #strict: StrictTable<unknown, unknown>[];
+  readonly #strictTables: StrictTable<unknown, unknown>[];
 
   constructor() {
     const strict: StrictTable<unknown, unknown>[] = [];
@@ -38,12 +38,12 @@ export class StrictTables extends Tables {
       strict.push(table as unknown as StrictTable<unknown, unknown>);
       return table;
     });
-    this.#strict = strict;
+    this.#strictTables = strict;
   }
 
   /** Throws if a value was modified in place without a prior `touch`. */
   check(): void {
-    for (const table of this.#strict) table.check();
+    for (const table of this.#strictTables) table.check();
   }
 
   override loadRow(key: Buffer, value: Buffer): Buffer | undefined {
@@ -75,44 +75,44 @@ export function rowsOf(tables: Tables): StoreRows {
 class StrictCheckpointView extends CheckpointView {
   readonly #inner: CheckpointView;
   readonly #rows: StoreRows;
-  readonly #before: StoreRows;
+  readonly #storeBefore: StoreRows;
   readonly #store: Map<string, string>;
-  readonly #done: (store: Map<string, string>) => void;
-  #last = '';
+  readonly #onStoreFlushed: (store: Map<string, string>) => void;
+  #lastKey = '';
 
   constructor(inner: CheckpointView, store: StoreRows, rows: StoreRows, done: (store: Map<string, string>) => void) {
     super([], () => {});
     this.#inner = inner;
     this.#rows = rows;
-    this.#before = store;
+    this.#storeBefore = store;
     this.#store = new Map(store);
-    this.#done = done;
+    this.#onStoreFlushed = done;
   }
 
   override next(bytes_max: number): Buffer | null {
     const slice = this.#inner.next(bytes_max);
-    if (slice === null) this.#compare();
+    if (slice === null) this.#checkCompleteness();
     else for (const [key, value] of unpackRows(slice)) this.#checkRow(key, value);
     return slice;
   }
 
   override onFlushed(): void {
     this.#inner.onFlushed();
-    this.#done(this.#store);
+    this.#onStoreFlushed(this.#store);
   }
 
   #checkRow(key: string, value: string | null): void {
-    if (key <= this.#last) throw new Error(`${formatKey(key)} is out of order after ${formatKey(this.#last)}`);
-    this.#last = key;
-    if (!isMessage(key) && (this.#rows.get(key) ?? null) !== value)
+    if (key <= this.#lastKey) throw new Error(`${formatKey(key)} is out of order after ${formatKey(this.#lastKey)}`);
+    this.#lastKey = key;
+    if (!isMessageKey(key) && (this.#rows.get(key) ?? null) !== value)
       throw new Error(`${formatKey(key)} differs from its value when the checkpoint view was created`);
     if (value !== null) this.#store.set(key, value);
-    else if (!this.#before.has(key))
+    else if (!this.#storeBefore.has(key))
       throw new Error(`${formatKey(key)} has a tombstone, but was never in the state store`);
     else this.#store.delete(key);
   }
 
-  #compare(): void {
+  #checkCompleteness(): void {
     const store = normalizeMessageRows(this.#store);
     for (const [key, value] of this.#rows)
       if (store.get(key) !== value)
@@ -184,7 +184,7 @@ class StrictTable<K, V> extends StoredTable<K, V> {
 
 /** Repacks the messages into rows as a new message store would, so that two state stores can be compared. */
 function normalizeMessageRows(store: StoreRows): StoreRows {
-  const normalized = new Map([...store].filter(([key]) => !isMessage(key)));
+  const normalized = new Map([...store].filter(([key]) => !isMessageKey(key)));
   for (const name of MESSAGE_PREFIXES) {
     const messages = new MessageStore();
     for (const key of [...store.keys()].filter((candidate) => candidate.startsWith(name)).sort())

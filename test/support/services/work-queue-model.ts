@@ -10,8 +10,8 @@ const MINUTE = 60_000;
  * `ms`: how long a worker can hold an unconfirmed delivery. `most`: unconfirmed returns after which a delivery counts
  * as confirmed.
  */
-const UNCONFIRMED = { ms: 30_000, most: 20 };
-export const QUEUES = ['jobs', 'done'];
+const UNCONFIRMED_LIMITS = { ms: 30_000, most: 20 };
+export const QUEUE_NAMES = ['jobs', 'done'];
 export type ModelMessageState = 'ready' | 'delayed' | 'taken' | 'lent' | 'dead';
 
 export interface ModelMessage {
@@ -67,16 +67,16 @@ export class WorkQueueModel {
   /** Whether the rules that were introduced with timestamp entries apply. */
   hasTimestamps = false;
   /** Sessions whose quarantine has ended, and sessions with fewer messages in flight than before. */
-  #released = new Set<number>();
-  #lightened = new Set<number>();
+  #unisolatedSessions = new Set<number>();
+  #lessLoadedSessions = new Set<number>();
   /** Per queue: the concurrency limit, and the maximum number of failures of a message. */
-  readonly limits = new Map(QUEUES.map((queue) => [queue, { most: NEVER, failures: 5 }]));
-  readonly #lastIds = new Map(QUEUES.map((queue) => [queue, 0]));
+  readonly limits = new Map(QUEUE_NAMES.map((queue) => [queue, { most: NEVER, failures: 5 }]));
+  readonly #lastIdByQueue = new Map(QUEUE_NAMES.map((queue) => [queue, 0]));
   readonly #dedupIds = new Map<string, { id: number; until: number; old: boolean }>();
   /** Recurring messages by queue and deduplication ID. */
   readonly #recurring = new Map<string, ModelMessage>();
 
-  inStates(queue: string, ...states: ModelMessageState[]): ModelMessage[] {
+  messagesInStates(queue: string, ...states: ModelMessageState[]): ModelMessage[] {
     const jobs = this.jobs.filter((job) => job.queue === queue && states.includes(job.state));
     return jobs.sort((a, b) => b.priority - a.priority || a.id - b.id);
   }
@@ -93,8 +93,8 @@ export class WorkQueueModel {
       if (isUnchanged) return [existing.id, true];
       this.drop(existing);
     }
-    const id = (this.#lastIds.get(queue) ?? 0) + 1;
-    this.#lastIds.set(queue, id);
+    const id = (this.#lastIdByQueue.get(queue) ?? 0) + 1;
+    this.#lastIdByQueue.set(queue, id);
     if (name !== '' && every === 0)
       this.#dedupIds.set(key, { id, until: this.time + 300_000, old: !this.hasTimestamps });
     const expiry = expire === 0 ? NEVER : every > 0 ? expire : this.wallTime + delay + expire;
@@ -122,7 +122,7 @@ export class WorkQueueModel {
 
   /** Returns how many more messages the concurrency limit allows in flight. */
   freeSlots(queue: string): number {
-    return (this.limits.get(queue)?.most ?? 0) - this.inStates(queue, 'taken').length;
+    return (this.limits.get(queue)?.most ?? 0) - this.messagesInStates(queue, 'taken').length;
   }
 
   /** Returns the messages that a worker has in flight. */
@@ -149,24 +149,24 @@ export class WorkQueueModel {
       job.isUnconfirmed = this.hasTimestamps && request.form === 'work';
       job.due =
         request.form === 'work'
-          ? this.time + (job.isUnconfirmed ? Math.min(request.visibility, UNCONFIRMED.ms) : request.visibility)
+          ? this.time + (job.isUnconfirmed ? Math.min(request.visibility, UNCONFIRMED_LIMITS.ms) : request.visibility)
           : NEVER;
       job.holder = request.session;
     }
     request.delivered = jobs.map((job) => [job, job.deliveries]);
     this.unconfirmed.push(request);
-    if (held && !request.waited) this.serve(request.queue);
+    if (held && !request.waited) this.serveWaiters(request.queue);
     return request.form === 'take'
       ? jobs[0]?.id
       : jobs.map(({ id, deliveries, failures }) => [id, deliveries, failures]);
   }
 
   #selectMessages({ queue, session, form, most }: ConsumeRequest, ahead: number): ModelMessage[] {
-    const ready = this.inStates(queue, 'ready').slice(0, most);
+    const ready = this.messagesInStates(queue, 'ready').slice(0, most);
     if (form !== 'work') return ready;
     const inFlight = this.inFlightOf(session);
     if (inFlight.some(({ isolatedUntil }) => isolatedUntil > 0)) return [];
-    const waiting = this.inStates(queue, 'delayed').filter(({ awaitsIdleWorker }) => awaitsIdleWorker);
+    const waiting = this.messagesInStates(queue, 'delayed').filter(({ awaitsIdleWorker }) => awaitsIdleWorker);
     const [first, next] = [waiting[0], ready[0]];
     if (first === undefined) return ready;
     if (next !== undefined && (first.priority - next.priority || next.id - first.id) < 0) return ready;
@@ -174,7 +174,7 @@ export class WorkQueueModel {
     return ahead < waiting.length ? [] : ready;
   }
 
-  serve(queue: string): void {
+  serveWaiters(queue: string): void {
     for (let ahead = 0; ; ahead++) {
       const request = this.waiters.filter((candidate) => candidate.queue === queue)[ahead];
       if (request === undefined) return;
@@ -191,20 +191,20 @@ export class WorkQueueModel {
     const hasSuspects = this.jobs.some(
       ({ quarantine_ms, unconfirmedReturns }) => quarantine_ms + unconfirmedReturns > 0,
     );
-    const sessions = new Set([...this.#released, ...(hasSuspects ? this.#lightened : [])]);
-    this.#released.clear();
-    this.#lightened.clear();
+    const sessions = new Set([...this.#unisolatedSessions, ...(hasSuspects ? this.#lessLoadedSessions : [])]);
+    this.#unisolatedSessions.clear();
+    this.#lessLoadedSessions.clear();
     for (const session of sessions)
       for (const { queue } of this.waiters
         .filter((request) => request.session === session)
         .sort((a, b) => a.lane - b.lane))
-        this.serve(queue);
+        this.serveWaiters(queue);
   }
 
   /** Removes a message from its worker. */
   #detachFromWorker(job: ModelMessage): void {
-    if (job.state === 'taken') this.#lightened.add(job.holder);
-    if (job.isolatedUntil > 0) this.#released.add(job.holder);
+    if (job.state === 'taken') this.#lessLoadedSessions.add(job.holder);
+    if (job.isolatedUntil > 0) this.#unisolatedSessions.add(job.holder);
     Object.assign(job, { isUnconfirmed: false, isolatedUntil: 0 });
   }
 
@@ -233,7 +233,7 @@ export class WorkQueueModel {
       this.fail(job, 0);
       return;
     }
-    if (job.isUnconfirmed && job.unconfirmedReturns < UNCONFIRMED.most) {
+    if (job.isUnconfirmed && job.unconfirmedReturns < UNCONFIRMED_LIMITS.most) {
       job.unconfirmedReturns++;
       this.requeue(job);
       return;
@@ -267,7 +267,7 @@ export class WorkQueueModel {
    */
   checkReceipt(queue: string, id: number, delivery: number): [number, number, ModelMessage?] {
     const job = this.jobs.find((candidate) => candidate.queue === queue && candidate.id === id);
-    if (job === undefined) return [id <= (this.#lastIds.get(queue) ?? 0) ? 1 : 3, delivery];
+    if (job === undefined) return [id <= (this.#lastIdByQueue.get(queue) ?? 0) ? 1 : 3, delivery];
     if (delivery > job.deliveries) return [3, job.deliveries];
     if (delivery < job.deliveries || job.state === 'lent') return [2, job.deliveries];
     return [job.state === 'taken' ? 0 : 1, delivery, job];
@@ -314,19 +314,19 @@ export class WorkQueueModel {
     const quarantineEnded = this.jobs.filter(({ isolatedUntil }) => isolatedUntil > 0 && isolatedUntil <= this.time);
     for (const job of quarantineEnded.sort((a, b) => a.isolatedUntil - b.isolatedUntil || a.holder - b.holder)) {
       job.isolatedUntil = 0;
-      this.#released.add(job.holder);
+      this.#unisolatedSessions.add(job.holder);
     }
     for (;;) {
       const late = (job: ModelMessage) => (job.state === 'taken' ? this.time : this.wallTime) - job.due;
       const job = [...this.jobs].sort(
-        (a, b) => late(b) - late(a) || compare(backlogKeyOf(a), backlogKeyOf(b)) || a.id - b.id,
+        (a, b) => late(b) - late(a) || compareStrings(backlogKeyOf(a), backlogKeyOf(b)) || a.id - b.id,
       )[0];
       const request = [...this.waiters].sort((a, b) => a.deadline - b.deadline)[0];
       const [jobOverdue, requestOverdue] = [job ? late(job) : -NEVER, this.time - (request?.deadline ?? NEVER)];
       if (Math.max(jobOverdue, requestOverdue) < 0) break;
       if (job !== undefined && jobOverdue >= requestOverdue) {
         this.#onDue(job);
-        this.serve(job.queue);
+        this.serveWaiters(job.queue);
       } else if (request !== undefined) {
         this.waiters.splice(this.waiters.indexOf(request), 1);
         this.settled.push([request.session, request.lane, request.form === 'take' ? null : []]);
@@ -352,7 +352,7 @@ export class WorkQueueModel {
   }
 }
 
-const compare = (a: string, b: string) => (a < b ? -1 : a > b ? 1 : 0);
+const compareStrings = (a: string, b: string) => (a < b ? -1 : a > b ? 1 : 0);
 /**
  * Sort key for messages that are due at the same time, by backlog name: normal priority first, then by priority digit.
  */

@@ -6,9 +6,9 @@ import type { File } from '../../../node/environment/environment.js';
 import { createVolatileFiles } from '../../../node/faults/volatile-files.js';
 import { toPromise } from './files-compliance.js';
 
-const home = process.argv[2] ?? '';
-const files = createVolatileFiles(join(home, 'aside'));
-const directory = join(home, 'data');
+const rootDirectory = process.argv[2] ?? '';
+const files = createVolatileFiles(join(rootDirectory, 'aside'));
+const directory = join(rootDirectory, 'data');
 const open = (name: string, create: boolean) =>
   toPromise<File>((done) => files.open(join(directory, name), { create }, done));
 const write = (file: File, text: string) => toPromise<void>((done) => file.write(0, Buffer.from(text), done));

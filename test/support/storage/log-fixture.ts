@@ -42,7 +42,7 @@ export function parseBatchHeader(bytes: Buffer): EntryBatchHeader {
 }
 
 /** Summarizes the recovered state of each Raft group, as in `{ c: 'term 3 for n1, 1-4 5-5' }`. */
-export function summarize(recovered: RecoveredGroups<EntryBatchHeader>): Record<string, string> {
+export function summarizeRecovery(recovered: RecoveredGroups<EntryBatchHeader>): Record<string, string> {
   const groups = [...recovered].sort(([a], [b]) => (a < b ? -1 : 1));
   return Object.fromEntries(
     groups.map(([group, { term, vote, batches }]) => [
@@ -63,26 +63,26 @@ export class LogFixture {
   recovered: RecoveredGroups<EntryBatchHeader> = new Map();
   /** The checkpoint of each Raft group, which is passed to the log when it opens. */
   readonly checkpoints = new Map<string, CheckpointEntry>();
-  #opened: WriteAheadLog | null = null;
+  #openedLog: WriteAheadLog | null = null;
 
   constructor(segment_bytes = 8192) {
     this.segment_bytes = segment_bytes;
   }
 
   get log(): WriteAheadLog {
-    if (this.#opened === null) throw new Error('no log is open');
-    return this.#opened;
+    if (this.#openedLog === null) throw new Error('no log is open');
+    return this.#openedLog;
   }
 
   get isOpen(): boolean {
-    return this.#opened !== null;
+    return this.#openedLog !== null;
   }
 
   /** Starts opening the log. The returned object holds the error, if any, once simulated time has run. */
   tryOpen(): { error: FileError | null } {
     const outcome: { error: FileError | null } = { error: null };
     const { files, time, segment_bytes, checkpoints } = this;
-    this.#opened = null;
+    this.#openedLog = null;
     const fatal = (error: FileError) => this.fatalErrors.push(error);
     openLog(
       {
@@ -96,7 +96,7 @@ export class LogFixture {
       },
       (error, opened) => {
         outcome.error = error;
-        if (opened !== null) ({ log: this.#opened, recoveredLog: this.recovered } = opened);
+        if (opened !== null) ({ log: this.#openedLog, recoveredLog: this.recovered } = opened);
       },
     );
     return outcome;
@@ -107,7 +107,7 @@ export class LogFixture {
     const outcome = this.tryOpen();
     this.time.settle();
     if (outcome.error) throw outcome.error;
-    expect(this.#opened, 'the log is open').to.not.equal(null);
+    expect(this.#openedLog, 'the log is open').to.not.equal(null);
     return this;
   }
 
@@ -124,8 +124,8 @@ export class LogFixture {
   /** Appends entry batches and waits until they are durable. */
   append(entryBatches: TestEntryBatch[], hardStates: GroupHardState[] = [], starts: StartRecord[] = []): LogLocation[] {
     let result: LogLocation[] | null = null;
-    this.log.append({ hardStates, starts, entryBatches }, (places) => {
-      result = places;
+    this.log.append({ hardStates, starts, entryBatches }, (locations) => {
+      result = locations;
     });
     this.time.settle();
     if (result === null) throw new Error('the append did not complete');
@@ -133,9 +133,9 @@ export class LogFixture {
   }
 
   /** Returns the bytes at a log location, or the error code. */
-  read(place: LogLocation): Buffer | string | undefined {
+  read(location: LogLocation): Buffer | string | undefined {
     let result: Buffer | string | undefined;
-    this.log.read(place, (error, bytes) => {
+    this.log.read(location, (error, bytes) => {
       result = error ? error.code : bytes;
     });
     this.time.settle();
@@ -159,12 +159,12 @@ export class LogFixture {
     return this;
   }
 
-  path(segment: number): string {
+  segmentPath(segment: number): string {
     return `${LOG_DIRECTORY}/${String(segment).padStart(10, '0')}.log`;
   }
 
-  contents(segment: number): Buffer {
-    return this.disk.contents(this.path(segment));
+  segmentContents(segment: number): Buffer {
+    return this.disk.contents(this.segmentPath(segment));
   }
 
   /** Durably overwrites bytes of a segment. */
@@ -182,14 +182,14 @@ export class LogFixture {
     return names;
   }
 
-  remove(segment: number): this {
-    this.files.remove(this.path(segment), () => {});
+  removeSegment(segment: number): this {
+    this.files.remove(this.segmentPath(segment), () => {});
     this.time.settle();
     return this;
   }
 
   #withFile(segment: number, work: (file: File) => void): void {
-    this.files.open(this.path(segment), { create: true }, (_, file) => work(file));
+    this.files.open(this.segmentPath(segment), { create: true }, (_, file) => work(file));
     this.time.settle();
   }
 }

@@ -10,7 +10,7 @@ export interface ModelEntry {
 
 export class GroupLogModel {
   checkpoint: CheckpointEntry = { index: 0, term: 0 };
-  released = 0;
+  releasedIndex = 0;
   entries = new Map<number, ModelEntry>();
   /** Entries that conflict with the checkpoint. The log discards them with its next write batch. */
   discarded = new Map<number, ModelEntry>();
@@ -63,7 +63,7 @@ export class GroupLogModel {
   oldestSegment(): number {
     let oldest = Number.POSITIVE_INFINITY;
     for (const [at, { place }] of [...this.entries, ...this.discarded])
-      if (at > this.released) oldest = Math.min(oldest, place?.segment ?? Number.POSITIVE_INFINITY);
+      if (at > this.releasedIndex) oldest = Math.min(oldest, place?.segment ?? Number.POSITIVE_INFINITY);
     return oldest;
   }
 }

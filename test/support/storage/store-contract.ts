@@ -24,10 +24,10 @@ export interface StoreFixture {
   failCommit(write: StoreTransaction): void;
 }
 
-type RowChange = readonly [key: string | Buffer, value: string | Buffer | null];
+type TestRowChange = readonly [key: string | Buffer, value: string | Buffer | null];
 
 /** Packs rows in the format that a state store accepts. A null value deletes the row. */
-export function packRows(entries: Iterable<RowChange>): Buffer {
+export function packRows(entries: Iterable<TestRowChange>): Buffer {
   const packer = new RowPacker(64 << 10);
   for (const [key, value] of entries)
     if (value === null) packer.delete(Buffer.from(key));
@@ -51,7 +51,7 @@ export function describeStoreContract(name: string, make: () => StoreFixture): v
       await close();
       store = await open();
     };
-    const beginWrite = (space: number, entries: Iterable<RowChange>) => {
+    const beginWrite = (space: number, entries: Iterable<TestRowChange>) => {
       const write = store.begin();
       write.add(space, packRows(entries));
       return write;
@@ -60,7 +60,7 @@ export function describeStoreContract(name: string, make: () => StoreFixture): v
       const metadata = checkpoint ? { group: checkpoint[0], bytes: Buffer.from(checkpoint[1]) } : null;
       return fixture.call<void>((done) => write.commit(metadata, done));
     };
-    const put = (space: number, ...entries: RowChange[]) => commit(beginWrite(space, entries));
+    const put = (space: number, ...entries: TestRowChange[]) => commit(beginWrite(space, entries));
     const drop = (space: number) => fixture.call<void>((done) => store.drop(space, done));
     const get = (space: number, key: string) => store.get(space, Buffer.from(key))?.toString();
     const rowsOf = (space: number, after: string | null = null): StoredRow[] => {

@@ -7,7 +7,7 @@ import { RowPacker } from '../../../node/environment/packed-rows.js';
 import { realFileSystem } from '../../../node/environment/real-file-system.js';
 import { createLmdbStores } from '../../../node/storage/lmdb-store.js';
 
-const ROWS = 200_000;
+const TRANSACTION_ROW_COUNT = 200_000;
 
 /** Delay after which the writer thread is in the middle of its transaction. */
 const EXIT_DELAY_MS = 50;
@@ -17,9 +17,9 @@ const [, , directory = '', exitMode] = process.argv;
 createLmdbStores(realFileSystem).open(directory, (error, store) => {
   if (store === null) throw error;
   const write = store.begin();
-  const rows = new RowPacker(ROWS * 80);
+  const rows = new RowPacker(TRANSACTION_ROW_COUNT * 80);
   const key = Buffer.alloc(4);
-  for (let row = 0; row < ROWS; row++) {
+  for (let row = 0; row < TRANSACTION_ROW_COUNT; row++) {
     key.writeUInt32BE(row);
     rows.put(key, Buffer.alloc(64, row));
   }

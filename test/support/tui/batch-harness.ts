@@ -10,17 +10,17 @@ import { runBatch } from '../../../tui/tools/batch/run-batch.js';
 import type { BatchTotals, StepResult } from '../../../tui/tools/batch/step-result.js';
 import {
   bodyOf,
-  createContext,
+  createCommandContext,
   FakeCluster,
   FakeSupervisor,
   type PresetResponses,
   type RecordedRequest,
-  statusWithout,
+  statusWithNodesDown,
 } from './command-fakes.js';
 
 export interface BatchRunResult {
   readonly batch: Batch;
-  readonly ended: readonly StepResult[];
+  readonly stepResults: readonly StepResult[];
   readonly totals: BatchTotals;
   /** One `client command outcome` line per step. */
   readonly lines: readonly string[];
@@ -43,16 +43,16 @@ export interface BatchHarnessOptions {
 /** Parses and runs the batch file in `text`. The format is YAML unless `options.file` has another extension. */
 export async function runBatchText(text: string, options: BatchHarnessOptions = {}): Promise<BatchRunResult> {
   const batch = parseBatch(text, options.file ?? 'b.yaml', { set: new Map() });
-  const [interrupt, hurry] = [new AbortController(), new AbortController()];
+  const [interrupt, forceStop] = [new AbortController(), new AbortController()];
   options.interrupts?.(
     () => interrupt.abort(),
-    () => hurry.abort(),
+    () => forceStop.abort(),
   );
   const fakeClock = new InstantSleepClock();
   options.clock?.((ms) => fakeClock.advance(ms));
-  const shared = createContext(options.cluster ?? createQueueCluster(), new FakeSupervisor());
+  const shared = createCommandContext(options.cluster ?? createQueueCluster(), new FakeSupervisor());
   const contexts = new Map<string, CommandContext>();
-  const ended: StepResult[] = [];
+  const stepResults: StepResult[] = [];
   const totals = await runBatch(batch, {
     context: (client) => {
       options.onContext?.(client);
@@ -64,15 +64,15 @@ export async function runBatchText(text: string, options: BatchHarnessOptions = 
       options.onVanish?.(client);
     },
     report: (step) => {
-      ended.push(step);
+      stepResults.push(step);
       return !(options.stopOnError === true && step.outcome === 'missed');
     },
     clock: fakeClock,
     interrupt: interrupt.signal,
-    forceStop: hurry.signal,
+    forceStop: forceStop.signal,
   });
-  const lines = ended.map(({ client, reply, outcome }) => `${client} ${reply.command} ${outcome}`);
-  return { batch, ended, totals, lines };
+  const lines = stepResults.map(({ client, reply, outcome }) => `${client} ${reply.command} ${outcome}`);
+  return { batch, stepResults, totals, lines };
 }
 
 /** Creates a fake cluster with a working in-memory queue. `overrides` replace its default responses. */
@@ -82,7 +82,7 @@ export function createQueueCluster(overrides: PresetResponses = {}): FakeCluster
     'queue.enqueue': (request: RecordedRequest) => bodies.push(bodyOf(request)),
     'queue.dequeue': () => (bodies.length === 0 ? null : [1, encode(bodies.shift())]),
     'queue.size': () => bodies.length,
-    status: statusWithout(),
+    status: statusWithNodesDown(),
     ...overrides,
   });
 }

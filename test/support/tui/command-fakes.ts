@@ -204,7 +204,7 @@ export class FakeSupervisor implements Supervisor {
     pid: 100 + i,
     reason: '',
   }));
-  hasLeft = false;
+  isDetached = false;
   readonly isLastAttached = true;
 
   async control(verb: NodeAction, id: string): Promise<LocalNode> {
@@ -241,12 +241,12 @@ export class FakeSupervisor implements Supervisor {
   }
 
   async detach(): Promise<void> {
-    this.hasLeft = true;
+    this.isDetached = true;
   }
 }
 
 /** Creates a command context for the given cluster and supervisor. */
-export function createContext(
+export function createCommandContext(
   cluster: Cluster | Error,
   supervisor: Supervisor | null = null,
   readonly = false,
@@ -331,7 +331,7 @@ export function nodeState(id: string, state: Partial<NodeState> = {}): NodeState
 }
 
 /** Returns a `status` handler for which the `down` nodes are unreachable. */
-export function statusWithout(...down: string[]): (request: RecordedRequest) => unknown {
+export function statusWithNodesDown(...down: string[]): (request: RecordedRequest) => unknown {
   return ({ options }) => {
     const id = options?.node ?? '';
     return down.includes(id) ? new ConcordError('UNREACHABLE') : nodeState(id);

@@ -8,7 +8,7 @@ import type { Reply } from '../../../tui/commands/runtime/reply.js';
 import type { PromptGrammar } from '../../../tui/screen/screen-context.js';
 import type { LocalNode, ProcessState } from '../../../tui/supervisor/types.js';
 
-const IDS = ['n1', 'n2', 'n3'];
+const NODE_IDS = ['n1', 'n2', 'n3'];
 
 /** Returns a node's address. n1 has port 7101, n2 has 7102, and so on. */
 export function addressOf(id: string): string {
@@ -32,7 +32,7 @@ export function groupState(overrides: Partial<GroupState> = {}): GroupState {
     sending: [],
     match: {},
     since_ms: 252_000,
-    voters: IDS,
+    voters: NODE_IDS,
     learners: [],
     aim: null,
     ...overrides,
@@ -42,7 +42,7 @@ export function groupState(overrides: Partial<GroupState> = {}): GroupState {
 /** Builds the state of a leader replica whose followers are all caught up. */
 export function leaderState(id: string, overrides: Partial<GroupState> = {}): GroupState {
   const commit = overrides.commit ?? 1042;
-  const match = Object.fromEntries(IDS.map((item) => [item, commit]));
+  const match = Object.fromEntries(NODE_IDS.map((item) => [item, commit]));
   return groupState({ role: 'leader', leader: id, match, ...overrides });
 }
 
@@ -60,7 +60,7 @@ export function statusEvent(
     version: '0.1.0',
     started_ms: 723_000,
     leads: Object.values(groups).filter((item) => item.role === 'leader').length,
-    members: IDS.map((item) => ({ id: item, address: addressOf(item), connected: true, leaving: false })),
+    members: NODE_IDS.map((item) => ({ id: item, address: addressOf(item), connected: true, leaving: false })),
     shards: 1,
     groups,
     sessions: 2,
@@ -85,7 +85,7 @@ export function downEvent(id: string, reason: string): Observation {
 export function healthyEvents(commit = 1042): Observation[] {
   const s0 = { commit, applied: commit, last: commit };
   return [
-    ...IDS.map(upEvent),
+    ...NODE_IDS.map(upEvent),
     statusEvent('n1', { c: leaderState('n1', { term: 3, commit: 17 }), s0: leaderState('n1', s0) }, { served: commit }),
     ...['n2', 'n3'].map((id) =>
       statusEvent(
@@ -127,7 +127,7 @@ export function errorReply(command: string, code: ErrorCode, message?: string): 
   return { command, ok: false, result: null, error, ...metadata, ...parsedField(command) };
 }
 
-const COMMANDS: readonly CompletionCandidate[] = [
+const COMMAND_COMPLETIONS: readonly CompletionCandidate[] = [
   { text: 'dequeue', help: 'take the first message' },
   { text: 'enqueue', help: 'put a value into the queue' },
   { text: 'exit', help: 'leave' },
@@ -136,7 +136,7 @@ const COMMANDS: readonly CompletionCandidate[] = [
   { text: 'nodes', help: 'all nodes with their state' },
 ];
 
-const SIGNATURES: Readonly<Record<string, string>> = {
+const SIGNATURE_BY_COMMAND: Readonly<Record<string, string>> = {
   dequeue: 'dequeue [--wait 0]',
   enqueue: 'enqueue(value)',
   kill: 'kill node',
@@ -148,8 +148,8 @@ export const fakeGrammar: PromptGrammar = {
   complete(line, cursor, names) {
     const typed = line.slice(0, cursor);
     const from = typed.lastIndexOf(' ') + 1;
-    const all = from === 0 ? COMMANDS : names.nodes.map((text) => ({ text, help: 'node' }));
+    const all = from === 0 ? COMMAND_COMPLETIONS : names.nodes.map((text) => ({ text, help: 'node' }));
     return { from, candidates: all.filter((item) => item.text.startsWith(typed.slice(from))) };
   },
-  hint: (line) => SIGNATURES[/^\w*/.exec(line)?.[0] ?? ''] ?? '',
+  hint: (line) => SIGNATURE_BY_COMMAND[/^\w*/.exec(line)?.[0] ?? ''] ?? '',
 };

@@ -1,10 +1,10 @@
 /** Fixture process that shows the dashboard with fixed data until `q` is pressed. */
 import { DashboardCanvas } from '../../../tui/tools/dashboard/canvas.js';
 
-const seconds = Array.from({ length: 60 }, (_, second) => second % 10);
-const series = new Map([
-  ['n1', seconds],
-  ['n2', seconds.toReversed()],
+const samplesPerSecond = Array.from({ length: 60 }, (_, second) => second % 10);
+const samplesByNode = new Map([
+  ['n1', samplesPerSecond],
+  ['n2', samplesPerSecond.toReversed()],
 ]);
 const canvas = new DashboardCanvas(process.stdout, process.argv.includes('--ascii'), (key) => {
   if (key !== 'q') return;
@@ -13,8 +13,8 @@ const canvas = new DashboardCanvas(process.stdout, process.argv.includes('--asci
 });
 canvas.show({
   title: 'concord demo   AVAILABLE',
-  commits: series,
-  latencies: series,
+  commits: samplesByNode,
+  latencies: samplesByNode,
   nodes: {
     columns: [
       ['NODE', 6, 'left'],

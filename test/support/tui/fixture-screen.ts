@@ -23,15 +23,15 @@ import {
   upEvent,
 } from './fake-cluster.js';
 
-const listeners = new Set<(event: Observation) => void>();
-const watchers = new Set<(nodes: readonly LocalNode[]) => void>();
-const values: unknown[] = [];
-const processes = new Map(['n1', 'n2', 'n3'].map((id) => [id, localNode(id)]));
+const observationListeners = new Set<(event: Observation) => void>();
+const processListeners = new Set<(nodes: readonly LocalNode[]) => void>();
+const queuedValues: unknown[] = [];
+const localNodeById = new Map(['n1', 'n2', 'n3'].map((id) => [id, localNode(id)]));
 const fakeCluster = { commit: 1042, term: 7, leader: 'n1', since: Date.now() - 252_000, began: Date.now() - 723_000 };
 let session: SessionInfo = { id: 0, state: 'none' };
 
 function emit(event: Observation): void {
-  for (const listener of listeners) listener(event);
+  for (const listener of observationListeners) listener(event);
 }
 
 function logAction(line: string): void {
@@ -40,7 +40,7 @@ function logAction(line: string): void {
 }
 
 function runningNodes(): string[] {
-  return [...processes.values()].filter((node) => node.state === 'running').map((node) => node.id);
+  return [...localNodeById.values()].filter((node) => node.state === 'running').map((node) => node.id);
 }
 
 function pushStatus(): void {
@@ -49,7 +49,7 @@ function pushStatus(): void {
   const c = { commit: 17, applied: 17, term: term - 4, since_ms: Date.now() - fakeCluster.since };
   const started_ms = Date.now() - fakeCluster.began;
   for (const id of runningNodes()) {
-    const members = [...processes.values()].map((node) => ({
+    const members = [...localNodeById.values()].map((node) => ({
       ...node,
       connected: node.state === 'running',
       leaving: false,
@@ -63,15 +63,15 @@ function pushStatus(): void {
 }
 
 function matchIndexes(commit: number): Record<string, number> {
-  return Object.fromEntries([...processes.keys()].map((id) => [id, runningNodes().includes(id) ? commit : 1042]));
+  return Object.fromEntries([...localNodeById.keys()].map((id) => [id, runningNodes().includes(id) ? commit : 1042]));
 }
 
 function controlNode(verb: string, id: string): Reply {
-  const node = processes.get(id);
+  const node = localNodeById.get(id);
   if (!node) return errorReply(`${verb} ${id}`, 'UNKNOWN_NODE', `there is no node ${id}`);
   const state = verb === 'kill' ? 'killed' : verb === 'pause' ? 'paused' : 'running';
-  processes.set(id, localNode(id, state));
-  for (const watcher of watchers) watcher([...processes.values()]);
+  localNodeById.set(id, localNode(id, state));
+  for (const watcher of processListeners) watcher([...localNodeById.values()]);
   if (state === 'killed') setTimeout(() => emit(downEvent(id, 'connection closed')), 20);
   if (state === 'running') emit(upEvent(id));
   if (id === fakeCluster.leader && state !== 'running') setTimeout(electLeader, 700);
@@ -98,13 +98,13 @@ async function execute(line: string, signal: AbortSignal): Promise<Reply> {
   const metadata = { node: fakeCluster.leader, term: fakeCluster.term, index: fakeCluster.commit + 1, ms: 2.1 };
   switch (command) {
     case 'enqueue':
-      values.push(rest.join(' '));
+      queuedValues.push(rest.join(' '));
       fakeCluster.commit += 1;
       session = { id: 12, state: 'open' };
       pushStatus();
-      return okReply(line, { queue: 'default', id: values.length }, metadata);
+      return okReply(line, { queue: 'default', id: queuedValues.length }, metadata);
     case 'dequeue':
-      if (values.length > 0) return okReply(line, values.shift(), metadata);
+      if (queuedValues.length > 0) return okReply(line, queuedValues.shift(), metadata);
       return rest.includes('--wait')
         ? waitUntilCancelled(line, signal)
         : okReply(line, null, { ...metadata, found: false });
@@ -139,7 +139,7 @@ function waitUntilCancelled(line: string, signal: AbortSignal): Promise<Reply> {
 }
 
 function nodeRows(): unknown[] {
-  return [...processes.values()].map((node) => ({
+  return [...localNodeById.values()].map((node) => ({
     id: node.id,
     address: node.address,
     state: node.state,
@@ -170,17 +170,17 @@ const context: ScreenContext = {
   options: { ascii: process.env['FIXTURE_ASCII'] === '1', readonly: false },
   recording: new Recording(),
   observe(listener) {
-    listeners.add(listener);
+    observationListeners.add(listener);
     for (const event of healthyEvents()) listener(event);
     pushStatus();
-    return () => listeners.delete(listener);
+    return () => observationListeners.delete(listener);
   },
   watchProcesses(listener) {
-    watchers.add(listener);
-    listener([...processes.values()]);
-    return () => watchers.delete(listener);
+    processListeners.add(listener);
+    listener([...localNodeById.values()]);
+    return () => processListeners.delete(listener);
   },
-  names: () => ({ nodes: [...processes.keys()], groups: ['c', 's0'], heldLocks: [] }),
+  names: () => ({ nodes: [...localNodeById.keys()], groups: ['c', 's0'], heldLocks: [] }),
   heldLocks: () => [],
   onNotice: () => () => {},
   session: () => session,

@@ -18,7 +18,7 @@ export class GrantedLock implements Lock {
   mode: LockMode;
   token: number;
   state: 'held' | 'released' | 'lost' = 'held';
-  readonly #lost = new AbortController();
+  readonly #lossController = new AbortController();
   readonly #locks: GrantedLocks;
 
   constructor(name: string, mode: LockMode, token: number, locks: GrantedLocks) {
@@ -33,7 +33,7 @@ export class GrantedLock implements Lock {
   }
 
   get signal(): AbortSignal {
-    return this.#lost.signal;
+    return this.#lossController.signal;
   }
 
   async release(options?: CallOptions): Promise<void> {
@@ -52,7 +52,7 @@ export class GrantedLock implements Lock {
   /** Simulates losing the lock: marks it as lost and aborts its signal. */
   lose(): void {
     this.state = 'lost';
-    this.#lost.abort(new ConcordError('LOCK_LOST', `${this.name} is lost`));
+    this.#lossController.abort(new ConcordError('LOCK_LOST', `${this.name} is lost`));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -14,12 +14,12 @@ export interface PseudoTerminalOptions {
 }
 
 /** Timeout for a condition on the screen, in ms. */
-const WAIT_MS_MAX = 15_000;
+const SCREEN_TIMEOUT_MS = 15_000;
 
 /** A process in a pseudo-terminal, with a terminal emulator that interprets its output. */
 export class PseudoTerminal {
   /** Everything that the process has written, including escape sequences. */
-  raw = '';
+  rawOutput = '';
   readonly exited: Promise<number>;
   readonly #process: pty.IPty;
   readonly #terminal: xterm.Terminal;
@@ -34,7 +34,7 @@ export class PseudoTerminal {
     const name = env['TERM'] ?? 'xterm-256color';
     this.#process = pty.spawn(program, [file, ...args], { name, cols: columns, rows, cwd, env: fullEnv });
     this.#process.onData((data) => {
-      this.raw += data;
+      this.rawOutput += data;
       this.#terminal.write(data);
     });
     this.exited = new Promise((resolve) => {
@@ -62,12 +62,12 @@ export class PseudoTerminal {
 
   /** True during a synchronized update, while a real terminal would still show the previous frame. */
   get isPainting(): boolean {
-    return this.raw.lastIndexOf('\u001b[?2026h') > this.raw.lastIndexOf('\u001b[?2026l');
+    return this.rawOutput.lastIndexOf('\u001b[?2026h') > this.rawOutput.lastIndexOf('\u001b[?2026l');
   }
 
   /** The number of frames painted so far. */
   get frameCount(): number {
-    return this.raw.split('\u001b[?2026h').length - 1;
+    return this.rawOutput.split('\u001b[?2026h').length - 1;
   }
 
   /** Returns the visible rows without trailing spaces. */
@@ -107,7 +107,7 @@ export class PseudoTerminal {
    *  @throws Error with the screen's contents if the wait times out
    */
   async until(description: string, condition: (terminal: PseudoTerminal) => boolean): Promise<void> {
-    const deadline = performance.now() + WAIT_MS_MAX;
+    const deadline = performance.now() + SCREEN_TIMEOUT_MS;
     while (!condition(this)) {
       if (performance.now() > deadline) throw new Error(`timed out waiting for ${description}:\n${this.text()}`);
       await new Promise((resolve) => setTimeout(resolve, 15));

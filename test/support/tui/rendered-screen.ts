@@ -24,7 +24,7 @@ import { fakeGrammar } from './fake-cluster.js';
 /** A fake stdout for Ink that keeps the last frame. */
 class FrameCapture extends EventEmitter implements FrameSink {
   frame = '';
-  frames = 0;
+  frameCount = 0;
   cursor: CursorPosition | null = null;
   readonly columns: number;
   readonly rows: number;
@@ -37,7 +37,7 @@ class FrameCapture extends EventEmitter implements FrameSink {
 
   write(frame: string): boolean {
     this.frame = frame;
-    this.frames += 1;
+    this.frameCount += 1;
     return true;
   }
 
@@ -110,7 +110,7 @@ export class RenderedScreen {
     return this;
   }
 
-  showPrompt(question: PendingConfirmation): this {
+  showConfirmation(question: PendingConfirmation): this {
     this.store.dispatch({ kind: 'question', question });
     return this;
   }

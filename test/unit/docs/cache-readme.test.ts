@@ -4,7 +4,7 @@ import { TRANSITIONS, type TransitionAction } from '../../../protocol/coherence/
 import type { LineEvent, LineState } from '../../../protocol/schema/services/cache.js';
 import { readGeneratedPage, replaceSection } from '../../support/docs/doc-pages.js';
 
-const PAGE = 'node/docs/design/cache.md';
+const PAGE_PATH = 'node/docs/design/cache.md';
 
 const EVENT_LABELS: Readonly<Record<LineEvent, string>> = {
   read: 'Local read',
@@ -25,7 +25,7 @@ const ACTION_LABELS: Readonly<Record<TransitionAction, string>> = {
   nothing: '-',
 };
 
-function renderCell(state: LineState, event: LineEvent): string {
+function renderTransitionCell(state: LineState, event: LineEvent): string {
   const { does, to } = TRANSITIONS[state][event];
   const isUnchanged = to.length === 1 && to[0] === state;
   const action = does === 'give' && to.includes('S') ? 'Relinquish ownership, keep a copy' : ACTION_LABELS[does];
@@ -33,18 +33,18 @@ function renderCell(state: LineState, event: LineEvent): string {
   return `${action}${writeBack}${isUnchanged ? '' : ` → ${to.join(' or ')}`}`;
 }
 
-function renderTable(): string {
+function renderTransitionTable(): string {
   const events = Object.keys(EVENT_LABELS) as LineEvent[];
   const rows = (Object.keys(TRANSITIONS) as LineState[]).map(
-    (state) => `| ${state} | ${events.map((event) => renderCell(state, event)).join(' | ')} |`,
+    (state) => `| ${state} | ${events.map((event) => renderTransitionCell(state, event)).join(' | ')} |`,
   );
   const headers = events.map((event) => EVENT_LABELS[event]);
   return [`| State | ${headers.join(' | ')} |`, `|---|${headers.map(() => '---|').join('')}`, ...rows].join('\n');
 }
 
-describe(PAGE, () => {
+describe(PAGE_PATH, () => {
   it('shows the cache line transitions that the controller implements', () => {
-    const page = readGeneratedPage(PAGE, 'transitions', renderTable());
-    expect(page).to.equal(replaceSection(page, 'transitions', renderTable()));
+    const page = readGeneratedPage(PAGE_PATH, 'transitions', renderTransitionTable());
+    expect(page).to.equal(replaceSection(page, 'transitions', renderTransitionTable()));
   });
 });

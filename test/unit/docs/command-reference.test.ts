@@ -21,7 +21,7 @@ import type { CliCommandSpec } from '../../../tui/syntax/command-spec.js';
 import { projectRoot } from '../../mutations/project-files.js';
 
 const PAGE_PATH = 'tui/docs/commands.md';
-const WIDTH = 120;
+const PAGE_COLUMNS = 120;
 
 const INTRODUCTION = `This page is generated from the command declarations: run \`npm run golden\` to update it.
 
@@ -55,7 +55,7 @@ Output to a terminal is the same as output to a pipe, unless the command's entry
 If several exit codes apply, the highest is used.`;
 
 /** The output of each shell-only command, and its exit codes unless its help text lists them. */
-const SHELL_RESULTS: Readonly<Record<ShellOnlyName, { readonly output: string; readonly codes?: string }>> = {
+const SHELL_COMMAND_OUTPUTS: Readonly<Record<ShellOnlyName, { readonly output: string; readonly codes?: string }>> = {
   'with-lock': { output: 'the output of the program' },
   doctor: { output: 'the findings, with a suggested fix for each problem' },
   dashboard: { output: 'a full-screen dashboard', codes: '0; 2 without a terminal' },
@@ -86,23 +86,23 @@ function renderPage(program: Command): string {
   const topics = Object.entries(HELP_TOPICS);
   const blocks = [
     INTRODUCTION,
-    table(
+    renderTable(
       ['Topic', 'Commands'],
       topics.map(([title, names]) => [title, names.map((name) => `[${name}](#${name})`).join(', ')]),
     ),
     '## Global options',
     'These options of `concord` can come before or after the command.',
-    table(['Option', 'Description'], program.options.map(optionRow)),
+    renderTable(['Option', 'Description'], program.options.map(optionRow)),
     '## Common flags',
     'Every command at the prompt accepts `--json` and `--timeout`. The entry of a command names the others that apply.',
-    table(
+    renderTable(
       ['Flag', 'Description'],
       GLOBAL_FLAGS.map((flag) => [`\`${formatFlag(flag)}\``, flag.help]),
     ),
     OUTPUT_SECTION,
     '## Redis and etcdctl equivalents',
     '`get`, `put` and `append` act on files, `lock` only shows a lock, and `keys` takes a prefix instead of a pattern.',
-    table(
+    renderTable(
       ['Redis or etcdctl', 'Concord'],
       [
         ['`lock`', 'To take a lock, use `acquire <name>` or `concord with-lock <name> -- <program>`.'],
@@ -132,40 +132,40 @@ function renderPromptCommand(name: CommandName): string[] {
   ];
   return [
     `### ${name}`,
-    wrap(`${toSentence(definition.help)}${aliases === undefined ? '' : ` Also available as ${aliases}.`}`),
+    wrapProse(`${toSentence(definition.help)}${aliases === undefined ? '' : ` Also available as ${aliases}.`}`),
     codeBlock(definition.examples.join('\n')),
-    wrap(`Usage: \`${formatUsage(name)}\``),
-    ...lines.filter((line) => !isField(line)).map(wrap),
-    bullets(lines.filter(isField)),
-    table(
+    wrapProse(`Usage: \`${formatUsage(name)}\``),
+    ...lines.filter((line) => !isField(line)).map(wrapProse),
+    renderBullets(lines.filter(isField)),
+    renderTable(
       ['Argument or flag', 'Description'],
       describeParameters(definition).map(([term, help]) => [
         `${term.startsWith(' ') ? '↳ ' : ''}\`${term.trim()}\``,
         help,
       ]),
     ),
-    bullets([
+    renderBullets([
       ...(common.length === 0 ? [] : [`**Common flags:** ${common.join(', ')}`]),
       `**Output:** ${describeOutput(name)}`,
-      `**JSON result:** ${definition.returns === 'nothing' ? 'null' : shapesAsCode(definition.returns)}`,
+      `**JSON result:** ${definition.returns === 'nothing' ? 'null' : formatJsonShapesAsCode(definition.returns)}`,
       `**Exit codes:** ${describeExitCodes(name, definition)}`,
     ]),
   ];
 }
 
 function renderShellCommand(name: ShellOnlyName, command: Command, program: Command): string[] {
-  const { output, codes } = SHELL_RESULTS[name];
+  const { output, codes } = SHELL_COMMAND_OUTPUTS[name];
   const notes = trailingHelpText(command).replace(formatExamples(name), '');
   return [
     `### ${name}`,
-    wrap(`${toSentence(command.description())} Shell only.`),
+    wrapProse(`${toSentence(command.description())} Shell only.`),
     codeBlock(SHELL_EXAMPLES[name].join('\n'), 'sh'),
     ...(name === 'exec' ? [codeBlock(command.helpInformation().trim())] : renderSyntax(name, command, program)),
     notes.trim() === '' ? '' : codeBlock(notes.trim()),
-    bullets([`**Output:** ${output}`, ...(codes === undefined ? [] : [`**Exit codes:** ${codes}`])]),
+    renderBullets([`**Output:** ${output}`, ...(codes === undefined ? [] : [`**Exit codes:** ${codes}`])]),
     ...command.commands.flatMap((subcommand) => [
       `#### ${name} ${subcommand.name()}`,
-      wrap(toSentence(subcommand.description())),
+      wrapProse(toSentence(subcommand.description())),
       ...renderSyntax(`${name} ${subcommand.name()}`, subcommand, program),
       trailingHelpText(subcommand) === '' ? '' : codeBlock(trailingHelpText(subcommand)),
     ]),
@@ -178,7 +178,7 @@ function renderSyntax(path: string, command: Command, program: Command): string[
     ...command.registeredArguments.map((item) => [`\`${item.name()}\``, item.description]),
     ...command.options.filter(({ long }) => !shared.has(long)).map(optionRow),
   ];
-  return [`Usage: \`concord ${path} ${command.usage()}\``, table(['Argument or option', 'Description'], rows)];
+  return [`Usage: \`concord ${path} ${command.usage()}\``, renderTable(['Argument or option', 'Description'], rows)];
 }
 
 /** Returns the text that `--help` prints below the options. */
@@ -223,7 +223,7 @@ function describeExitCodes(name: CommandName, definition: CliCommandSpec): strin
   return definition.failsIf === undefined ? codes : `${codes}. The code is also 1 if ${definition.failsIf}`;
 }
 
-function shapesAsCode(returns: string): string {
+function formatJsonShapesAsCode(returns: string): string {
   return returns
     .split(/(; | or )/)
     .map((part) => part.replace(/[[{].*[\]}]/, '`$&`'))
@@ -239,19 +239,19 @@ function escapeProse(text: string): string {
   return text.replace(/`[^`]*`|\*\*[A-Z][^*]*\*\*|[<*]/g, (found) => (found.length === 1 ? `\\${found}` : found));
 }
 
-function wrap(text: string): string {
-  return wrapParagraph(escapeProse(text), WIDTH).join('\n');
+function wrapProse(text: string): string {
+  return wrapParagraph(escapeProse(text), PAGE_COLUMNS).join('\n');
 }
 
-function bullets(items: readonly string[]): string {
-  return items.map((item) => `- ${wrapParagraph(escapeProse(item), WIDTH - 2).join('\n  ')}`).join('\n');
+function renderBullets(items: readonly string[]): string {
+  return items.map((item) => `- ${wrapParagraph(escapeProse(item), PAGE_COLUMNS - 2).join('\n  ')}`).join('\n');
 }
 
 function codeBlock(text: string, language = 'text'): string {
   return `\`\`\`${language}\n${text}\n\`\`\``;
 }
 
-function table(header: readonly string[], rows: readonly (readonly string[])[]): string {
+function renderTable(header: readonly string[], rows: readonly (readonly string[])[]): string {
   const line = (cells: readonly string[]) =>
     `| ${cells.map((cell) => escapeProse(cell).replaceAll('|', '\\|')).join(' | ')} |`;
   return rows.length === 0 ? '' : [line(header), `|${'---|'.repeat(header.length)}`, ...rows.map(line)].join('\n');

@@ -4,14 +4,14 @@ import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { projectRoot } from '../../mutations/project-files.js';
 
-const ROOT = projectRoot();
-const read = (path: string) => readFileSync(join(ROOT, path), 'utf8');
+const PROJECT_ROOT = projectRoot();
+const readProjectFile = (path: string) => readFileSync(join(PROJECT_ROOT, path), 'utf8');
 const withoutCodeBlocks = (text: string) => text.replace(/^ *```[\s\S]*?^ *```/gm, '');
 
-const PAGES = [
+const PAGE_PATHS = [
   'README.md',
   ...['.github', 'configs', 'node', 'protocol', 'test', 'tui'].flatMap((directory) =>
-    readdirSync(join(ROOT, directory), { recursive: true, encoding: 'utf8' })
+    readdirSync(join(PROJECT_ROOT, directory), { recursive: true, encoding: 'utf8' })
       .filter((path) => path.endsWith('.md'))
       .map((path) => join(directory, path)),
   ),
@@ -19,7 +19,7 @@ const PAGES = [
 
 /** Returns the relative links of a page, with paths relative to the project root. */
 function linksOf(page: string): { path: string; anchor: string | undefined }[] {
-  const prose = withoutCodeBlocks(read(page)).replace(/`[^`\n]*`/g, '');
+  const prose = withoutCodeBlocks(readProjectFile(page)).replace(/`[^`\n]*`/g, '');
   return [...prose.matchAll(/\]\((?![a-z]+:)([^)#\s]*)(?:#([^)\s]*))?\)/g)].map(([, path, anchor]) => ({
     path: path ? join(dirname(page), path) : page,
     anchor,
@@ -28,7 +28,7 @@ function linksOf(page: string): { path: string; anchor: string | undefined }[] {
 
 /** Returns the anchors that GitHub derives from a page's headings. GitHub numbers repeated headings. */
 function anchorsOf(page: string): string[] {
-  const slugs = [...withoutCodeBlocks(read(page)).matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
+  const slugs = [...withoutCodeBlocks(readProjectFile(page)).matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
     heading
       .toLowerCase()
       .replace(/[^\p{L}\p{N} _-]/gu, '')
@@ -41,36 +41,36 @@ function anchorsOf(page: string): string[] {
 }
 
 describe('manual', () => {
-  const { scripts, engines } = JSON.parse(read('package.json'));
+  const { scripts, engines } = JSON.parse(readProjectFile('package.json'));
 
-  for (const page of PAGES) {
+  for (const page of PAGE_PATHS) {
     it(`links from ${page} only to files and headings that exist`, () => {
       const broken = linksOf(page).filter(
-        ({ path, anchor }) => !existsSync(join(ROOT, path)) || (anchor && !anchorsOf(path).includes(anchor)),
+        ({ path, anchor }) => !existsSync(join(PROJECT_ROOT, path)) || (anchor && !anchorsOf(path).includes(anchor)),
       );
       expect(broken.map(({ path, anchor = '' }) => `${path}#${anchor}`).join(' ')).to.equal('');
     });
 
     it(`mentions only existing npm scripts in ${page}`, () => {
-      const mentioned = [...read(page).matchAll(/npm run (?:-s )?([\w:]+)/g)].map(([, script]) => script);
+      const mentioned = [...readProjectFile(page).matchAll(/npm run (?:-s )?([\w:]+)/g)].map(([, script]) => script);
       expect(Object.keys(scripts)).to.include.members(mentioned);
     });
   }
 
   it('makes every page reachable from the README', () => {
     const reached = new Set(['README.md']);
-    for (const page of reached) for (const { path } of linksOf(page)) if (PAGES.includes(path)) reached.add(path);
-    expect(PAGES.filter((page) => !reached.has(page))).to.deep.equal([]);
+    for (const page of reached) for (const { path } of linksOf(page)) if (PAGE_PATHS.includes(path)) reached.add(path);
+    expect(PAGE_PATHS.filter((page) => !reached.has(page))).to.deep.equal([]);
   });
 
   it('names the Node.js versions that package.json accepts', () => {
     const versions = [...engines.node.matchAll(/(\d+\.\d+)\.0/g)].map((match) => match[1]);
     expect(versions).to.have.lengthOf(2);
-    for (const version of versions) expect(read('README.md')).to.include(version);
+    for (const version of versions) expect(readProjectFile('README.md')).to.include(version);
   });
 
   it('mentions the npm scripts for simulation, mutation tests, golden files, the Python client and the hash ring', () => {
-    const all = PAGES.map(read).join();
+    const all = PAGE_PATHS.map(readProjectFile).join();
     for (const script of ['simulate', 'mutations', 'golden', 'test:python', 'ring'])
       expect(all).to.include(`npm run ${script}`);
   });

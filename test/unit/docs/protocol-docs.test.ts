@@ -15,9 +15,9 @@ import { MESSAGES, type MessageOf, messageFromArray, messageToArray } from '../.
 import { projectRoot } from '../../mutations/project-files.js';
 import {
   extractExample,
-  generatedSection,
-  messageExamples,
   parseNotation,
+  readGeneratedSection,
+  readMessageExamples,
   regenerateSections,
   type WireSectionName,
 } from '../../support/docs/protocol-docs-generator.js';
@@ -57,23 +57,23 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
   it('has no TODO or empty table cell in the reference', () => {
     expect(reference).to.not.include('TODO');
     for (const name of REFERENCE_SECTIONS)
-      for (const line of generatedSection(reference, name).split('\n'))
+      for (const line of readGeneratedSection(reference, name).split('\n'))
         if (line.startsWith('|')) expect(line, name).to.not.match(/\|\s*\|/);
   });
 
   it('lists exactly the messages, operations and limits in the code', () => {
     const names = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map((match) => match[1]);
-    expect(names(generatedSection(reference, 'messages'), /^### `(\w+)`/gm)).to.deep.equal(Object.keys(MESSAGES));
+    expect(names(readGeneratedSection(reference, 'messages'), /^### `(\w+)`/gm)).to.deep.equal(Object.keys(MESSAGES));
     for (const [name, registry] of Object.entries({
       operations: OPERATIONS,
       limits: { ...LIMITS, ...mergeDeclarations('limits') },
     }))
-      expect(names(generatedSection(reference, name), /^\| `([\w.]+)`/gm)).to.deep.equal(Object.keys(registry));
+      expect(names(readGeneratedSection(reference, name), /^\| `([\w.]+)`/gm)).to.deep.equal(Object.keys(registry));
   });
 
   for (const kind of Object.keys(MESSAGES))
     it(`has an example of the ${kind} message whose array and bytes convert to each other`, () => {
-      const example = messageExamples(reference).get(kind);
+      const example = readMessageExamples(reference).get(kind);
       expect(example?.array, 'an example').to.not.equal(undefined);
       const array = parseNotation(example?.array ?? '');
       const bodies = decodeFrameBodies(Buffer.from(example?.hex ?? '', 'hex'));
@@ -85,14 +85,14 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
     });
 
   it('has a valid envelope example, whose bytes also appear in the example of the command message', () => {
-    const example = extractExample(generatedSection(reference, 'envelope'));
+    const example = extractExample(readGeneratedSection(reference, 'envelope'));
     const bytes = Buffer.from(example.hex, 'hex');
     expect(decode(bytes)).to.deep.equal(parseNotation(example.array));
     const { operation, body } = decodeEnvelope(bytes);
     expect(findOperation(operation)?.name).to.equal('queue.enqueue');
     expect(OPERATIONS['queue.enqueue'].argument.check(decode(body))).to.deep.equal([encode('hi')]);
     const command = messageFromArray(
-      parseNotation(messageExamples(reference).get('command')?.array ?? ''),
+      parseNotation(readMessageExamples(reference).get('command')?.array ?? ''),
     ) as MessageOf<'command'>;
     expect(command.envelope.toString('hex')).to.equal(example.hex);
   });

@@ -10,7 +10,7 @@ const FAULTS_PER_ROW = 2;
 
 const formatNumber = (value: number) => value.toLocaleString('en');
 
-function formatResults(): string {
+function formatSimulationResults(): string {
   const totals = readRecordedTotals();
   const summary = [
     `- Seeds: ${formatNumber(totals.seeds)}, of which ${formatNumber(totals.void)} were inconclusive and ${totals.failed.length} failed.`,
@@ -32,12 +32,12 @@ function formatResults(): string {
 
 describe('test/README.md', () => {
   it('reports the simulation results in the recorded run history', () => {
-    const page = readGeneratedPage('test/README.md', 'proof', formatResults());
-    expect(page).to.equal(replaceSection(page, 'proof', formatResults()));
+    const page = readGeneratedPage('test/README.md', 'proof', formatSimulationResults());
+    expect(page).to.equal(replaceSection(page, 'proof', formatSimulationResults()));
   });
 
   it('states the current number of mutations', () => {
-    expect(readGeneratedPage('test/README.md', 'proof', formatResults())).to.include(
+    expect(readGeneratedPage('test/README.md', 'proof', formatSimulationResults())).to.include(
       `injects ${MUTATIONS.length} known bugs`,
     );
   });

@@ -4,7 +4,12 @@ import { checkLinearizable } from '../../simulation/history/check.js';
 import type { HistoryOperation } from '../../simulation/history/history.js';
 import { multiModeLockModel } from '../../simulation/history/lock-modes.js';
 import type { SequentialModel } from '../../simulation/history/model.js';
-import { fencedMutex, ownerAwareMutex, reentrantFencedMutex, reentrantMutex } from '../../simulation/history/mutex.js';
+import {
+  fencedMutexModel,
+  ownerAwareMutexModel,
+  reentrantFencedMutexModel,
+  reentrantMutexModel,
+} from '../../simulation/history/mutex.js';
 import { createSemaphoreModel } from '../../simulation/history/semaphore.js';
 import { holdHistory, permitsHistory } from '../../support/history/history-diagram.js';
 
@@ -20,21 +25,21 @@ function assertionsFor<S, I, O>(
   };
 }
 
-const TWO_OWNERS = `
+const TWO_OWNERS_HISTORY = `
   a  [acquire a = 1]                   [release a = true]
   b                   [acquire b = 2]`;
-const LOST_WITH_SESSION = `
+const LOST_WITH_SESSION_HISTORY = `
   a  [acquire a = 1] [end a ?]
   b                            [acquire b = 2]`;
 
 describe('linearizability model of an owner-aware mutex', () => {
-  const { passes, fails } = assertionsFor(ownerAwareMutex, holdHistory);
+  const { passes, fails } = assertionsFor(ownerAwareMutexModel, holdHistory);
 
   it('allows one owner at a time', () => {
     passes(`
       a  [acquire a = 1]  [release a = true]
       b                   [acquire b        = 2] [release b = true]`);
-    fails(TWO_OWNERS);
+    fails(TWO_OWNERS_HISTORY);
     fails('a [acquire a = 1] [acquire a = 1]');
   });
 
@@ -50,7 +55,7 @@ describe('linearizability model of an owner-aware mutex', () => {
   });
 
   it("allows the lock to be lost once per session end, and not before the client's lease is in doubt", () => {
-    passes(LOST_WITH_SESSION);
+    passes(LOST_WITH_SESSION_HISTORY);
     fails(`
       a  [acquire a = 1]                    [end a ?]
       b                   [acquire b = 2]`);
@@ -77,12 +82,12 @@ describe('linearizability model of an owner-aware mutex', () => {
 });
 
 describe('linearizability model of a reentrant mutex', () => {
-  const { passes, fails } = assertionsFor(reentrantMutex(2), holdHistory);
+  const { passes, fails } = assertionsFor(reentrantMutexModel(2), holdHistory);
 
   it('allows the owner to reacquire the lock up to the limit', () => {
     passes('a [acquire a = 1] [acquire a = 1] [release a = true] [acquire a = 1]');
     fails('a [acquire a = 1] [acquire a = 1] [acquire a = 1]');
-    fails(TWO_OWNERS);
+    fails(TWO_OWNERS_HISTORY);
   });
 
   it('keeps the lock held until every acquire has a matching release', () => {
@@ -109,14 +114,14 @@ describe('linearizability model of a reentrant mutex', () => {
 });
 
 describe('linearizability model of a fenced mutex', () => {
-  const { passes, fails } = assertionsFor(fencedMutex, holdHistory);
+  const { passes, fails } = assertionsFor(fencedMutexModel, holdHistory);
 
   it("requires each new owner's token to exceed all earlier tokens", () => {
     passes('a [acquire a = 3] [release a = true] [acquire b = 7]');
     fails('a [acquire a = 3] [release a = true] [acquire b = 3]');
     fails('a [acquire a = 3] [release a = true] [acquire b = 2]');
-    passes(LOST_WITH_SESSION);
-    fails(LOST_WITH_SESSION.replace('b = 2', 'b = 1'));
+    passes(LOST_WITH_SESSION_HISTORY);
+    fails(LOST_WITH_SESSION_HISTORY.replace('b = 2', 'b = 1'));
   });
 
   it('accounts for tokens issued to acquires with an unknown outcome', () => {
@@ -129,12 +134,12 @@ describe('linearizability model of a fenced mutex', () => {
   });
 
   it('allows one owner at a time', () => {
-    fails(TWO_OWNERS);
+    fails(TWO_OWNERS_HISTORY);
   });
 });
 
 describe('linearizability model of a reentrant fenced mutex', () => {
-  const { passes, fails } = assertionsFor(reentrantFencedMutex(2), holdHistory);
+  const { passes, fails } = assertionsFor(reentrantFencedMutexModel(2), holdHistory);
 
   it('requires the same token for a reentrant acquire, and a higher token for a new hold', () => {
     passes('a [acquire a = 3] [acquire a = 3] [release a = true] [release a = true] [acquire b = 4]');
@@ -203,8 +208,8 @@ describe('linearizability model of a lock with modes', () => {
 
   it('allows an unchanged token between shared holds, because an unseen client may have held the lock throughout', () => {
     passes('a [acquire a s = 1] [release a = true] [acquire b s = 1]');
-    passes(LOST_WITH_SESSION);
-    fails(TWO_OWNERS);
+    passes(LOST_WITH_SESSION_HISTORY);
+    fails(TWO_OWNERS_HISTORY);
   });
 });
 

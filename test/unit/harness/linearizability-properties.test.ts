@@ -61,7 +61,7 @@ function testModel<S, A, I, O>(modelCase: ModelCase<S, A, I, O>): void {
       clients: 6,
       moves_min: 0,
       moves_max: modelCase.moves_max ?? 300,
-      trouble: 20,
+      faultPercent: 20,
     });
     fc.assert(
       fc.property(schedule, (moves) => {
@@ -74,7 +74,7 @@ function testModel<S, A, I, O>(modelCase: ModelCase<S, A, I, O>): void {
   });
 
   it(`agrees with a brute-force search on small valid and invalid histories of a ${name}`, () => {
-    const schedule = anyHistorySteps(input, { clients: 3, moves_min: 4, moves_max: 16, trouble: 30 });
+    const schedule = anyHistorySteps(input, { clients: 3, moves_min: 4, moves_max: 16, faultPercent: 30 });
     const history = schedule.map((moves) => generateHistory(atomic, moves, 3, modelCase.buildInput));
     const tampered = history.chain((operations) => {
       const results = operations.map((operation) =>
@@ -212,7 +212,12 @@ describe('linearizability checker on generated histories', () => {
   });
 
   it('detects two swapped dequeue results anywhere in a history', () => {
-    const schedule = anyHistorySteps(queueInputs.input, { clients: 6, moves_min: 100, moves_max: 600, trouble: 20 });
+    const schedule = anyHistorySteps(queueInputs.input, {
+      clients: 6,
+      moves_min: 100,
+      moves_max: 600,
+      faultPercent: 20,
+    });
     fc.assert(
       fc.property(schedule, fc.nat(), fc.nat(), (moves, i, j) => {
         const history = generateHistory(queueSpec, moves, 6, queueInputs.buildInput);
@@ -230,7 +235,7 @@ describe('linearizability checker on generated histories', () => {
   });
 
   it('checks thousands of operations with almost no backtracking', () => {
-    const options = { clients: 16, moves_min: 15_000, moves_max: 15_000, trouble: 10 };
+    const options = { clients: 16, moves_min: 15_000, moves_max: 15_000, faultPercent: 10 };
     const [schedule = []] = fc.sample(anyHistorySteps(queueInputs.input, options), { seed: 1, numRuns: 1 });
     const history = generateHistory(queueSpec, schedule, options.clients, queueInputs.buildInput);
     expect(history).to.have.length.above(4500);
@@ -263,7 +268,7 @@ describe('linearizability checker on generated histories', () => {
 
 // Builds a release with a token that was actually issued, or an acquire if no token was issued yet.
 function releaseInput(pick: number, results: readonly LockOutput[]): LockInput {
-  const issued = results.filter((answer) => typeof answer === 'number');
+  const issued = results.filter((result) => typeof result === 'number');
   const token = issued[pick % Math.max(1, issued.length)];
   return token === undefined ? { op: 'acquire' } : { op: 'release', token };
 }

@@ -12,7 +12,7 @@ import {
  * A message that is produced at 0 ms, delivered to Ann at 10 ms with a 1 s visibility timeout, and acknowledged at 20
  * ms.
  */
-const message: ProduceRecord = {
+const produceRecord: ProduceRecord = {
   queue: 'jobs',
   body: 'a',
   priority: 4,
@@ -45,7 +45,7 @@ const secondDelivery = (told: number): DeliveryRecord => ({
   asked: told - 1,
   told,
 });
-const workerRequest = (
+const workerAction = (
   what: WorkerAction['what'],
   of: DeliveryRecord,
   asked: number,
@@ -62,20 +62,20 @@ const workerRequest = (
   ...overrides,
 });
 
-function checkHistory(facts: Partial<JobHistory>) {
+function checkHistory(overrides: Partial<JobHistory>) {
   return checkJobHistory({
-    produces: [message],
+    produces: [produceRecord],
     deliveries: [firstDelivery],
-    actions: [workerRequest('ack', firstDelivery, 20)],
+    actions: [workerAction('ack', firstDelivery, 20)],
     redrives: [],
     limits: [],
     drainedAt: 100_000,
     hasEnded: () => false,
     hasWallTimeSince: () => 0,
-    ...facts,
+    ...overrides,
   });
 }
-const violations = (facts: Partial<JobHistory>) => checkHistory(facts).violations.join();
+const violationsOf = (facts: Partial<JobHistory>) => checkHistory(facts).violations.join();
 
 describe('work queue checker of the simulator', () => {
   it('reports no violation if a message is delivered and acknowledged', () => {
@@ -86,42 +86,44 @@ describe('work queue checker of the simulator', () => {
   });
 
   it('reports a produced message that was never acknowledged as lost, unless it expired', () => {
-    expect(violations({ actions: [] })).to.contain('is lost');
-    expect(violations({ produces: [{ ...message, expire_ms: 50 }], actions: [] })).to.equal('');
-    expect(violations({ produces: [{ ...message, expire_ms: 1e9 }], actions: [] })).to.contain('is lost');
-    expect(violations({ produces: [{ ...message, ending: 'unknown' }], deliveries: [], actions: [] })).to.equal('');
+    expect(violationsOf({ actions: [] })).to.contain('is lost');
+    expect(violationsOf({ produces: [{ ...produceRecord, expire_ms: 50 }], actions: [] })).to.equal('');
+    expect(violationsOf({ produces: [{ ...produceRecord, expire_ms: 1e9 }], actions: [] })).to.contain('is lost');
+    expect(violationsOf({ produces: [{ ...produceRecord, ending: 'unknown' }], deliveries: [], actions: [] })).to.equal(
+      '',
+    );
   });
 
   it('reports a delivery that no produce request explains', () => {
     expect(checkHistory({ produces: [] })).to.include({ unexpected: 1 });
-    expect(violations({ produces: [{ ...message, ending: 'refused' }] })).to.contain('was never produced');
-    expect(violations({ produces: [{ ...message, delay_ms: 5000 }] })).to.contain('with a delay');
-    expect(violations({ deliveries: [firstDelivery, { ...firstDelivery, id: 2 }] })).to.contain('produced twice');
+    expect(violationsOf({ produces: [{ ...produceRecord, ending: 'refused' }] })).to.contain('was never produced');
+    expect(violationsOf({ produces: [{ ...produceRecord, delay_ms: 5000 }] })).to.contain('with a delay');
+    expect(violationsOf({ deliveries: [firstDelivery, { ...firstDelivery, id: 2 }] })).to.contain('produced twice');
   });
 
   it('accepts a redelivery only if a timeout, nack, redrive or session end explains it', () => {
-    const deliverTwice = (told: number, ...words: WorkerAction[]) => {
+    const deliverTwice = (told: number, ...actions: WorkerAction[]) => {
       const redelivery = secondDelivery(told);
       return checkHistory({
         deliveries: [firstDelivery, redelivery],
-        actions: [...words, workerRequest('ack', redelivery, told + 5)],
+        actions: [...actions, workerAction('ack', redelivery, told + 5)],
       });
     };
     expect(deliverTwice(500).violations.join()).to.contain('while Ann had it');
     expect(deliverTwice(1500).redeliveries).to.include({ timeout: 1 });
-    expect(deliverTwice(500, workerRequest('nack', firstDelivery, 20)).redeliveries).to.include({ nack: 1 });
-    expect(deliverTwice(500, workerRequest('nack', firstDelivery, 20, { ms: 5000 })).violations.join()).to.contain(
+    expect(deliverTwice(500, workerAction('nack', firstDelivery, 20)).redeliveries).to.include({ nack: 1 });
+    expect(deliverTwice(500, workerAction('nack', firstDelivery, 20, { ms: 5000 })).violations.join()).to.contain(
       'while Ann had it',
     );
-    expect(deliverTwice(1500, workerRequest('extend', firstDelivery, 20, { ms: 5000 })).violations.join()).to.contain(
+    expect(deliverTwice(1500, workerAction('extend', firstDelivery, 20, { ms: 5000 })).violations.join()).to.contain(
       'while Ann had it',
     );
-    expect(deliverTwice(500, workerRequest('ack', firstDelivery, 20)).violations.join()).to.contain(
+    expect(deliverTwice(500, workerAction('ack', firstDelivery, 20)).violations.join()).to.contain(
       'after it had been acknowledged',
     );
     const deadAndRedriven = {
       deliveries: [firstDelivery, secondDelivery(500)],
-      actions: [workerRequest('nack', firstDelivery, 20, { ms: 5000 }), workerRequest('ack', secondDelivery(500), 505)],
+      actions: [workerAction('nack', firstDelivery, 20, { ms: 5000 }), workerAction('ack', secondDelivery(500), 505)],
       redrives: [{ queue: 'jobs', asked: 400 }],
     };
     expect(checkHistory(deadAndRedriven).redeliveries, 'the message had become a dead letter').to.include({
@@ -141,11 +143,14 @@ describe('work queue checker of the simulator', () => {
       const redelivery = { ...secondDelivery(500), failures };
       const facts = {
         deliveries: [...deliveries, redelivery],
-        actions: [workerRequest('ack', redelivery, 505)],
+        actions: [workerAction('ack', redelivery, 505)],
         hasEnded,
         ...overrides,
       };
-      return violations({ ...facts, produces: [message, { ...message, body: 'b', ending: 'unknown', id: 2 }] });
+      return violationsOf({
+        ...facts,
+        produces: [produceRecord, { ...produceRecord, body: 'b', ending: 'unknown', id: 2 }],
+      });
     };
     const other = { ...firstDelivery, id: 2, body: 'b' };
     expect(afterSessionEnd(1, [firstDelivery])).to.equal('');
@@ -167,42 +172,44 @@ describe('work queue checker of the simulator', () => {
   it('allows only one worker to acknowledge a message and produce its follow-up messages', () => {
     const redelivery = secondDelivery(1500);
     const words = (...overrides: WorkerAction[]) =>
-      violations({ deliveries: [firstDelivery, redelivery], actions: overrides });
-    expect(words(workerRequest('ack', firstDelivery, 1600))).to.contain('acknowledged by Ann while Ben had it');
+      violationsOf({ deliveries: [firstDelivery, redelivery], actions: overrides });
+    expect(words(workerAction('ack', firstDelivery, 1600))).to.contain('acknowledged by Ann while Ben had it');
     expect(
-      words(workerRequest('ack', redelivery, 1600), workerRequest('ack', firstDelivery, 1700, { late: true })),
+      words(workerAction('ack', redelivery, 1600), workerAction('ack', firstDelivery, 1700, { late: true })),
     ).to.equal('');
-    const slow = workerRequest('ack', firstDelivery, 1550, { late: true, told: 1700 });
-    expect(words(workerRequest('ack', redelivery, 1600), slow), 'the ack was in flight for a long time').to.equal('');
+    const slow = workerAction('ack', firstDelivery, 1550, { late: true, told: 1700 });
+    expect(words(workerAction('ack', redelivery, 1600), slow), 'the ack was in flight for a long time').to.equal('');
     const [one, other] = [{ effects: ['b'] }, { effects: ['c'], late: true }];
     expect(
-      words(workerRequest('ack', redelivery, 1600, one), workerRequest('ack', firstDelivery, 1700, other)),
+      words(workerAction('ack', redelivery, 1600, one), workerAction('ack', firstDelivery, 1700, other)),
     ).to.contain('both times');
   });
 
   it('reports a violation if a worker gets a stale receipt error for a message that it still holds', () => {
-    const stale = workerRequest('ack', firstDelivery, 20, { ending: 'refused', code: 'STALE_RECEIPT' });
-    expect(violations({ actions: [stale] })).to.contain('Ann could not ack jobs 1, which it had');
+    const stale = workerAction('ack', firstDelivery, 20, { ending: 'refused', code: 'STALE_RECEIPT' });
+    expect(violationsOf({ actions: [stale] })).to.contain('Ann could not ack jobs 1, which it had');
   });
 
   it('checks delivery order, concurrency limits and deduplication', () => {
-    const other = { ...message, body: 'b', id: 2 };
+    const other = { ...produceRecord, body: 'b', id: 2 };
     const early = { ...firstDelivery, id: 2, body: 'b', asked: 3, told: 4 };
-    const actions = [workerRequest('ack', firstDelivery, 20), workerRequest('ack', early, 21)];
-    const both = { produces: [message, other], deliveries: [early, firstDelivery], actions };
-    expect(violations(both)).to.contain('was ahead of it');
-    expect(violations({ ...both, produces: [{ ...message, priority: 0 }, other] })).to.equal('');
-    expect(violations({ ...both, produces: [{ ...message, priority: 9 }, other] })).to.contain('was ahead of it');
+    const actions = [workerAction('ack', firstDelivery, 20), workerAction('ack', early, 21)];
+    const both = { produces: [produceRecord, other], deliveries: [early, firstDelivery], actions };
+    expect(violationsOf(both)).to.contain('was ahead of it');
+    expect(violationsOf({ ...both, produces: [{ ...produceRecord, priority: 0 }, other] })).to.equal('');
+    expect(violationsOf({ ...both, produces: [{ ...produceRecord, priority: 9 }, other] })).to.contain(
+      'was ahead of it',
+    );
     const limits = [{ queue: 'jobs', most: 1, since: 0 }];
     const late = { ...early, asked: 111, told: 112 };
     const taken = { ...both, deliveries: [firstDelivery, late], limits };
-    const acks = [workerRequest('ack', firstDelivery, 500), workerRequest('ack', late, 501)];
-    expect(violations({ ...taken, actions: acks })).to.contain('above the concurrency limit');
+    const acks = [workerAction('ack', firstDelivery, 500), workerAction('ack', late, 501)];
+    expect(violationsOf({ ...taken, actions: acks })).to.contain('above the concurrency limit');
     expect(
-      violations({ ...taken, actions: [workerRequest('extend', firstDelivery, 20, { ms: 50 }), ...acks] }),
+      violationsOf({ ...taken, actions: [workerAction('extend', firstDelivery, 20, { ms: 50 }), ...acks] }),
       'the extend shortened the visibility timeout',
     ).to.equal('');
-    const withDedupId = [message, other].map((one) => ({ ...one, dedup: 'order-7' }));
-    expect(violations({ ...both, produces: withDedupId })).to.contain('was not deduplicated');
+    const withDedupId = [produceRecord, other].map((one) => ({ ...one, dedup: 'order-7' }));
+    expect(violationsOf({ ...both, produces: withDedupId })).to.contain('was not deduplicated');
   });
 });

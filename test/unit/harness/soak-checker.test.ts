@@ -5,7 +5,7 @@ import { checkLockHistory, formatExcerpt } from '../../soak/lock-checker.js';
 import { mergeJournals } from '../../soak/lock-history.js';
 
 /** Builds a journal line for a lock request, with defaults for the fields that do not matter here. */
-const request = (
+const requestRecord = (
   op: number,
   at: number,
   owner: string,
@@ -15,91 +15,102 @@ const request = (
 ): JournalRecord => {
   return { kind: 'asked', op, at, client: owner, owner, verb, locks: [['k', mode]], hold_ms };
 };
-const response = (op: number, at: number, tokens: readonly number[] = [], code = ''): ResponseRecord => {
+const responseRecord = (op: number, at: number, tokens: readonly number[] = [], code = ''): ResponseRecord => {
   return { kind: 'told', op, at, code, definite: true, tokens };
 };
-const observation = (at: number, owner: string, mode: ObservationRecord['mode'] = 'x', token = 1): JournalRecord => {
+const observationRecord = (
+  at: number,
+  owner: string,
+  mode: ObservationRecord['mode'] = 'x',
+  token = 1,
+): JournalRecord => {
   return { kind: 'saw', at, owner, lock: 'k', mode, token };
 };
-const violations = (...lines: readonly JournalRecord[]) =>
+const violatedGuarantees = (...lines: readonly JournalRecord[]) =>
   checkLockHistory(mergeJournals([lines])).map(({ guarantee }) => guarantee);
 
 /** Client `a` holds the lock exclusively from 2 to 10 ms. */
-const FIRST_HOLD = [request(1, 1, 'a', 'acquire'), response(1, 2, [5]), observation(3, 'a'), observation(10, 'a')];
+const FIRST_HOLD = [
+  requestRecord(1, 1, 'a', 'acquire'),
+  responseRecord(1, 2, [5]),
+  observationRecord(3, 'a'),
+  observationRecord(10, 'a'),
+];
 
 describe('lock checker of the soak test', () => {
   it('accepts two clients that hold a lock one after the other', () => {
     const handover = [
-      request(2, 11, 'a', 'release'),
-      response(2, 13),
-      request(3, 4, 'b', 'acquire'),
-      response(3, 12, [7]),
+      requestRecord(2, 11, 'a', 'release'),
+      responseRecord(2, 13),
+      requestRecord(3, 4, 'b', 'acquire'),
+      responseRecord(3, 12, [7]),
     ];
-    expect(violations(...FIRST_HOLD, ...handover, observation(14, 'b'), observation(20, 'b'))).to.deep.equal([]);
+    expect(
+      violatedGuarantees(...FIRST_HOLD, ...handover, observationRecord(14, 'b'), observationRecord(20, 'b')),
+    ).to.deep.equal([]);
   });
 
   it("reports a mutual exclusion violation only if the intervals between two holders' observations of the lock overlap", () => {
-    const next = [request(2, 4, 'b', 'acquire'), response(2, 9, [7])];
-    expect(violations(...FIRST_HOLD, ...next, observation(10.5, 'b'), observation(20, 'b'))).to.deep.equal([
-      'linearizability',
-    ]);
-    expect(violations(...FIRST_HOLD, ...next, observation(9.5, 'b'), observation(20, 'b'))).to.deep.equal([
-      'exclusion',
-      'linearizability',
-    ]);
+    const next = [requestRecord(2, 4, 'b', 'acquire'), responseRecord(2, 9, [7])];
+    expect(
+      violatedGuarantees(...FIRST_HOLD, ...next, observationRecord(10.5, 'b'), observationRecord(20, 'b')),
+    ).to.deep.equal(['linearizability']);
+    expect(
+      violatedGuarantees(...FIRST_HOLD, ...next, observationRecord(9.5, 'b'), observationRecord(20, 'b')),
+    ).to.deep.equal(['exclusion', 'linearizability']);
   });
 
   it('accepts concurrent shared holders if at most one is in update mode', () => {
     const sharer = (op: number, owner: string, mode: ObservationRecord['mode']) => [
-      request(op, op, owner, 'acquire', mode),
-      response(op, op + 10, [5]),
-      observation(20, owner, mode),
-      observation(30, owner, mode),
+      requestRecord(op, op, owner, 'acquire', mode),
+      responseRecord(op, op + 10, [5]),
+      observationRecord(20, owner, mode),
+      observationRecord(30, owner, mode),
     ];
-    expect(violations(...sharer(1, 'a', 's'), ...sharer(2, 'b', 'u'))).to.deep.equal([]);
-    expect(violations(...sharer(1, 'a', 'u'), ...sharer(2, 'b', 'u'))).to.include('exclusion');
+    expect(violatedGuarantees(...sharer(1, 'a', 's'), ...sharer(2, 'b', 'u'))).to.deep.equal([]);
+    expect(violatedGuarantees(...sharer(1, 'a', 'u'), ...sharer(2, 'b', 'u'))).to.include('exclusion');
   });
 
   it('accepts a new holder after a time-limited hold ends, even if the old holder still reports the lock', () => {
     const bounded = [
-      request(1, 1, 'a', 'acquire', 'x', 100),
-      response(1, 2, [5]),
-      observation(3, 'a'),
-      observation(200, 'a'),
+      requestRecord(1, 1, 'a', 'acquire', 'x', 100),
+      responseRecord(1, 2, [5]),
+      observationRecord(3, 'a'),
+      observationRecord(200, 'a'),
     ];
     const next = (at: number) => [
-      request(2, 4, 'b', 'acquire'),
-      response(2, at, [7]),
-      observation(at, 'b'),
-      observation(300, 'b'),
+      requestRecord(2, 4, 'b', 'acquire'),
+      responseRecord(2, at, [7]),
+      observationRecord(at, 'b'),
+      observationRecord(300, 'b'),
     ];
-    expect(violations(...bounded, ...next(120))).to.deep.equal([]);
+    expect(violatedGuarantees(...bounded, ...next(120))).to.deep.equal([]);
   });
 
   it('detects a fencing token that decreases or is granted twice', () => {
-    const released = [request(2, 11, 'a', 'release'), response(2, 12)];
-    const next = (token: number) => [request(3, 13, 'b', 'acquire'), response(3, 14, [token])];
-    expect(violations(...FIRST_HOLD, ...released, ...next(6))).to.deep.equal([]);
-    expect(violations(...FIRST_HOLD, ...released, ...next(4))).to.include('fencing');
-    expect(violations(...FIRST_HOLD, ...released, ...next(5))).to.include('fencing');
+    const released = [requestRecord(2, 11, 'a', 'release'), responseRecord(2, 12)];
+    const next = (token: number) => [requestRecord(3, 13, 'b', 'acquire'), responseRecord(3, 14, [token])];
+    expect(violatedGuarantees(...FIRST_HOLD, ...released, ...next(6))).to.deep.equal([]);
+    expect(violatedGuarantees(...FIRST_HOLD, ...released, ...next(4))).to.include('fencing');
+    expect(violatedGuarantees(...FIRST_HOLD, ...released, ...next(5))).to.include('fencing');
   });
 
   it('accepts a new holder after the previous holder was killed or its acquire was cancelled', () => {
     const next = [
-      request(3, 20, 'b', 'acquire'),
-      response(3, 5000, [9]),
-      observation(5001, 'b'),
-      observation(5002, 'b'),
+      requestRecord(3, 20, 'b', 'acquire'),
+      responseRecord(3, 5000, [9]),
+      observationRecord(5001, 'b'),
+      observationRecord(5002, 'b'),
     ];
-    expect(violations(...FIRST_HOLD, ...next)).to.deep.equal([]);
-    const cancelled = [request(1, 1, 'a', 'acquire'), response(1, 2, [], 'CANCELLED')];
-    expect(violations(...cancelled, ...next)).to.deep.equal([]);
-    expect(violations(request(1, 1, 'a', 'acquire'), ...next)).to.deep.equal([]);
+    expect(violatedGuarantees(...FIRST_HOLD, ...next)).to.deep.equal([]);
+    const cancelled = [requestRecord(1, 1, 'a', 'acquire'), responseRecord(1, 2, [], 'CANCELLED')];
+    expect(violatedGuarantees(...cancelled, ...next)).to.deep.equal([]);
+    expect(violatedGuarantees(requestRecord(1, 1, 'a', 'acquire'), ...next)).to.deep.equal([]);
   });
 
   it('prints only the part of the history around a violation', () => {
-    const released = [request(2, 11, 'a', 'release'), response(2, 12)];
-    const late = [request(3, 9000, 'b', 'acquire'), response(3, 9001, [4])];
+    const released = [requestRecord(2, 11, 'a', 'release'), responseRecord(2, 12)];
+    const late = [requestRecord(3, 9000, 'b', 'acquire'), responseRecord(3, 9001, [4])];
     const history = mergeJournals([[...FIRST_HOLD, ...released, ...late]]);
     const [first] = checkLockHistory(history);
     const text = first === undefined ? '' : formatExcerpt(history, first);

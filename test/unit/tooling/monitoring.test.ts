@@ -6,13 +6,13 @@ import { parse } from 'yaml';
 import { METRICS } from '../../../protocol/schema/metrics.js';
 import { projectRoot } from '../../mutations/project-files.js';
 
-interface Rule {
+interface AlertRule {
   readonly alert: string;
   readonly expr: string;
   readonly annotations: { readonly summary: string; readonly description: string };
 }
 
-interface Panel {
+interface GrafanaPanel {
   readonly title: string;
   readonly targets?: readonly { readonly expr: string }[];
 }
@@ -42,8 +42,8 @@ function findQueryErrors(query: string): string[] {
 }
 
 describe('Prometheus alerts and Grafana dashboard', () => {
-  const { groups } = parse(readConfig('prometheus/alerts.yml')) as { groups: { rules: Rule[] }[] };
-  const { panels } = JSON.parse(readConfig('grafana/concord.json')) as { panels: Panel[] };
+  const { groups } = parse(readConfig('prometheus/alerts.yml')) as { groups: { rules: AlertRule[] }[] };
+  const { panels } = JSON.parse(readConfig('grafana/concord.json')) as { panels: GrafanaPanel[] };
 
   it('detects unknown metrics and labels in a query', () => {
     expect(findQueryErrors('sum(concord_read_seconds_bucket{job="x", group="c"})')).to.deep.equal([]);

@@ -13,7 +13,7 @@ import { DATA_LOSS_KINDS } from '../raft-disk.js';
 import { textEntry } from '../raft-harness.js';
 import { type DeliveryAction, type InFlightMessage, ScriptedCluster } from './scripted-cluster.js';
 
-const KINDS: Readonly<Record<PeerMessage['kind'], true>> = {
+const PEER_MESSAGE_KINDS: Readonly<Record<PeerMessage['kind'], true>> = {
   vote_request: true,
   vote_reply: true,
   append: true,
@@ -26,11 +26,11 @@ const KINDS: Readonly<Record<PeerMessage['kind'], true>> = {
 };
 
 /** The script commands by name. If a command returns lines, they are its output instead of the recorded trace. */
-const COMMANDS: Readonly<Record<string, (cluster: ScriptedCluster, args: string[]) => string[] | undefined>> = {
+const SCRIPT_COMMANDS: Readonly<Record<string, (cluster: ScriptedCluster, args: string[]) => string[] | undefined>> = {
   campaign: (cluster, args) => forEachNode(cluster, args, (id) => cluster.campaign(id)),
   elect: (cluster, args) => {
     forEachNode(cluster, args, (id) => cluster.campaign(id));
-    return COMMANDS['settle']?.(cluster, ['quietly']);
+    return SCRIPT_COMMANDS['settle']?.(cluster, ['quietly']);
   },
   pass: (cluster, [time = '', ...args]) =>
     forEachNode(cluster, args, (id) => cluster.advanceClock(id, parseDuration(time))),
@@ -39,7 +39,7 @@ const COMMANDS: Readonly<Record<string, (cluster: ScriptedCluster, args: string[
   deliver: (cluster, args) => deliver(cluster, args),
   settle: (cluster, args) => {
     const quietly = args.at(-1) === 'quietly';
-    cluster.settle(parseFilter(quietly ? args.slice(0, -1) : args));
+    cluster.settle(parseMessageFilter(quietly ? args.slice(0, -1) : args));
     if (!quietly) return undefined;
     cluster.takeTrace();
     return cluster.state();
@@ -101,8 +101,8 @@ export function runScript(script: string): string {
   return lines.join('\n');
 }
 
-function findCommand(name: string): (typeof COMMANDS)[string] {
-  const command = COMMANDS[name];
+function findCommand(name: string): (typeof SCRIPT_COMMANDS)[string] {
+  const command = SCRIPT_COMMANDS[name];
   if (command === undefined) throw new Error(`unknown command ${name}`);
   return command;
 }
@@ -115,15 +115,15 @@ function forEachNode(cluster: ScriptedCluster, ids: readonly NodeId[], action: (
 function deliver(cluster: ScriptedCluster, args: readonly string[]): undefined {
   const deliveryAction = args.find((arg): arg is DeliveryAction => arg === 'drop' || arg === 'duplicate') ?? 'arrive';
   const filterArgs = args.filter((arg) => arg !== deliveryAction && arg !== 'reverse');
-  cluster.deliver(parseFilter(filterArgs), deliveryAction, args.includes('reverse'));
+  cluster.deliver(parseMessageFilter(filterArgs), deliveryAction, args.includes('reverse'));
 }
 
 // Parses a filter such as "n1-> n2->n3 append heartbeat". Without links or message kinds, it matches all of them.
-function parseFilter(args: readonly string[]): (inFlight: InFlightMessage) => boolean {
+function parseMessageFilter(args: readonly string[]): (inFlight: InFlightMessage) => boolean {
   const links = args.filter((arg) => arg.includes('->')).map((arg) => arg.split('->'));
   const kinds = args.filter((arg) => !arg.includes('->'));
   for (const arg of kinds)
-    if (!(arg in KINDS)) throw new Error(`${arg} is not a link, a message kind or a delivery action`);
+    if (!(arg in PEER_MESSAGE_KINDS)) throw new Error(`${arg} is not a link, a message kind or a delivery action`);
   return ({ from, to, message }) =>
     (kinds.length === 0 || kinds.includes(message.kind)) &&
     (links.length === 0 || links.some(([a, b]) => (a === '' || a === from) && (b === '' || b === to)));

@@ -39,17 +39,17 @@ const SETTLE_STEPS_MAX = 1000;
 const MIDPOINT_RANDOM = { uint32: () => 0x8000_0000 };
 
 export class ScriptedCluster {
-  readonly #machines: SimulatedRaftNode[];
-  readonly #checks: RaftSafetyChecker;
+  readonly #nodes: SimulatedRaftNode[];
+  readonly #safetyChecker: RaftSafetyChecker;
   /** Each node has its own clock, so that a script can advance time for individual nodes. */
   readonly #clocks = new Map<NodeId, number>();
-  #inFlight: InFlightMessage[] = [];
-  readonly #links = new Set<string>();
-  readonly #partition = new Set<string>();
-  readonly #stalled = new Set<NodeId>();
-  readonly #paused = new Set<NodeId>();
+  #messagesInFlight: InFlightMessage[] = [];
+  readonly #connectedLinks = new Set<string>();
+  readonly #partitionedLinks = new Set<string>();
+  readonly #stalledDisks = new Set<NodeId>();
+  readonly #pausedNodes = new Set<NodeId>();
   /** The trace text of each node's disk write in progress, captured when the write began. */
-  readonly #writing = new Map<NodeId, string>();
+  readonly #writeTextByNode = new Map<NodeId, string>();
   #lastReadContext = 0;
   #trace: string[] = [];
 
@@ -60,8 +60,8 @@ export class ScriptedCluster {
       settings: { ...DEFAULT_RAFT_SETTINGS, ...settings },
       random: MIDPOINT_RANDOM,
     };
-    this.#machines = ids.map((id) => new SimulatedRaftNode(id, options));
-    this.#checks = new RaftSafetyChecker(() => this.#machines);
+    this.#nodes = ids.map((id) => new SimulatedRaftNode(id, options));
+    this.#safetyChecker = new RaftSafetyChecker(() => this.#nodes);
     for (const id of ids) this.start(id);
     this.takeTrace();
   }
@@ -76,8 +76,8 @@ export class ScriptedCluster {
   /** Advances a node's clock until its election timeout fires. */
   campaign(id: NodeId): void {
     const now = this.#now(id);
-    const due = this.#group(id).deadline();
-    if (this.#group(id).isLeader) throw new Error(`${id} is the leader and has no election timeout`);
+    const due = this.#raftGroupOf(id).deadline();
+    if (this.#raftGroupOf(id).isLeader) throw new Error(`${id} is the leader and has no election timeout`);
     this.#clocks.set(id, due);
     this.#applyEvent(id, `${id} has waited ${due - now} ms`, (multi) => multi.tick(due));
   }
@@ -85,10 +85,10 @@ export class ScriptedCluster {
   /** Advances a node's clock by `ms`, firing each timer at its deadline. A paused node fires no timers. */
   advanceClock(id: NodeId, ms: number): void {
     const begin = this.#now(id);
-    const { multi } = this.#machine(id);
+    const { multi } = this.#nodeOf(id);
     const deadline = () =>
       Math.min(multi?.nextHeartbeatAt ?? Number.POSITIVE_INFINITY, multi?.nextTickAt ?? Number.POSITIVE_INFINITY);
-    for (let steps = 0; multi !== null && !this.#paused.has(id) && deadline() <= begin + ms; steps++) {
+    for (let steps = 0; multi !== null && !this.#pausedNodes.has(id) && deadline() <= begin + ms; steps++) {
       if (steps > SETTLE_STEPS_MAX) throw new Error(`the timers of ${id} keep firing`);
       const due = Math.max(this.#now(id), deadline());
       this.#clocks.set(id, due);
@@ -98,11 +98,11 @@ export class ScriptedCluster {
   }
 
   pause(id: NodeId): void {
-    this.#paused.add(id);
+    this.#pausedNodes.add(id);
   }
 
   resume(id: NodeId): void {
-    this.#paused.delete(id);
+    this.#pausedNodes.delete(id);
     this.advanceClock(id, 0);
   }
 
@@ -110,21 +110,24 @@ export class ScriptedCluster {
 
   /** Delivers, drops or duplicates the in-flight messages that match `filter`, in order or in reverse order. */
   deliver(filter: (flight: InFlightMessage) => boolean, action: DeliveryAction, reversed: boolean): void {
-    const flights = this.#inFlight.filter(
+    const flights = this.#messagesInFlight.filter(
       (flight) => filter(flight) && (action === 'drop' || this.#isReachable(flight)),
     );
     for (const flight of reversed ? flights.reverse() : flights) {
-      if (action !== 'duplicate') this.#inFlight = this.#inFlight.filter((item) => item !== flight);
+      if (action !== 'duplicate') this.#messagesInFlight = this.#messagesInFlight.filter((item) => item !== flight);
       if (action === 'drop') this.#trace.push(`lost: ${formatInFlight(flight)}`);
-      else this.#arrive(flight);
+      else this.#deliverMessage(flight);
     }
   }
 
   /** Repeatedly delivers the messages that match `filter` and completes disk writes, until nothing is left to do. */
   settle(filter: (flight: InFlightMessage) => boolean): void {
     for (let steps = 0; steps < SETTLE_STEPS_MAX; steps++) {
-      const writing = this.ids.filter((id) => this.#writing.has(id) && !this.#stalled.has(id) && !this.#paused.has(id));
-      if (this.#inFlight.some((item) => filter(item) && this.#isReachable(item))) this.deliver(filter, 'arrive', false);
+      const writing = this.ids.filter(
+        (id) => this.#writeTextByNode.has(id) && !this.#stalledDisks.has(id) && !this.#pausedNodes.has(id),
+      );
+      if (this.#messagesInFlight.some((item) => filter(item) && this.#isReachable(item)))
+        this.deliver(filter, 'arrive', false);
       else if (writing.length > 0) for (const id of writing) this.completeWrite(id);
       else return;
     }
@@ -133,12 +136,12 @@ export class ScriptedCluster {
 
   /** Partitions two nodes: their messages are dropped from now on, and neither node notices. */
   partition(a: NodeId, b: NodeId): void {
-    this.#partition.add(linkKey(a, b));
+    this.#partitionedLinks.add(linkKey(a, b));
   }
 
   /** Heals all partitions, and opens the connections that they prevented. */
   heal(): void {
-    this.#partition.clear();
+    this.#partitionedLinks.clear();
     for (const a of this.ids) for (const b of this.ids) this.#connect(a, b);
   }
 
@@ -146,26 +149,26 @@ export class ScriptedCluster {
 
   /** Completes a node's disk write in progress, and starts its next write. */
   completeWrite(id: NodeId): void {
-    const text = this.#writing.get(id);
+    const text = this.#writeTextByNode.get(id);
     if (text === undefined) throw new Error(`${id} has no disk write in progress`);
-    this.#writing.delete(id);
-    this.#applyEvent(id, `${id} has saved ${text}`, () => this.#machine(id).finishWrite(this.#now(id)));
+    this.#writeTextByNode.delete(id);
+    this.#applyEvent(id, `${id} has saved ${text}`, () => this.#nodeOf(id).finishWrite(this.#now(id)));
   }
 
   /** Stalls or unstalls a node's disk. A stalled disk completes writes only through `completeWrite`. */
   stall(id: NodeId, stalls: boolean): void {
-    if (stalls) this.#stalled.add(id);
-    else this.#stalled.delete(id);
+    if (stalls) this.#stalledDisks.add(id);
+    else this.#stalledDisks.delete(id);
   }
 
   /** Kills a node and drops its in-flight messages. Its disk write in progress survives only if `written` is true. */
   crash(id: NodeId, written: boolean): void {
-    this.#machine(id).crash(written);
-    this.#writing.delete(id);
-    this.#paused.delete(id);
+    this.#nodeOf(id).crash(written);
+    this.#writeTextByNode.delete(id);
+    this.#pausedNodes.delete(id);
     this.deliver(({ from, to }) => from === id || to === id, 'drop', false);
     for (const peer of this.ids)
-      if (this.#links.delete(linkKey(id, peer)))
+      if (this.#connectedLinks.delete(linkKey(id, peer)))
         this.#applyEvent(peer, `${peer} loses ${id}`, (multi) => multi.onDisconnected(id, this.#now(peer)), true);
   }
 
@@ -173,7 +176,7 @@ export class ScriptedCluster {
   start(id: NodeId): void {
     if (this.#isUp(id)) throw new Error(`${id} is already running`);
     this.#clocks.set(id, this.#clocks.get(id) ?? 0);
-    this.#machine(id).start(this.#now(id));
+    this.#nodeOf(id).start(this.#now(id));
     this.#trace.push(this.#formatState(id));
     for (const peer of this.ids) this.#connect(id, peer);
   }
@@ -184,24 +187,30 @@ export class ScriptedCluster {
    * Writes a durable checkpoint of a node's applied state, and compacts its log to `tail` entries before that point.
    */
   checkpoint(id: NodeId, tail: number): void {
-    const machine = this.#machine(id);
-    const checkpoint = machine.captureCheckpoint(this.#group(id));
+    const machine = this.#nodeOf(id);
+    const checkpoint = machine.captureCheckpoint(this.#raftGroupOf(id));
     if (checkpoint === null) throw new Error(`${id} has nothing to checkpoint, or its term is not durable`);
     machine.startFlush(GROUP, checkpoint);
     this.#applyEvent(id, `${id} has written a checkpoint as of ${checkpoint.index}/${checkpoint.term}`, () =>
-      machine.finishFlush(this.#group(id), tail),
+      machine.finishFlush(this.#raftGroupOf(id), tail),
     );
   }
 
   /** Sends a node's newest checkpoint to another node as a snapshot: first the offer, then all rows in one step. */
   snapshot(from: NodeId, to: NodeId): void {
-    const checkpoint = this.#machine(from).diskOf(GROUP).checkpoint;
+    const checkpoint = this.#nodeOf(from).diskOf(GROUP).checkpoint;
     if (checkpoint === null) throw new Error(`${from} has no checkpoint`);
-    const leaderTerm = this.#group(from).term;
+    const leaderTerm = this.#raftGroupOf(from).term;
     const text = `a snapshot t${leaderTerm} as of ${checkpoint.index}/${checkpoint.term}`;
     const offer = `${from} offers ${to} ${text}`;
-    this.#applyEvent(to, offer, () => void this.#group(to).onHeartbeat(from, leaderTerm, 0, 0, this.#now(to)), true);
-    const install = () => this.#machine(to).install(this.#group(to), checkpoint, leaderTerm, this.#now(to));
+    this.#applyEvent(
+      to,
+      offer,
+      () => void this.#raftGroupOf(to).onHeartbeat(from, leaderTerm, 0, 0, this.#now(to)),
+      true,
+    );
+    const install = () =>
+      this.#nodeOf(to).installSnapshot(this.#raftGroupOf(to), checkpoint, leaderTerm, this.#now(to));
     let done = false;
     this.#applyEvent(to, `${to} has all of ${text}`, () => {
       done = install();
@@ -209,39 +218,39 @@ export class ScriptedCluster {
     });
     if (!done) return;
     this.#applyEvent(from, `${from} hears that ${to} has it`, () =>
-      this.#group(from).onSnapshotSent(to, checkpoint.index, this.#now(from)),
+      this.#raftGroupOf(from).onSnapshotSent(to, checkpoint.index, this.#now(from)),
     );
   }
 
   /** Damages the disk of a node that is down. */
   damageDisk(id: NodeId, damage: DataLossKind, from: number): void {
     if (this.#isUp(id)) throw new Error(`${id} must be down to lose data`);
-    this.#machine(id).diskOf(GROUP).loseData(damage, from);
-    this.#trace.push(`${id} has left: ${formatDiskLog(this.#machine(id)) || 'nothing'}`);
+    this.#nodeOf(id).diskOf(GROUP).loseData(damage, from);
+    this.#trace.push(`${id} has left: ${formatDiskLog(this.#nodeOf(id)) || 'nothing'}`);
   }
 
   /** Gives a node under repair the highest term of all other nodes, as if it had queried them. */
   reportPeerTerms(id: NodeId): void {
     const others = this.ids.filter((item) => item !== id);
-    const term = Math.max(...others.map((item) => this.#group(item).term));
+    const term = Math.max(...others.map((item) => this.#raftGroupOf(item).term));
     this.#applyEvent(id, `${id} hears that no other is beyond t${term}`, () =>
-      this.#group(id).enterRepairTerm(term, this.#now(id)),
+      this.#raftGroupOf(id).enterRepairTerm(term, this.#now(id)),
     );
   }
 
   /** Records on a node's disk that its repair is complete. */
   completeRepair(id: NodeId): void {
-    const machine = this.#machine(id);
+    const machine = this.#nodeOf(id);
     machine.diskOf(GROUP).finishRepair();
-    this.#checks.checkRepaired(machine, this.#group(id));
-    this.#applyEvent(id, `${id} has written down that it is whole`, () => this.#group(id).endRepair());
+    this.#safetyChecker.checkRepaired(machine, this.#raftGroupOf(id));
+    this.#applyEvent(id, `${id} has written down that it is whole`, () => this.#raftGroupOf(id).endRepair());
   }
 
   // --- Client requests ---
 
   propose(id: NodeId, entries: readonly Proposal[]): void {
     this.#applyEvent(id, `${id} is given ${entries.map(formatProposal).join(', ')}`, () => {
-      const result = this.#group(id).propose(entries, this.#now(id));
+      const result = this.#raftGroupOf(id).propose(entries, this.#now(id));
       return typeof result === 'string' ? `refuses: ${result}` : null;
     });
   }
@@ -249,27 +258,27 @@ export class ScriptedCluster {
   /** Sets a node's target configuration. */
   setTarget(id: NodeId, target: Members): void {
     this.#applyEvent(id, `${id} is told what the group is to become`, () =>
-      this.#group(id).setTargetMembers(target, this.#now(id)),
+      this.#raftGroupOf(id).setTargetMembers(target, this.#now(id)),
     );
   }
 
   read(id: NodeId): void {
     const context = ++this.#lastReadContext;
     this.#applyEvent(id, `${id} is asked for read ${context}`, (multi) =>
-      this.#group(id).requestReadIndex(context, multi.nextRound, this.#now(id)),
+      this.#raftGroupOf(id).requestReadIndex(context, multi.nextRound, this.#now(id)),
     );
   }
 
   transfer(id: NodeId, to: NodeId): void {
     this.#applyEvent(id, `${id} is told to hand over to ${to}`, () =>
-      this.#group(id).transferLeadership(to, this.#now(id)) ? null : 'refuses',
+      this.#raftGroupOf(id).transferLeadership(to, this.#now(id)) ? null : 'refuses',
     );
   }
 
   // --- Inspection ---
 
   get ids(): NodeId[] {
-    return this.#machines.map(({ id }) => id);
+    return this.#nodes.map(({ id }) => id);
   }
 
   /** Returns one line per node with its role, term, log, commit index, and the term and vote on its disk. */
@@ -279,11 +288,11 @@ export class ScriptedCluster {
 
   /** Returns one line per node with its log. For a node that is down, shows the log on its disk. */
   logs(): string[] {
-    return this.#machines.map((machine) => {
+    return this.#nodes.map((machine) => {
       if (machine.multi === null) return `${machine.id} down: ${formatDiskLog(machine) || 'empty'}`;
-      const { commit, durable } = this.#group(machine.id).view();
-      const { first } = this.#group(machine.id).log;
-      const entries = formatLogEntries(this.#group(machine.id)).map((text, i) =>
+      const { commit, durable } = this.#raftGroupOf(machine.id).view();
+      const { first } = this.#raftGroupOf(machine.id).log;
+      const entries = formatLogEntries(this.#raftGroupOf(machine.id)).map((text, i) =>
         first + i <= durable ? text : `[${text}]`,
       );
       const known = Math.max(0, commit - first + 1);
@@ -295,18 +304,18 @@ export class ScriptedCluster {
   // --- Internals ---
 
   #formatState(id: NodeId): string {
-    const machine = this.#machine(id);
-    const { term, vote } = machine.disk.get(GROUP)?.state ?? { term: 0, vote: '' };
+    const machine = this.#nodeOf(id);
+    const { term, vote } = machine.disk.get(GROUP)?.hardState ?? { term: 0, vote: '' };
     const disk = `on disk t${term} vote ${vote || 'none'}`;
     if (machine.multi === null) return `${id} down, ${disk}`;
-    const { role, term: now, leader, last, commit, first, repairing } = this.#group(id).view();
+    const { role, term: now, leader, last, commit, first, repairing } = this.#raftGroupOf(id).view();
     const leaderText = role === 'leader' ? '' : ` under ${leader || 'nobody'}`;
     const from = first > 1 ? ` behind ${first - 1}` : '';
-    const log = last === 0 ? 'log empty' : `log${from} to ${last}/${this.#group(id).log.lastTerm}`;
+    const log = last === 0 ? 'log empty' : `log${from} to ${last}/${this.#raftGroupOf(id).log.lastTerm}`;
     return `${id} ${role} in t${now}${leaderText}, ${log}, commit ${commit}, ${disk}${repairing ? ', under repair' : ''}`;
   }
 
-  #arrive(flight: InFlightMessage): void {
+  #deliverMessage(flight: InFlightMessage): void {
     const { from, to, message } = flight;
     this.#applyEvent(to, formatInFlight(flight), (multi) => multi.receive(from, message, this.#now(to)));
   }
@@ -314,24 +323,24 @@ export class ScriptedCluster {
   // Applies an event to a running node, runs its loop iteration, and traces the effects below `title`. If
   // `skipIfNoEffects` is true, an event without effects is not traced.
   #applyEvent(id: NodeId, title: string, event: (multi: MultiRaft) => unknown, skipIfNoEffects = false): void {
-    const machine = this.#machine(id);
+    const machine = this.#nodeOf(id);
     const { multi } = machine;
     if (multi === null) return;
-    const before = captureState(this.#group(id));
+    const before = captureState(this.#raftGroupOf(id));
     const result = event(multi);
     multi.sendHeartbeatsIfDue(this.#now(id));
     const effects = [
       ...(typeof result === 'string' ? [result] : []),
-      ...describeChanges(before, captureState(this.#group(id))),
+      ...describeChanges(before, captureState(this.#raftGroupOf(id))),
       ...this.#drainOutbox(machine, multi),
       ...this.#beginWrite(machine),
     ];
-    this.#checks.checkNode(machine);
+    this.#safetyChecker.checkNode(machine);
     if (effects.length > 0 || !skipIfNoEffects) this.#trace.push(title, ...effects.map((line) => `  ${line}`));
   }
 
   #drainOutbox(machine: SimulatedRaftNode, multi: MultiRaft): string[] {
-    const group = this.#group(machine.id);
+    const group = this.#raftGroupOf(machine.id);
     const effects: string[] = [];
     for (let out = group.takeOutbox(), more = true; more; out = group.takeOutbox()) {
       if (out.stepDownReason !== '') effects.push(`because ${out.stepDownReason}`);
@@ -352,16 +361,16 @@ export class ScriptedCluster {
 
   #beginWrite(machine: SimulatedRaftNode): string[] {
     machine.startWrite(this.#now(machine.id));
-    const save = machine.saving[0];
-    if (save === undefined || this.#writing.has(machine.id)) return [];
-    this.#writing.set(machine.id, formatWrite(save));
+    const save = machine.pendingWrites[0];
+    if (save === undefined || this.#writeTextByNode.has(machine.id)) return [];
+    this.#writeTextByNode.set(machine.id, formatWrite(save));
     return [`saves ${formatWrite(save)}`];
   }
 
   #send(machine: SimulatedRaftNode, to: NodeId, message: PeerMessage): string {
-    this.#checks.checkOutgoing(machine, to, message);
-    const lost = this.#partition.has(linkKey(machine.id, to)) || !this.#isUp(to);
-    if (!lost) this.#inFlight.push({ from: machine.id, to, message });
+    this.#safetyChecker.checkOutgoing(machine, to, message);
+    const lost = this.#partitionedLinks.has(linkKey(machine.id, to)) || !this.#isUp(to);
+    if (!lost) this.#messagesInFlight.push({ from: machine.id, to, message });
     return `${lost ? '-x' : '->'} ${to} ${formatMessage(message)}`;
   }
 
@@ -371,35 +380,35 @@ export class ScriptedCluster {
       a === b ||
       !this.#isUp(a) ||
       !this.#isUp(b) ||
-      this.#links.has(linkKey(a, b)) ||
-      this.#partition.has(linkKey(a, b))
+      this.#connectedLinks.has(linkKey(a, b)) ||
+      this.#partitionedLinks.has(linkKey(a, b))
     )
       return;
-    this.#links.add(linkKey(a, b));
+    this.#connectedLinks.add(linkKey(a, b));
     this.#applyEvent(a, `${a} meets ${b}`, (multi) => multi.onConnected(b, this.#now(a)), true);
     this.#applyEvent(b, `${b} meets ${a}`, (multi) => multi.onConnected(a, this.#now(b)), true);
   }
 
   #isReachable({ to }: InFlightMessage): boolean {
-    return !this.#paused.has(to);
+    return !this.#pausedNodes.has(to);
   }
 
   #isUp(id: NodeId): boolean {
-    return this.#machines.some((item) => item.id === id && item.multi !== null);
+    return this.#nodes.some((item) => item.id === id && item.multi !== null);
   }
 
   #now(id: NodeId): number {
     return this.#clocks.get(id) ?? 0;
   }
 
-  #group(id: NodeId): RaftGroup {
-    const group = this.#machine(id).multi?.groups.get(GROUP);
+  #raftGroupOf(id: NodeId): RaftGroup {
+    const group = this.#nodeOf(id).multi?.groups.get(GROUP);
     if (group === undefined) throw new Error(`${id} is down`);
     return group;
   }
 
-  #machine(id: NodeId): SimulatedRaftNode {
-    const machine = this.#machines.find((item) => item.id === id);
+  #nodeOf(id: NodeId): SimulatedRaftNode {
+    const machine = this.#nodes.find((item) => item.id === id);
     if (machine === undefined) throw new Error(`unknown node ${id}`);
     return machine;
   }
@@ -414,6 +423,6 @@ function formatInFlight({ from, to, message }: InFlightMessage): string {
 }
 
 function formatDiskLog(machine: SimulatedRaftNode): string {
-  const runs = machine.disk.get(GROUP)?.runs ?? [];
+  const runs = machine.disk.get(GROUP)?.entryBatches ?? [];
   return runs.map((run) => formatEntryBatch(run)).join(', ');
 }

@@ -99,19 +99,19 @@ function formatReadContext(context: number): string {
 }
 
 export function formatWrite({ hardState, start, batches }: LogWrite): string {
-  const parts = batches.map((run) => formatEntryBatch(run));
+  const parts = batches.map((batch) => formatEntryBatch(batch));
   if (start !== null) parts.unshift(`log begins behind ${start.index}/${start.term}`);
   if (hardState !== null) parts.unshift(`t${hardState.term} vote ${hardState.vote || 'none'}`);
   return parts.join(', ');
 }
 
 /** Formats an entry batch from index `from` onwards as "index/term payload", such as "4/2 x, 5/2 y". */
-export function formatEntryBatch(run: EntryBatch, from = run.first): string {
-  const bytes = run.bytes ?? (run.location as Buffer);
+export function formatEntryBatch(batch: EntryBatch, from = batch.first): string {
+  const bytes = batch.bytes ?? (batch.location as Buffer);
   const entries: string[] = [];
-  forEachEntry(bytes, from, lastIndexOf(run), (index, entry) => {
+  forEachEntry(bytes, from, lastIndexOf(batch), (index, entry) => {
     entries.push(
-      `${index}/${run.term} ${formatProposal({ kind: entry[0] ?? NOOP_ENTRY, payload: entry.subarray(1) })}`,
+      `${index}/${batch.term} ${formatProposal({ kind: entry[0] ?? NOOP_ENTRY, payload: entry.subarray(1) })}`,
     );
   });
   return entries.join(', ');
@@ -120,8 +120,8 @@ export function formatEntryBatch(run: EntryBatch, from = run.first): string {
 /** Formats all entries in a replica's log. */
 export function formatLogEntries({ log }: RaftGroup): string[] {
   const entries: string[] = [];
-  for (let run = log.batchAt(log.first); run !== undefined; run = log.batchAt(lastIndexOf(run) + 1))
-    entries.push(...formatEntryBatch(run, Math.max(run.first, log.first)).split(', '));
+  for (let batch = log.batchAt(log.first); batch !== undefined; batch = log.batchAt(lastIndexOf(batch) + 1))
+    entries.push(...formatEntryBatch(batch, Math.max(batch.first, log.first)).split(', '));
   return entries;
 }
 

@@ -6,7 +6,7 @@ import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
 import { STUB_HOST, STUB_PEERS } from '../../../support/cache/backup-replication-stubs.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 
-const RECORD = { value: Buffer.from('x'), version: 2, until_ms: Number.POSITIVE_INFINITY };
+const CACHE_RECORD = { value: Buffer.from('x'), version: 2, until_ms: Number.POSITIVE_INFINITY };
 
 describe('a change of the backup replica of a cache', () => {
   it('notifies both the current and the previous backup replica once a write is in the Raft log', () => {
@@ -31,11 +31,11 @@ describe('a change of the backup replica of a cache', () => {
       },
     );
     replication.checkSessions();
-    replication.replicate('a', 2, RECORD);
+    replication.replicate('a', 2, CACHE_RECORD);
     connectedNodes.shift();
     replication.chooseBackup();
     expect(replication.backupNode).to.equal('n3');
-    replication.replicate('a', 3, RECORD);
+    replication.replicate('a', 3, CACHE_RECORD);
     replication.onFlushed('a', 2);
     expect(sent).to.deep.equal(['n2 keeps a', 'n3 keeps a', 'n3 forgets a', 'n2 forgets a']);
   });

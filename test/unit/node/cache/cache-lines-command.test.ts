@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { parseCacheAdminRequest } from '../../../../node/cache/admin-requests.js';
-import { createContext, FakeCluster, runForResult } from '../../../support/tui/command-fakes.js';
+import { createCommandContext, FakeCluster, runForResult } from '../../../support/tui/command-fakes.js';
 
 type LineRow = readonly [key: string, letter: string, version: number, backup: number];
 
@@ -22,7 +22,7 @@ describe('the `lines` command with truncated responses', () => {
       n3: createLinesHandler(['a', 'z']),
     };
     const lines = (request: { options: { node: string }; argument: never }) => nodes[request.options.node]?.(request);
-    const rows = (await runForResult(createContext(new FakeCluster({ lines })), 'lines')) as {
+    const rows = (await runForResult(createCommandContext(new FakeCluster({ lines })), 'lines')) as {
       key: string;
       states: object;
     }[];

@@ -7,8 +7,8 @@ import { formatConfig, readConfig, resolveConfig } from '../../../../node/config
 import { ConcordError } from '../../../../protocol/errors.js';
 
 const PEERS = 'n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103';
-const FLAGS = { id: 'n1', listen: '127.0.0.1:7101', data: '/tmp/n1', peers: PEERS };
-const FILE = `
+const REQUIRED_FLAGS = { id: 'n1', listen: '127.0.0.1:7101', data: '/tmp/n1', peers: PEERS };
+const CONFIG_YAML = `
 version: 1
 id: n2
 cluster: filed
@@ -51,14 +51,16 @@ describe('node configuration', () => {
 
   it('accepts a restore with --from only for a single-node cluster, and then does not require peers', () => {
     const from = '/tmp/all.backup';
-    expect(readFromFlags({ ...FLAGS, peers: undefined, from })).to.include({ from });
-    expect(readFromFlags({ ...FLAGS, peers: 'n1=127.0.0.1:7101', from })).to.include({ from });
-    expect(configError({ ...FLAGS, from })).to.contain('list only n1');
-    expect(configError({ ...FLAGS, peers: undefined, join: '127.0.0.1:7102', from })).to.contain('list only n1');
+    expect(readFromFlags({ ...REQUIRED_FLAGS, peers: undefined, from })).to.include({ from });
+    expect(readFromFlags({ ...REQUIRED_FLAGS, peers: 'n1=127.0.0.1:7101', from })).to.include({ from });
+    expect(configError({ ...REQUIRED_FLAGS, from })).to.contain('list only n1');
+    expect(configError({ ...REQUIRED_FLAGS, peers: undefined, join: '127.0.0.1:7102', from })).to.contain(
+      'list only n1',
+    );
   });
 
   it('fills in defaults if only the required flags are given', () => {
-    expect(readFromFlags(FLAGS)).to.deep.equal({
+    expect(readFromFlags(REQUIRED_FLAGS)).to.deep.equal({
       id: 'n1',
       cluster: 'concord',
       listen: '127.0.0.1:7101',
@@ -106,19 +108,19 @@ describe('node configuration', () => {
   });
 
   it('uses the peers as join addresses if the node is not an initial member', () => {
-    const { peers, join } = readFromFlags({ ...FLAGS, id: 'n9' });
+    const { peers, join } = readFromFlags({ ...REQUIRED_FLAGS, id: 'n9' });
     expect([...peers.keys()]).to.deep.equal([]);
     expect(join).to.deep.equal(['127.0.0.1:7101', '127.0.0.1:7102', '127.0.0.1:7103']);
   });
 
   it('rejects an HTTP address that equals the listen address', () => {
-    expect(() => readFromFlags({ ...FLAGS, http: FLAGS.listen })).to.throw(
+    expect(() => readFromFlags({ ...REQUIRED_FLAGS, http: REQUIRED_FLAGS.listen })).to.throw(
       'http: must use a different port than listen',
     );
   });
 
   it('reads settings from a file, and resolves relative paths against its directory', () => {
-    const { id, cluster, data, peers, election_ms, heartbeat_ms } = readFromFlags({}, FILE);
+    const { id, cluster, data, peers, election_ms, heartbeat_ms } = readFromFlags({}, CONFIG_YAML);
     expect({ id, cluster, data, election_ms, heartbeat_ms }).to.deep.equal({
       id: 'n2',
       cluster: 'filed',
@@ -139,7 +141,7 @@ describe('node configuration', () => {
       'log-budget': '1048576',
       'keeper-fd': '3',
     };
-    const config = readFromFlags(flags, FILE);
+    const config = readFromFlags(flags, CONFIG_YAML);
     expect(config).to.deep.include({
       id: 'n1',
       cluster: 'flagged',
@@ -150,12 +152,12 @@ describe('node configuration', () => {
       supervisor_fd: 3,
     });
     expect(config.listen).to.equal('127.0.0.1:7102');
-    expect([...readFromFlags({ peers: PEERS }, FILE).peers.keys()]).to.deep.equal(['n1', 'n2', 'n3']);
+    expect([...readFromFlags({ peers: PEERS }, CONFIG_YAML).peers.keys()]).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
   it('accepts join addresses instead of peers', () => {
     const { peers, join: members } = readFromFlags({
-      ...FLAGS,
+      ...REQUIRED_FLAGS,
       peers: undefined,
       join: '127.0.0.1:7102, 127.0.0.1:7103',
     });
@@ -169,15 +171,15 @@ describe('node configuration', () => {
       const { faults, faults_hold_writes } = readConfig([...args, '--config', path], '1.2.3');
       return [faults, faults_hold_writes];
     };
-    expect(faults([], FILE)).to.deep.equal([false, false]);
-    expect(faults(['--faults'], FILE)).to.deep.equal([true, false]);
-    expect(faults(['--faults-hold-writes'], FILE)).to.deep.equal([true, true]);
-    expect(faults([], `${FILE}faults: true\n`)).to.deep.equal([true, false]);
-    expect(faults([], `${FILE}faults_hold_writes: true\n`)).to.deep.equal([true, true]);
+    expect(faults([], CONFIG_YAML)).to.deep.equal([false, false]);
+    expect(faults(['--faults'], CONFIG_YAML)).to.deep.equal([true, false]);
+    expect(faults(['--faults-hold-writes'], CONFIG_YAML)).to.deep.equal([true, true]);
+    expect(faults([], `${CONFIG_YAML}faults: true\n`)).to.deep.equal([true, false]);
+    expect(faults([], `${CONFIG_YAML}faults_hold_writes: true\n`)).to.deep.equal([true, true]);
   });
 
   it('lets environment variables override the file, and flags override environment variables', () => {
-    writeFileSync(path, FILE);
+    writeFileSync(path, CONFIG_YAML);
     const variables = {
       CONCORD_NODE_CONFIG: path,
       CONCORD_NODE_CLUSTER: 'of a variable',
@@ -200,14 +202,14 @@ describe('node configuration', () => {
 
   it('ignores unknown CONCORD_NODE_ environment variables, and lists them', () => {
     const variables = { CONCORD_NODE_PORT: 'tcp://10.0.0.1:7101', CONCORD_NODE_CONFIG: '' };
-    const argv = Object.entries(FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
+    const argv = Object.entries(REQUIRED_FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
     expect(resolveConfig(argv, '1', { variables, addresses: [] }).unknownVariables).to.deep.equal([
       'CONCORD_NODE_PORT',
     ]);
   });
 
   it('prints each setting with its value and origin for --check', () => {
-    const argv = Object.entries(FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
+    const argv = Object.entries(REQUIRED_FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
     const output = resolveConfig([...argv, '--check'], '1', { variables: {}, addresses: [] });
     expect(output.check).to.equal(true);
     expect(formatConfig(output))
@@ -217,7 +219,7 @@ describe('node configuration', () => {
   });
 
   it('allows a non-loopback listen address with a certificate or --insecure', () => {
-    const publicFlags = { ...FLAGS, listen: '10.0.0.11:7101' };
+    const publicFlags = { ...REQUIRED_FLAGS, listen: '10.0.0.11:7101' };
     const { cert, key, ca } = readFromFlags({ ...publicFlags, ...TLS_FLAGS });
     expect([cert, key, ca]).to.deep.equal([resolve('node.crt'), resolve('node.key'), resolve('ca.crt')]);
     expect(
@@ -257,17 +259,17 @@ describe('node configuration', () => {
       '127.1:80',
     ])
       it(`rejects the non-loopback listen address ${listen} without a certificate`, () => {
-        expect(configError({ ...FLAGS, listen })).to.match(/^command line: listen: .*only on loopback/);
+        expect(configError({ ...REQUIRED_FLAGS, listen })).to.match(/^command line: listen: .*only on loopback/);
       });
 
     for (const listen of ['127.0.0.1', '127.0.0.1:', ':7101', '127.0.0.1:70000', 'localhost', '[::1]', '::1:7101'])
       it(`rejects the malformed listen address ${listen}`, () => {
-        expect(configError({ ...FLAGS, listen })).to.match(/^command line: listen: /);
+        expect(configError({ ...REQUIRED_FLAGS, listen })).to.match(/^command line: listen: /);
       });
 
     it('accepts any loopback listen address', () => {
       for (const listen of ['127.0.0.1:0', '127.8.9.10:7101', 'localhost:65535', '[::1]:7101'])
-        expect(configError({ ...FLAGS, listen }), listen).to.equal('no error');
+        expect(configError({ ...REQUIRED_FLAGS, listen }), listen).to.equal('no error');
     });
 
     const cases: [title: string, flags: Record<string, string | undefined>, configError: RegExp][] = [
@@ -315,12 +317,12 @@ describe('node configuration', () => {
     ];
     for (const [title, flags, message] of cases)
       it(title, () => {
-        expect(configError({ ...FLAGS, ...flags })).to.match(message);
+        expect(configError({ ...REQUIRED_FLAGS, ...flags })).to.match(message);
       });
 
     it('rejects more than 64 members', () => {
       const peers = Array.from({ length: 65 }, (_, i) => `n${i}=127.0.0.1:${7000 + i}`).join(',');
-      expect(configError({ ...FLAGS, peers })).to.match(/at most 64 members/);
+      expect(configError({ ...REQUIRED_FLAGS, peers })).to.match(/at most 64 members/);
     });
 
     it('rejects positional arguments', () => {
@@ -332,21 +334,21 @@ describe('node configuration', () => {
     });
 
     it('reports all errors in one message', () => {
-      const message = configError({ ...FLAGS, id: '?', listen: '0.0.0.0:1', 'segment-bytes': '1' });
+      const message = configError({ ...REQUIRED_FLAGS, id: '?', listen: '0.0.0.0:1', 'segment-bytes': '1' });
       for (const part of ['id: ', 'listen: ', 'segment_bytes: ']) expect(message).to.contain(part);
     });
 
     const files: [title: string, file: string | Buffer, configError: RegExp][] = [
       [
         'with an unsupported version',
-        FILE.replace('version: 1', 'version: 2'),
+        CONFIG_YAML.replace('version: 1', 'version: 2'),
         /version: must be 1: run the version of Concord/,
       ],
-      ['with an unknown setting', `${FILE}\nelection: 5\n`, /: election: unknown setting$/],
+      ['with an unknown setting', `${CONFIG_YAML}\nelection: 5\n`, /: election: unknown setting$/],
       ['that is not valid YAML', '{', /node\.yaml: /],
-      ['that is not valid UTF-8', Buffer.from(`${FILE}# é`, 'latin1'), /line 9, column 3: invalid UTF-8/],
+      ['that is not valid UTF-8', Buffer.from(`${CONFIG_YAML}# é`, 'latin1'), /line 9, column 3: invalid UTF-8/],
       ['that is not a YAML map', '- 1', /must contain a YAML map of settings/],
-      ['with a setting of the wrong type', FILE.replace('3000', 'soon'), /election_ms: /],
+      ['with a setting of the wrong type', CONFIG_YAML.replace('3000', 'soon'), /election_ms: /],
     ];
     for (const [title, file, message] of files)
       it(`rejects a file ${title}, and reports its path`, () => {
@@ -356,8 +358,8 @@ describe('node configuration', () => {
       });
 
     it('names the flag or variable that overrode the file with an invalid value', () => {
-      expect(configError({ 'election-ms': '2' }, FILE)).to.match(/^command line: election_ms: must be/);
-      expect(configError({ 'heartbeat-ms': '2000' }, FILE)).to.contain(`command line and ${path}: heartbeat_ms`);
+      expect(configError({ 'election-ms': '2' }, CONFIG_YAML)).to.match(/^command line: election_ms: must be/);
+      expect(configError({ 'heartbeat-ms': '2000' }, CONFIG_YAML)).to.contain(`command line and ${path}: heartbeat_ms`);
       const environment = { variables: { CONCORD_NODE_ELECTION_MS: '2' }, addresses: [] };
       expect(() => readConfig(['--config', path], '1', environment)).to.throw(
         /^CONCORD_NODE_ELECTION_MS: election_ms: /,

@@ -43,7 +43,7 @@ describe('settings input', () => {
     writeFileSync('conf/node.yaml', text.join(''));
     return resolveConfig(['--config', 'conf/node.yaml', ...flags], '1', { variables, addresses });
   }
-  const readLocal = (lines: string, address = '127.0.0.1:7101', data = 'data') =>
+  const readLocalClusterConfig = (lines: string, address = '127.0.0.1:7101', data = 'data') =>
     parseConfig(`version: 1\ncluster: c\ndata: ${data}\nnodes:\n  n1: ${address}\n${lines}`, join(root, 'local.yaml'));
 
   function createNodeData(data: string): void {
@@ -127,9 +127,9 @@ describe('settings input', () => {
     });
 
     it("is rejected in a local cluster's data directory, unless that directory exists", () => {
-      expect(() => readLocal('', undefined, '~/d')).to.throw(/line 3, column 1: data: .*not expanded/);
+      expect(() => readLocalClusterConfig('', undefined, '~/d')).to.throw(/line 3, column 1: data: .*not expanded/);
       mkdirSync('~/d', { recursive: true });
-      expect(readLocal('', undefined, '~/d').data).to.equal(join(root, '~/d'));
+      expect(readLocalClusterConfig('', undefined, '~/d').data).to.equal(join(root, '~/d'));
     });
   });
 
@@ -157,7 +157,7 @@ describe('settings input', () => {
     });
 
     it("are accepted in a local cluster's configuration file", () => {
-      const { settings, stop_grace_ms } = readLocal('memory_budget: 512Mi\nstop_grace_ms: 2s\n');
+      const { settings, stop_grace_ms } = readLocalClusterConfig('memory_budget: 512Mi\nstop_grace_ms: 2s\n');
       expect([settings.memory_budget, stop_grace_ms]).to.deep.equal([512 << 20, 2000]);
     });
   });
@@ -182,10 +182,11 @@ describe('settings input', () => {
 
     it("accepts the range bounds and addresses suggested for a local cluster's configuration file", () => {
       for (const name of ['stop_grace_ms', 'memory_budget', 'log_budget', 'cache_flush_ms', 'cache_bytes'])
-        for (const value of extractBounds(errorMessageOf(() => readLocal(`${name}: x`))))
-          readLocal(`${name}: ${value}`);
-      const [, first, second] = /such as (\S+) or (\S+)/.exec(errorMessageOf(() => readLocal('', 'localhost:1'))) ?? [];
-      for (const address of [first, second]) readLocal('', address ?? '');
+        for (const value of extractBounds(errorMessageOf(() => readLocalClusterConfig(`${name}: x`))))
+          readLocalClusterConfig(`${name}: ${value}`);
+      const [, first, second] =
+        /such as (\S+) or (\S+)/.exec(errorMessageOf(() => readLocalClusterConfig('', 'localhost:1'))) ?? [];
+      for (const address of [first, second]) readLocalClusterConfig('', address ?? '');
     });
 
     it('accepts the quoted form suggested for an unquoted IPv6 address', () => {
@@ -193,9 +194,9 @@ describe('settings input', () => {
       expect(readSettings({ http: suggestion(() => readSettings({ http: '[::1]:80' })) }).config.http).to.equal(
         '[::1]:80',
       );
-      readLocal(
+      readLocalClusterConfig(
         '',
-        suggestion(() => readLocal('', '[::1]:7101')),
+        suggestion(() => readLocalClusterConfig('', '[::1]:7101')),
       );
     });
 

@@ -17,8 +17,8 @@ import { OPERATIONS, type OperationName } from '../../../../protocol/schema/oper
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { TestReplica } from '../../../support/services/test-replica.js';
 
-const BODY = Buffer.from([1]);
-const HASH = Buffer.alloc(32);
+const SAMPLE_BODY = Buffer.from([1]);
+const SAMPLE_HASH = Buffer.alloc(32);
 const U32_MAX = 0xffff_ffff;
 const U53_MAX = Number.MAX_SAFE_INTEGER;
 
@@ -74,7 +74,7 @@ function arbitraryNearLimits({ shape, bound }: Field<unknown>): fc.Arbitrary<unk
   }
 }
 
-const validate = (name: OperationName, argument: unknown) =>
+const validateOperationArgument = (name: OperationName, argument: unknown) =>
   validateArgument(OPERATIONS[name].number, encode(argument));
 
 describe('declared argument bounds', () => {
@@ -91,26 +91,26 @@ describe('declared argument bounds', () => {
   });
 
   const rejected: readonly (readonly [OperationName, unknown, string, string?])[] = [
-    ['queue.schedule', ['a', BODY, 10, '', '', 1000, false], 'priority must be 0 to 9, got 10'],
-    ['queue.schedule', ['', BODY, 4, '', '', 1000, false], 'name must be 1 to 255 characters, got 0'],
-    ['queue.ack', [[], [['q', BODY, 0, 10]]], 'priority must be 0 to 9, got 10'],
+    ['queue.schedule', ['a', SAMPLE_BODY, 10, '', '', 1000, false], 'priority must be 0 to 9, got 10'],
+    ['queue.schedule', ['', SAMPLE_BODY, 4, '', '', 1000, false], 'name must be 1 to 255 characters, got 0'],
+    ['queue.ack', [[], [['q', SAMPLE_BODY, 0, 10]]], 'priority must be 0 to 9, got 10'],
     ['queue.progress', [1, 1, Buffer.from([0xc1])], 'progress must be one MessagePack value'],
     ['queue.progress', [1, 1, Buffer.alloc(0)], 'progress must be one MessagePack value'],
     ['user.set', ['ann', [], 0, null, U53_MAX], 'ttl_ms must be 0 to'],
-    ['line.give', [['k', 1, 0, 0, [BODY, U53_MAX, 0, []]]], 'version must be 0 to'],
-    ['file.put', ['a', HASH, 2 ** 33, HASH, null, 0, [], null], 'size must be 0 to', 'TOO_BIG'],
+    ['line.give', [['k', 1, 0, 0, [SAMPLE_BODY, U53_MAX, 0, []]]], 'version must be 0 to'],
+    ['file.put', ['a', SAMPLE_HASH, 2 ** 33, SAMPLE_HASH, null, 0, [], null], 'size must be 0 to', 'TOO_BIG'],
   ];
   for (const [name, argument, message, code = 'INVALID'] of rejected)
     it(`rejects a new ${name} with "${message}", but accepts an already committed one`, () => {
-      expect(validate(name, argument)?.message).to.contain(`${name}: ${message}`);
-      expect(validate(name, argument)?.code).to.equal(code);
+      expect(validateOperationArgument(name, argument)?.message).to.contain(`${name}: ${message}`);
+      expect(validateOperationArgument(name, argument)?.code).to.equal(code);
       expect(() => OPERATIONS[name].argument.check(argument)).to.not.throw();
     });
 
   it('keeps the existing error codes for malformed arguments', () => {
-    expect(validate('queue.enqueue', [1])?.code).to.equal('INVALID');
-    expect(validate('queue.finish', [1, 1, Buffer.alloc(65_537)])?.code).to.equal('TOO_BIG');
-    expect(validate('file.find', ['a'.repeat(1025), 0])?.code).to.equal('BAD_PATH');
+    expect(validateOperationArgument('queue.enqueue', [1])?.code).to.equal('INVALID');
+    expect(validateOperationArgument('queue.finish', [1, 1, Buffer.alloc(65_537)])?.code).to.equal('TOO_BIG');
+    expect(validateOperationArgument('file.find', ['a'.repeat(1025), 0])?.code).to.equal('BAD_PATH');
   });
 
   it('accepts arguments that were valid in earlier releases', () => {
@@ -122,16 +122,17 @@ describe('declared argument bounds', () => {
       ['line.find', 'never read'],
       ['lane.void', 'never read'],
     ];
-    for (const [name, argument] of accepted) expect(validate(name, argument), name).to.equal(undefined);
+    for (const [name, argument] of accepted)
+      expect(validateOperationArgument(name, argument), name).to.equal(undefined);
   });
 
   it('accepts the commands that flush the largest write that a cache can acknowledge', () => {
     const [key, value] = ['€'.repeat(255), Buffer.alloc(900_000, 0xc1)];
     const record = [value, 2 ** 52 + 1, U53_MAX, []];
-    expect(validate('line.write', [value, U53_MAX, null])).to.equal(undefined);
-    expect(validate('line.give', [[key, U53_MAX, 2, U53_MAX, record]])).to.equal(undefined);
-    expect(validate('line.save', [1, [[key, record]]])).to.equal(undefined);
-    expect(validate('line.recover', [1, true, [[key, record]]])).to.equal(undefined);
+    expect(validateOperationArgument('line.write', [value, U53_MAX, null])).to.equal(undefined);
+    expect(validateOperationArgument('line.give', [[key, U53_MAX, 2, U53_MAX, record]])).to.equal(undefined);
+    expect(validateOperationArgument('line.save', [1, [[key, record]]])).to.equal(undefined);
+    expect(validateOperationArgument('line.recover', [1, true, [[key, record]]])).to.equal(undefined);
   });
 });
 
@@ -172,7 +173,12 @@ describe("the argument validator's fast path", () => {
       for (const [value, offset, byte] of cases) {
         const body = encode(value);
         const changed = Buffer.from(body).fill(byte, offset % body.length, (offset % body.length) + 1);
-        for (const candidate of [body, changed, body.subarray(0, offset % body.length), Buffer.concat([body, BODY])]) {
+        for (const candidate of [
+          body,
+          changed,
+          body.subarray(0, offset % body.length),
+          Buffer.concat([body, SAMPLE_BODY]),
+        ]) {
           if (!accepts(candidate)) continue;
           accepted++;
           expect(findViolation(argument, argument.check(decode(candidate))), name).to.equal(undefined);

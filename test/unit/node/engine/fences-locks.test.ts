@@ -9,12 +9,12 @@ import {
 } from '../../../../node/state-machine/create-machines.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { LOCK_MODES } from '../../../../protocol/schema/services/locks.js';
-import { openEntry } from '../../../support/services/entry-arbitraries.js';
+import { openSessionEntry } from '../../../support/services/entry-arbitraries.js';
 import { responseOf, TestReplica } from '../../../support/services/test-replica.js';
 
 const { s: S, x: X } = LOCK_MODES;
 
-interface AcquireOptions {
+interface FencedAcquireOptions {
   readonly wait_ms?: number;
   readonly hold_ms?: number;
   readonly delay_ms?: number;
@@ -27,14 +27,14 @@ class LockFixture {
   readonly c = new TestReplica(this.group.machine);
   /** IDs of the open sessions. */
   readonly sessions: number[];
-  readonly #lanes = new Map<number, number>();
+  readonly #sequenceBySession = new Map<number, number>();
 
   constructor(count: number) {
     this.sessions = Array.from({ length: count }, () => this.#openSession());
   }
 
   /** Requests locks in `mode`, as owner 1 of a session. */
-  acquire(session: number, locks: readonly string[], mode: number, options: AcquireOptions = {}) {
+  acquire(session: number, locks: readonly string[], mode: number, options: FencedAcquireOptions = {}) {
     const { wait_ms = 0, hold_ms = 0, delay_ms = 0, fence = '' } = options;
     const requested = locks.map((name): [string, number] => [name, mode]);
     const argument: ArgumentOf<'lock.acquire'> = [1, requested, wait_ms, hold_ms, delay_ms, 0, ''];
@@ -49,7 +49,7 @@ class LockFixture {
     return this.c.run(session, this.#nextSequence(session), 'lock.convert', [1, lock, mode, wait_ms, 0]);
   }
 
-  find(session: number, lock: string, fence: string) {
+  findLock(session: number, lock: string, fence: string) {
     return this.c.run(session, this.#nextSequence(session), 'lock.find', [lock], { fence });
   }
 
@@ -60,7 +60,7 @@ class LockFixture {
   }
 
   /** Returns [session, lock, token] for every current hold. */
-  held(): [number, string, number][] {
+  currentHolds(): [number, string, number][] {
     const rows = this.c.query('lock.list', ['*', 0, 500]) as [string, number, number, number, number, number[]][];
     return rows.flatMap(([name, token, , , , sessions]) =>
       sessions.map((session): [number, string, number] => [session, name, token]),
@@ -68,12 +68,12 @@ class LockFixture {
   }
 
   #openSession(): number {
-    return responseOf(this.c.apply(openEntry('cli', 10_000)).outcome) as number;
+    return responseOf(this.c.apply(openSessionEntry('cli', 10_000)).outcome) as number;
   }
 
   #nextSequence(session: number): number {
-    const lane = (this.#lanes.get(session) ?? 0) + 1;
-    this.#lanes.set(session, lane);
+    const lane = (this.#sequenceBySession.get(session) ?? 0) + 1;
+    this.#sequenceBySession.set(session, lane);
     return lane;
   }
 }
@@ -99,8 +99,8 @@ describe('fencing in the coordination group', () => {
     expect(acquireExclusive(a, 'data', `guard:${first}`)).to.be.an('array');
     fixture.release(a, 'guard');
     const second = tokenOf(acquireExclusive(b, 'guard'));
-    expect(responseOf(fixture.find(b, 'data', `guard:${second}`).outcome), 'a fenced read').to.be.an('array');
-    expect(responseOf(fixture.find(a, 'data', `guard:${first}`).outcome)).to.equal('FENCED');
+    expect(responseOf(fixture.findLock(b, 'data', `guard:${second}`).outcome), 'a fenced read').to.be.an('array');
+    expect(responseOf(fixture.findLock(a, 'data', `guard:${first}`).outcome)).to.equal('FENCED');
     expect(acquireExclusive(a, 'more', `guard:${first}`)).to.equal('FENCED');
   });
 
@@ -119,12 +119,12 @@ describe('fencing in the coordination group', () => {
     expect(responseOf(fixture.acquire(b, ['data'], S, fenced).outcome)).to.equal('PENDING');
     fixture.release(a, 'guard');
     const next = tokenOf(acquireExclusive(other, 'guard'));
-    const { settled } = fixture.find(other, 'data', `guard:${next}`);
+    const { settled } = fixture.findLock(other, 'data', `guard:${next}`);
     expect(settled.map(({ session, outcome }) => [session, responseOf(outcome)])).to.deep.equal([
       [a, 'FENCED'],
       [b, 'FENCED'],
     ]);
-    expect(fixture.held().filter(([, lock]) => lock === 'data')).to.have.length(1);
+    expect(fixture.currentHolds().filter(([, lock]) => lock === 'data')).to.have.length(1);
   });
 
   it('grants the lock to the next waiter when a waiter with a stale token is rejected', () => {
@@ -134,7 +134,7 @@ describe('fencing in the coordination group', () => {
     expect(responseOf(fixture.acquire(b, ['data'], S, { wait_ms: 1000 }).outcome)).to.equal('PENDING');
     fixture.release(a, 'guard');
     const next = tokenOf(acquireExclusive(other, 'guard'));
-    const { settled } = fixture.find(other, 'data', `guard:${next}`);
+    const { settled } = fixture.findLock(other, 'data', `guard:${next}`);
     const outcomes = new Map(settled.map(({ session, outcome }) => [session, responseOf(outcome)]));
     expect(outcomes.get(a)).to.equal('FENCED');
     expect(outcomes.get(b)).to.be.an('array');
@@ -149,8 +149,8 @@ type LockAction = {
   readonly mode: number;
 };
 
-const LOCKS = ['k1', 'k2', 'k3', 'k4'];
-const SESSIONS = 5;
+const LOCK_NAMES = ['k1', 'k2', 'k3', 'k4'];
+const SESSION_COUNT = 5;
 
 const lockActions = fc.array(
   fc.record({
@@ -164,8 +164,8 @@ const lockActions = fc.array(
       'wait',
       'end',
     ),
-    who: fc.nat(SESSIONS - 1),
-    lock: fc.nat(LOCKS.length - 1),
+    who: fc.nat(SESSION_COUNT - 1),
+    lock: fc.nat(LOCK_NAMES.length - 1),
     mode: fc.constantFrom(1, 2, 3),
   }),
   { maxLength: 60, size: 'max' },
@@ -176,13 +176,13 @@ describe('token low-water mark computed by the lock service', () => {
     let checked = 0;
     fc.assert(
       fc.property(lockActions, fc.array(fc.nat(8), { minLength: 60, maxLength: 60 }), (list, delays) => {
-        const fixture = new LockFixture(SESSIONS);
+        const fixture = new LockFixture(SESSION_COUNT);
         const s0 = new TestReplica(createShardMachine('s0'));
         const floors: number[] = [];
         let lane = 0;
         list.forEach(({ do: action, who: sessionIndex, lock: lockIndex, mode }, i) => {
           const session = fixture.sessions[sessionIndex] ?? 0;
-          const lock = LOCKS[lockIndex] ?? '';
+          const lock = LOCK_NAMES[lockIndex] ?? '';
           if (action === 'acquire')
             fixture.acquire(session, [lock], mode, { wait_ms: 50, hold_ms: mode === 2 ? 100 : 0, delay_ms: 40 });
           else if (action === 'release') fixture.release(session, lock);
@@ -192,7 +192,7 @@ describe('token low-water mark computed by the lock service', () => {
           floors.push(fixture.group.locks.lowestHeldToken(fixture.c.index));
           // The shard receives a recent low-water mark, not always the newest.
           s0.apply(encodeFencesEntry(floors[Math.max(0, i - (delays[i] ?? 0))] ?? 0));
-          for (const [, name, token] of fixture.held()) {
+          for (const [, name, token] of fixture.currentHolds()) {
             lane++;
             const outcome = s0.execute(1, lane, 'queue.size', [], { fence: `${name}:${token}`, confirmed: lane - 1 });
             expect(outcome, `${name}:${token} is held`).to.equal(0);

@@ -9,7 +9,7 @@ import { encodedValue, TestReplica } from '../../../support/services/test-replic
 /**
  * Number of successive holders of the lock. Each has its own session and token, and is unaware when it loses the lock.
  */
-const HOLDERS = 5;
+const HOLDER_COUNT = 5;
 const tokenOf = (holder: number) => 100 + 10 * holder;
 const sessionOf = (holder: number) => 11 + holder;
 
@@ -25,13 +25,13 @@ type HolderAction = { readonly do: 'step' | 'repeat' | 'lurk' | 'floor'; readonl
 const holderActions = fc.array(
   fc.record({
     do: fc.constantFrom<HolderAction['do'][]>('step', 'step', 'step', 'step', 'repeat', 'lurk', 'floor'),
-    holder: fc.nat(HOLDERS - 1),
+    holder: fc.nat(HOLDER_COUNT - 1),
   }),
   { maxLength: 80, size: 'max' },
 );
 
 /** The values in the queue at the end, the number of successful writes, and how many values a blocked dequeue took. */
-interface RunResult {
+interface FencingRunResult {
   readonly values: readonly number[];
   readonly written: number;
   readonly stolen: number;
@@ -41,7 +41,7 @@ interface RunResult {
 function runSteps(
   list: readonly HolderAction[],
   fenced: { readonly reads: boolean; readonly writes: boolean },
-): RunResult {
+): FencingRunResult {
   const s0 = new TestReplica(createShardMachine('s0'));
   const lanes = new Map<number, number>();
   const last = new Map<number, () => void>();
@@ -109,7 +109,7 @@ function runSteps(
 }
 
 /** Returns true if each value equals its position, which means that every writer had seen all earlier writes. */
-function hasNoLostUpdate({ values }: RunResult): boolean {
+function hasNoLostUpdate({ values }: FencingRunResult): boolean {
   return values.every((value, i) => value === i);
 }
 

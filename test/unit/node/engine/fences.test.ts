@@ -14,12 +14,12 @@ import { createCoordinationMachine, createShardMachine } from '../../../../node/
 import { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { formatFence, parseFence } from '../../../../protocol/schema/fence.js';
-import { openEntry } from '../../../support/services/entry-arbitraries.js';
+import { openSessionEntry } from '../../../support/services/entry-arbitraries.js';
 import { loadRows, rowsOf } from '../../../support/services/strict-tables.js';
 import { commandEnvelope, encodedValue, responseOf, TestReplica } from '../../../support/services/test-replica.js';
 
-const A = 11;
-const B = 12;
+const SESSION_A = 11;
+const SESSION_B = 12;
 
 describe('fence syntax', () => {
   it('parses "lock:token", splitting at the last colon', () => {
@@ -66,16 +66,17 @@ describe('fenced commands in a Raft group', () => {
     lanes.set(session, (lanes.get(session) ?? 0) + 1);
     return lanes.get(session) ?? 0;
   };
-  const enqueue = (fence: string, session = A) =>
+  const enqueue = (fence: string, session = SESSION_A) =>
     s0.execute(session, nextSequence(session), 'queue.enqueue', [encodedValue('x')], { fence });
-  const dequeue = (fence: string, wait_ms = 0, session = A) =>
+  const dequeue = (fence: string, wait_ms = 0, session = SESSION_A) =>
     s0.run(session, nextSequence(session), 'queue.dequeue', [wait_ms], { fence });
-  const size = (fence: string, session = A) => s0.execute(session, nextSequence(session), 'queue.size', [], { fence });
+  const size = (fence: string, session = SESSION_A) =>
+    s0.execute(session, nextSequence(session), 'queue.size', [], { fence });
 
   it('rejects a token below the highest seen for its lock, and accepts equal or higher tokens', () => {
     expect(enqueue('deploy:5')).to.equal(1);
-    expect(enqueue('deploy:5', B)).to.equal(2);
-    expect(enqueue('deploy:9', B)).to.equal(3);
+    expect(enqueue('deploy:5', SESSION_B)).to.equal(2);
+    expect(enqueue('deploy:9', SESSION_B)).to.equal(3);
     for (const fence of ['deploy:5', 'deploy:8', 'deploy:1']) expect(enqueue(fence), fence).to.equal('FENCED');
     expect(enqueue('deploy:9')).to.equal(4);
     expect(enqueue('other:1'), 'another lock').to.equal(5);
@@ -83,7 +84,9 @@ describe('fenced commands in a Raft group', () => {
 
   it('reports the highest seen token in the FENCED error', () => {
     enqueue('deploy:9');
-    const { outcome } = s0.run(A, nextSequence(A), 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:5' });
+    const { outcome } = s0.run(SESSION_A, nextSequence(SESSION_A), 'queue.enqueue', [encodedValue('x')], {
+      fence: 'deploy:5',
+    });
     expect(outcome).to.deep.equal({
       form: 'refusal',
       code: 'FENCED',
@@ -94,40 +97,40 @@ describe('fenced commands in a Raft group', () => {
 
   it('does not execute a rejected command, but consumes its sequence number', () => {
     enqueue('deploy:9');
-    const rejectedSequence = nextSequence(A);
-    expect(s0.execute(A, rejectedSequence, 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:5' })).to.equal(
-      'FENCED',
-    );
+    const rejectedSequence = nextSequence(SESSION_A);
+    expect(
+      s0.execute(SESSION_A, rejectedSequence, 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:5' }),
+    ).to.equal('FENCED');
     expect(s0.query('queue.size', [])).to.equal(1);
     expect(
-      s0.execute(A, rejectedSequence, 'queue.enqueue', [encodedValue('x')]),
+      s0.execute(SESSION_A, rejectedSequence, 'queue.enqueue', [encodedValue('x')]),
       'a retry with the same sequence number',
     ).to.equal('FENCED');
     expect(enqueue('')).to.equal(2);
   });
 
   it('returns the cached response for a retry, even if a newer token has been seen since', () => {
-    const [written, read] = [nextSequence(A), nextSequence(A)];
-    const write = () => s0.execute(A, written, 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:5' });
-    const readSize = () => s0.execute(A, read, 'queue.size', [], { fence: 'deploy:5' });
+    const [written, read] = [nextSequence(SESSION_A), nextSequence(SESSION_A)];
+    const write = () => s0.execute(SESSION_A, written, 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:5' });
+    const readSize = () => s0.execute(SESSION_A, read, 'queue.size', [], { fence: 'deploy:5' });
     expect([write(), readSize()]).to.deep.equal([1, 1]);
-    enqueue('deploy:9', B);
+    enqueue('deploy:9', SESSION_B);
     expect([write(), readSize()]).to.deep.equal([1, 1]);
     expect(s0.query('queue.size', [])).to.equal(2);
   });
 
   it('serves a fenced read at its log position, and records its token as it does for a write', () => {
     enqueue('deploy:5');
-    expect(size('deploy:9', B)).to.equal(1);
+    expect(size('deploy:9', SESSION_B)).to.equal(1);
     expect(enqueue('deploy:5')).to.equal('FENCED');
     expect(size('deploy:5')).to.equal('FENCED');
-    expect(size('deploy:9', B)).to.equal(1);
+    expect(size('deploy:9', SESSION_B)).to.equal(1);
   });
 
   it('accepts a read as a command only if it has a fence', () => {
-    expect(s0.execute(A, nextSequence(A), 'queue.size', [])).to.equal('INVALID');
+    expect(s0.execute(SESSION_A, nextSequence(SESSION_A), 'queue.size', [])).to.equal('INVALID');
     expect(
-      s0.execute(A, nextSequence(A), 'session.list', [], { fence: 'deploy:5' }),
+      s0.execute(SESSION_A, nextSequence(SESSION_A), 'session.list', [], { fence: 'deploy:5' }),
       'a read of another Raft group',
     ).to.equal('UNKNOWN_COMMAND');
   });
@@ -139,13 +142,16 @@ describe('fenced commands in a Raft group', () => {
   });
 
   it('records the token of a command that is rejected for another reason', () => {
-    s0.execute(B, nextSequence(B), 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:9', name: 'no-such-queue' });
+    s0.execute(SESSION_B, nextSequence(SESSION_B), 'queue.enqueue', [encodedValue('x')], {
+      fence: 'deploy:9',
+      name: 'no-such-queue',
+    });
     expect(enqueue('deploy:5')).to.equal('FENCED');
   });
 
   it('does not record the token of a command that is rejected with LANE_GAP or RETRY', () => {
     enqueue('deploy:5');
-    expect(s0.execute(B, 7, 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:9' })).to.equal('LANE_GAP');
+    expect(s0.execute(SESSION_B, 7, 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:9' })).to.equal('LANE_GAP');
     const fromExpiredSession = commandEnvelope('s0', 13, 1, 'queue.enqueue', [encodedValue('x')], {
       fence: 'deploy:9',
     });
@@ -156,9 +162,11 @@ describe('fenced commands in a Raft group', () => {
 
   it('checks the fence of lane.confirm and lane.void too', () => {
     enqueue('deploy:9');
-    expect(s0.execute(A, nextSequence(A), 'lane.confirm', [[1]], { fence: 'deploy:9' })).to.equal(null);
-    expect(s0.execute(A, nextSequence(A), 'lane.confirm', [[1]], { fence: 'deploy:5' })).to.equal('FENCED');
-    expect(s0.execute(A, nextSequence(A), 'lane.void', [], { fence: 'deploy:5' })).to.equal('FENCED');
+    expect(s0.execute(SESSION_A, nextSequence(SESSION_A), 'lane.confirm', [[1]], { fence: 'deploy:9' })).to.equal(null);
+    expect(s0.execute(SESSION_A, nextSequence(SESSION_A), 'lane.confirm', [[1]], { fence: 'deploy:5' })).to.equal(
+      'FENCED',
+    );
+    expect(s0.execute(SESSION_A, nextSequence(SESSION_A), 'lane.void', [], { fence: 'deploy:5' })).to.equal('FENCED');
   });
 
   it('rejects session.open with a stale or malformed fence', () => {
@@ -183,7 +191,7 @@ describe('fenced commands in a Raft group', () => {
     s0.machine.onRestored(0);
     expect(enqueue('deploy:8')).to.equal('FENCED');
     expect(enqueue('third:3'), 'below the low-water mark').to.equal('FENCED');
-    const { settled } = s0.run(B, nextSequence(B), 'queue.size', [], { fence: 'build:7' });
+    const { settled } = s0.run(SESSION_B, nextSequence(SESSION_B), 'queue.size', [], { fence: 'build:7' });
     expect(settled.map(({ outcome }) => responseOf(outcome))).to.deep.equal(['FENCED']);
   });
 
@@ -197,13 +205,13 @@ describe('fenced commands in a Raft group', () => {
 
     it('rejects a waiter with an older token before executing the command that has the newer token', () => {
       expect(responseOf(dequeue('deploy:5', 1000).outcome)).to.equal('PENDING');
-      const { settled, outcome } = s0.run(B, nextSequence(B), 'queue.enqueue', [encodedValue('x')], {
+      const { settled, outcome } = s0.run(SESSION_B, nextSequence(SESSION_B), 'queue.enqueue', [encodedValue('x')], {
         fence: 'deploy:9',
       });
-      expect(outcomesOf(settled)).to.deep.equal([[A, 1, 'FENCED']]);
+      expect(outcomesOf(settled)).to.deep.equal([[SESSION_A, 1, 'FENCED']]);
       expect(responseOf(outcome)).to.equal(1);
-      expect(size('deploy:9', B), 'the enqueued message was not delivered to the stale waiter').to.equal(1);
-      expect(s0.execute(A, 1, 'queue.dequeue', [1000], { fence: 'deploy:5' }), 'a retry').to.equal('FENCED');
+      expect(size('deploy:9', SESSION_B), 'the enqueued message was not delivered to the stale waiter').to.equal(1);
+      expect(s0.execute(SESSION_A, 1, 'queue.dequeue', [1000], { fence: 'deploy:5' }), 'a retry').to.equal('FENCED');
     });
 
     it("keeps waiters that have the current token, another lock's token or no fence", () => {
@@ -211,39 +219,47 @@ describe('fenced commands in a Raft group', () => {
       dequeue('zeta:1', 1000);
       dequeue('alpha:1', 1000);
       dequeue('', 1000);
-      dequeue('deploy:9', 1000, B);
-      expect(s0.run(B, nextSequence(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.deep.equal([]);
+      dequeue('deploy:9', 1000, SESSION_B);
+      expect(s0.run(SESSION_B, nextSequence(SESSION_B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.deep.equal(
+        [],
+      );
       for (let id = 1; id <= 5; id++) {
-        const { settled } = s0.run(B, nextSequence(B), 'queue.enqueue', [encodedValue(id)], { fence: 'deploy:9' });
+        const { settled } = s0.run(SESSION_B, nextSequence(SESSION_B), 'queue.enqueue', [encodedValue(id)], {
+          fence: 'deploy:9',
+        });
         expect(outcomesOf(settled)[0]?.[2]).to.deep.equal([id, encodedValue(id)]);
       }
     });
 
     it('rejects all waiters with older tokens, even if the command with the newer token also waits', () => {
-      dequeue('deploy:5', 1000, B);
+      dequeue('deploy:5', 1000, SESSION_B);
       dequeue('deploy:5', 1000);
       dequeue('deploy:5', 1000);
-      const { settled, outcome } = dequeue('deploy:7', 1000, B);
+      const { settled, outcome } = dequeue('deploy:7', 1000, SESSION_B);
       expect(outcomesOf(settled)).to.deep.equal([
-        [A, 1, 'FENCED'],
-        [A, 2, 'FENCED'],
-        [B, 1, 'FENCED'],
+        [SESSION_A, 1, 'FENCED'],
+        [SESSION_A, 2, 'FENCED'],
+        [SESSION_B, 1, 'FENCED'],
       ]);
       expect(responseOf(outcome)).to.equal('PENDING');
     });
 
     it('does not let a newer token reject commands that have already completed, timed out or been cancelled', () => {
       dequeue('deploy:5', 10);
-      expect(outcomesOf(s0.advance(10).settled)).to.deep.equal([[A, 1, null]]);
+      expect(outcomesOf(s0.advance(10).settled)).to.deep.equal([[SESSION_A, 1, null]]);
       dequeue('deploy:5', 1000);
-      enqueue('', B);
-      const cancelledSequence = nextSequence(A);
-      expect(s0.execute(A, cancelledSequence, 'queue.dequeue', [1000], { fence: 'deploy:5' })).to.equal('PENDING');
-      expect(s0.execute(A, cancelledSequence, 'lane.void', [])).to.equal('VOID');
+      enqueue('', SESSION_B);
+      const cancelledSequence = nextSequence(SESSION_A);
+      expect(s0.execute(SESSION_A, cancelledSequence, 'queue.dequeue', [1000], { fence: 'deploy:5' })).to.equal(
+        'PENDING',
+      );
+      expect(s0.execute(SESSION_A, cancelledSequence, 'lane.void', [])).to.equal('VOID');
       dequeue('deploy:5', 1000, 13);
       s0.apply(encodeSweepEntry(50, [13]));
-      expect(s0.run(B, nextSequence(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.deep.equal([]);
-      expect(s0.execute(A, 1, 'queue.dequeue', [10], { fence: 'deploy:5' })).to.equal(null);
+      expect(s0.run(SESSION_B, nextSequence(SESSION_B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.deep.equal(
+        [],
+      );
+      expect(s0.execute(SESSION_A, 1, 'queue.dequeue', [10], { fence: 'deploy:5' })).to.equal(null);
     });
 
     it("drops a waiter's fence once the waiter has an outcome", () => {
@@ -251,12 +267,12 @@ describe('fenced commands in a Raft group', () => {
       const plain = new TestReplica(createShardMachine('s0'));
       for (const replica of [s0, plain]) {
         const fence = replica === s0 ? 'deploy:5' : '';
-        replica.run(A, 1, 'queue.size', [], { fence: 'deploy:5' });
-        replica.run(A, 2, 'queue.dequeue', [1000], { fence });
-        replica.run(B, 1, 'queue.enqueue', [encodedValue('x')]);
-        replica.run(A, 3, 'queue.dequeue', [1000], { fence });
-        replica.run(A, 3, 'lane.void', []);
-        replica.run(A, 4, 'queue.dequeue', [10], { fence });
+        replica.run(SESSION_A, 1, 'queue.size', [], { fence: 'deploy:5' });
+        replica.run(SESSION_A, 2, 'queue.dequeue', [1000], { fence });
+        replica.run(SESSION_B, 1, 'queue.enqueue', [encodedValue('x')]);
+        replica.run(SESSION_A, 3, 'queue.dequeue', [1000], { fence });
+        replica.run(SESSION_A, 3, 'lane.void', []);
+        replica.run(SESSION_A, 4, 'queue.dequeue', [10], { fence });
         replica.advance(10);
         replica.run(13, 1, 'queue.dequeue', [1000], { fence });
         replica.apply(encodeSweepEntry(50, [13]));
@@ -278,7 +294,9 @@ describe('fenced commands in a Raft group', () => {
     it("reports the mark in the FENCED error if the lock's own token was discarded", () => {
       enqueue('deploy:5');
       s0.apply(encodeFencesEntry(8));
-      const { outcome } = s0.run(A, nextSequence(A), 'queue.enqueue', [encodedValue('x')], { fence: 'deploy:7' });
+      const { outcome } = s0.run(SESSION_A, nextSequence(SESSION_A), 'queue.enqueue', [encodedValue('x')], {
+        fence: 'deploy:7',
+      });
       expect(outcome).to.deep.include({ details: { lock: 'deploy', token: 7, seen: 0 } });
       expect(outcome).to.deep.include({
         message: 'fencing token deploy:7 is stale: tokens below 8 are no longer held',
@@ -304,7 +322,9 @@ describe('fenced commands in a Raft group', () => {
     it('keeps waiters below the mark until a newer token of their lock arrives', () => {
       dequeue('deploy:5', 1000);
       expect(s0.apply(encodeFencesEntry(8)).settled).to.deep.equal([]);
-      expect(s0.run(B, nextSequence(B), 'queue.size', [], { fence: 'deploy:9' }).settled).to.have.length(1);
+      expect(
+        s0.run(SESSION_B, nextSequence(SESSION_B), 'queue.size', [], { fence: 'deploy:9' }).settled,
+      ).to.have.length(1);
     });
 
     it('discards a limited number of tokens per log entry', () => {
@@ -400,7 +420,7 @@ describe('fenced commands in a Raft group', () => {
 
   it('ignores low-water mark entries in the coordination group', () => {
     const c = new TestReplica(createCoordinationMachine().machine);
-    c.apply(openEntry('cli-1', 10_000));
+    c.apply(openSessionEntry('cli-1', 10_000));
     c.apply(encodeFencesEntry(1000));
     expect(c.machine.ignoredEntries).to.equal(1);
     expect(c.machine.fences.floor(0)).to.equal(0);

@@ -16,7 +16,7 @@ import { LIMITS } from '../../../../protocol/limits.js';
 import { loadRows, rowsOf } from '../../../support/services/strict-tables.js';
 import { encodedValue, responseOf } from '../../../support/services/test-replica.js';
 
-const SESSION = 7;
+const SESSION_ID = 7;
 
 /** Creates lanes with helpers for one session. The test supplies the outcome of each command. */
 function setUpLanes(limits: Partial<LaneLimits> = {}) {
@@ -27,14 +27,14 @@ function setUpLanes(limits: Partial<LaneLimits> = {}) {
     tables,
     lanes,
     /** Submits sequence number `n`. If the command runs, `outcome` is its result. */
-    send(n: number, outcome: Outcome, { confirmed = 0, frees = false, session = SESSION } = {}): unknown {
+    send(n: number, outcome: Outcome, { confirmed = 0, frees = false, session = SESSION_ID } = {}): unknown {
       const lane = laneOf(session);
       const cached = lanes.admit(lane, n, confirmed, frees);
       if (cached !== undefined) return responseOf(cached);
       lanes.cacheResponse(lane, outcome);
       return responseOf(outcome);
     },
-    confirm: (...numbers: number[]) => lanes.confirm(laneOf(SESSION), numbers),
+    confirm: (...numbers: number[]) => lanes.confirm(laneOf(SESSION_ID), numbers),
   };
 }
 
@@ -59,7 +59,7 @@ describe('lanes (command sequencing and deduplication)', () => {
 
   it('includes the expected sequence number in LANE_GAP', () => {
     const { lanes } = setUpLanes();
-    expect(lanes.admit(lanes.create(SESSION), 5, 0, false)).to.deep.include({
+    expect(lanes.admit(lanes.create(SESSION_ID), 5, 0, false)).to.deep.include({
       code: 'LANE_GAP',
       details: { expected: 1 },
     });
@@ -70,17 +70,17 @@ describe('lanes (command sequencing and deduplication)', () => {
     send(1, resultOf([1, { two: Buffer.from('three') }]));
     send(2, rejection('QUEUE_FULL', 'no more of that', { queue: 'default' }));
     expect(send(1, resultOf('another'))).to.deep.equal([1, { two: Buffer.from('three') }]);
-    expect(lanes.cachedResponse(SESSION, 2)).to.deep.equal(
+    expect(lanes.cachedResponse(SESSION_ID, 2)).to.deep.equal(
       rejection('QUEUE_FULL', 'no more of that', { queue: 'default' }),
     );
   });
 
   it('returns an outcome only for a sequence number that has run', () => {
     const { send, lanes } = setUpLanes();
-    expect(lanes.cachedResponse(SESSION, 1)).to.equal(undefined);
+    expect(lanes.cachedResponse(SESSION_ID, 1)).to.equal(undefined);
     send(1, resultOf('first'));
-    expect(responseOf(lanes.cachedResponse(SESSION, 1))).to.equal('first');
-    expect(lanes.cachedResponse(SESSION, 2)).to.equal(undefined);
+    expect(responseOf(lanes.cachedResponse(SESSION_ID, 1))).to.equal('first');
+    expect(lanes.cachedResponse(SESSION_ID, 2)).to.equal(undefined);
   });
 
   it('drops confirmed responses, and rejects their duplicates with an indefinite error', () => {
@@ -129,13 +129,13 @@ describe('lanes (command sequencing and deduplication)', () => {
     const { send, lanes, confirm } = setUpLanes({ session_bytes_max: 1000 });
     send(1, PENDING);
     send(2, resultOf('second'), { confirmed: 1 });
-    expect(lanes.hasCapacity(SESSION)).to.equal(true);
-    lanes.settle(SESSION, 1, resultOf(Buffer.alloc(2000)));
-    expect(lanes.hasCapacity(SESSION)).to.equal(false);
+    expect(lanes.hasCapacity(SESSION_ID)).to.equal(true);
+    lanes.settle(SESSION_ID, 1, resultOf(Buffer.alloc(2000)));
+    expect(lanes.hasCapacity(SESSION_ID)).to.equal(false);
     expect(send(3, resultOf('third'))).to.equal('WINDOW_FULL');
     expect(send(3, resultOf('third'), { frees: true })).to.equal('third');
     confirm(1);
-    expect(lanes.hasCapacity(SESSION)).to.equal(true);
+    expect(lanes.hasCapacity(SESSION_ID)).to.equal(true);
     expect(send(4, resultOf('fourth'))).to.equal('fourth');
   });
 
@@ -153,7 +153,7 @@ describe('lanes (command sequencing and deduplication)', () => {
     expect(send(1, PENDING)).to.equal('PENDING');
     send(2, resultOf('second'), { confirmed: 1 });
     expect(send(1, PENDING), 'confirmed by the watermark').to.equal('PENDING');
-    expect(lanes.settle(SESSION, 1, resultOf('at last'))).to.equal(true);
+    expect(lanes.settle(SESSION_ID, 1, resultOf('at last'))).to.equal(true);
     expect(send(1, PENDING)).to.equal('at last');
     expect(send(1, PENDING), 'again').to.equal('at last');
     confirm(1);
@@ -163,7 +163,7 @@ describe('lanes (command sequencing and deduplication)', () => {
   it('drops the outcome of a waiting command that is confirmed individually, ahead of the cumulative confirmation', () => {
     const { send, lanes, confirm } = setUpLanes();
     send(1, PENDING);
-    lanes.settle(SESSION, 1, resultOf('at last'));
+    lanes.settle(SESSION_ID, 1, resultOf('at last'));
     confirm(1);
     expect(send(1, PENDING)).to.equal('LANE_FORGOTTEN');
   });
@@ -171,32 +171,32 @@ describe('lanes (command sequencing and deduplication)', () => {
   it('settles a pending command only once', () => {
     const { send, lanes } = setUpLanes();
     send(1, PENDING);
-    expect(lanes.settle(SESSION, 1, resultOf('one'))).to.equal(true);
-    expect(lanes.settle(SESSION, 1, resultOf('two'))).to.equal(false);
-    expect(responseOf(lanes.cachedResponse(SESSION, 1))).to.equal('one');
-    expect(lanes.settle(SESSION, 2, resultOf('never sent'))).to.equal(false);
-    expect(lanes.settle(SESSION + 1, 1, resultOf('of another'))).to.equal(false);
+    expect(lanes.settle(SESSION_ID, 1, resultOf('one'))).to.equal(true);
+    expect(lanes.settle(SESSION_ID, 1, resultOf('two'))).to.equal(false);
+    expect(responseOf(lanes.cachedResponse(SESSION_ID, 1))).to.equal('one');
+    expect(lanes.settle(SESSION_ID, 2, resultOf('never sent'))).to.equal(false);
+    expect(lanes.settle(SESSION_ID + 1, 1, resultOf('of another'))).to.equal(false);
   });
 
   it('ignores the confirmation of a pending command that has no outcome yet', () => {
     const { send, lanes, confirm } = setUpLanes();
     send(1, PENDING);
     confirm(1, 1, 2, 99);
-    lanes.settle(SESSION, 1, resultOf('at last'));
-    expect(responseOf(lanes.cachedResponse(SESSION, 1))).to.equal('at last');
+    lanes.settle(SESSION_ID, 1, resultOf('at last'));
+    expect(responseOf(lanes.cachedResponse(SESSION_ID, 1))).to.equal('at last');
   });
 
   it('limits the number of pending commands per session', () => {
     const { send, lanes, confirm } = setUpLanes();
     for (let n = 1; n <= LIMITS.window_max; n++) {
-      expect(lanes.canWait(SESSION)).to.equal(true);
+      expect(lanes.canWait(SESSION_ID)).to.equal(true);
       send(n, PENDING, { confirmed: n - 1 });
     }
-    expect(lanes.canWait(SESSION)).to.equal(false);
-    lanes.settle(SESSION, 5, resultOf(null));
-    expect(lanes.canWait(SESSION), 'an unconfirmed outcome still counts').to.equal(false);
+    expect(lanes.canWait(SESSION_ID)).to.equal(false);
+    lanes.settle(SESSION_ID, 5, resultOf(null));
+    expect(lanes.canWait(SESSION_ID), 'an unconfirmed outcome still counts').to.equal(false);
     confirm(5);
-    expect(lanes.canWait(SESSION)).to.equal(true);
+    expect(lanes.canWait(SESSION_ID)).to.equal(true);
   });
 
   it('removes all state of a dropped session', () => {
@@ -205,14 +205,14 @@ describe('lanes (command sequencing and deduplication)', () => {
     send(1, resultOf('first'));
     send(2, PENDING);
     send(3, PENDING);
-    lanes.settle(SESSION, 3, resultOf('third'));
-    send(1, resultOf('of another'), { session: SESSION + 1 });
-    expect([...lanes.sessions()]).to.deep.equal([SESSION, SESSION + 1]);
-    expect(lanes.drop(SESSION)).to.equal(true);
-    expect(lanes.drop(SESSION)).to.equal(false);
-    expect(lanes.find(SESSION)).to.equal(undefined);
-    expect(responseOf(lanes.cachedResponse(SESSION + 1, 1))).to.equal('of another');
-    lanes.drop(SESSION + 1);
+    lanes.settle(SESSION_ID, 3, resultOf('third'));
+    send(1, resultOf('of another'), { session: SESSION_ID + 1 });
+    expect([...lanes.sessions()]).to.deep.equal([SESSION_ID, SESSION_ID + 1]);
+    expect(lanes.drop(SESSION_ID)).to.equal(true);
+    expect(lanes.drop(SESSION_ID)).to.equal(false);
+    expect(lanes.find(SESSION_ID)).to.equal(undefined);
+    expect(responseOf(lanes.cachedResponse(SESSION_ID + 1, 1))).to.equal('of another');
+    lanes.drop(SESSION_ID + 1);
     expect(tables.fingerprint()).to.equal(empty);
   });
 
@@ -228,14 +228,14 @@ describe('lanes (command sequencing and deduplication)', () => {
     const { send, lanes, tables } = setUpLanes({ lane_bytes_max: 1000 });
     send(1, PENDING);
     send(2, resultOf(Buffer.alloc(500)));
-    lanes.settle(SESSION, 1, resultOf(Buffer.alloc(600)));
+    lanes.settle(SESSION_ID, 1, resultOf(Buffer.alloc(600)));
     const copy = new Tables();
     const restoredLanes = new Lanes(copy, { ...LANE_LIMITS, lane_bytes_max: 1000 });
     loadRows(rowsOf(tables), copy);
     restoredLanes.onRestored();
-    expect(restoredLanes.hasCapacity(SESSION)).to.equal(false);
-    restoredLanes.confirm(restoredLanes.find(SESSION) as LaneState, [1]);
-    expect(restoredLanes.hasCapacity(SESSION)).to.equal(true);
+    expect(restoredLanes.hasCapacity(SESSION_ID)).to.equal(false);
+    restoredLanes.confirm(restoredLanes.find(SESSION_ID) as LaneState, [1]);
+    expect(restoredLanes.hasCapacity(SESSION_ID)).to.equal(true);
   });
 });
 
@@ -247,7 +247,7 @@ describe('accounted size of cached errors', () => {
   function withError(message: string, rules: () => number, limits: Partial<LaneLimits> = {}) {
     const tables = new Tables();
     const lanes = new Lanes(tables, { ...LANE_LIMITS, ...limits }, rules);
-    const lane = lanes.create(SESSION);
+    const lane = lanes.create(SESSION_ID);
     lanes.cacheResponse(lane, resultOf('first'));
     lanes.cacheResponse(lane, rejection('INVALID', message, { name: 'a' }));
     return { tables, lanes, lane };
@@ -260,7 +260,7 @@ describe('accounted size of cached errors', () => {
     for (const message of MESSAGES)
       for (const limit of ['session_bytes_max', 'lane_bytes_max']) {
         const hasRoom = (max: number) =>
-          withError(message, () => RULES_V4, { [limit]: max }).lanes.hasCapacity(SESSION);
+          withError(message, () => RULES_V4, { [limit]: max }).lanes.hasCapacity(SESSION_ID);
         expect([hasRoom(size), hasRoom(size + 1)], limit).to.deep.equal([false, true]);
       }
   });
@@ -282,7 +282,7 @@ describe('accounted size of cached errors', () => {
       restored.onRestored();
       expect(sizeOf(restored)).to.equal(sizeOf(lanes));
       lanes.admit(lane, 3, 2, false);
-      restored.drop(SESSION);
+      restored.drop(SESSION_ID);
       expect([sizeOf(lanes), sizeOf(restored)]).to.deep.equal([0, 0]);
     }
   });

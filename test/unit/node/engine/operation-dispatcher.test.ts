@@ -6,12 +6,12 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
 import { TestReplica } from '../../../support/services/test-replica.js';
 
-const SESSION = 11;
+const SESSION_ID = 11;
 
 describe('operation validation', () => {
   /** Sends the first command of a session to a new shard. The argument can be any value. */
   const send = (operation: OperationName, argument: unknown, name = ''): Outcome | undefined =>
-    new TestReplica(createShardMachine('s0')).run(SESSION, 1, operation, argument as never, { name }).outcome;
+    new TestReplica(createShardMachine('s0')).run(SESSION_ID, 1, operation, argument as never, { name }).outcome;
   const formatOutcome = (outcome: Outcome | undefined): string =>
     outcome?.form === 'refusal' ? `${outcome.code}: ${outcome.message}` : `${outcome?.form}`;
 

@@ -3,7 +3,7 @@ import { fillPage, listAllOrReject, PAGE_BYTES_MAX, ResponsePage } from '../../.
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 
-function* repeat<T>(row: T): Iterable<T> {
+function* repeatForever<T>(row: T): Iterable<T> {
   for (;;) yield row;
 }
 
@@ -21,7 +21,7 @@ describe('pagination of list responses', () => {
     'large numbers and maps': [2 ** 40, -1, 0.5, { name: 'x'.repeat(300), none: null }],
   }))
     it(`keeps a page within the codec and frame limits for rows of ${kind}`, () => {
-      const { rows, hasMore } = fillPage(repeat(row), Number.POSITIVE_INFINITY);
+      const { rows, hasMore } = fillPage(repeatForever(row), Number.POSITIVE_INFINITY);
       const bytes = encode([1, 2, rows]);
       expect(hasMore).to.equal(true);
       expect(bytes.length).to.be.at.most(PAGE_BYTES_MAX + 16);
@@ -37,8 +37,8 @@ describe('pagination of list responses', () => {
 
   it('returns TOO_BIG instead of a short page that clients would mistake for the end of the list', () => {
     const row = Buffer.alloc(LIMITS.frame_bytes_max / 4);
-    expect(listAllOrReject(repeat(row), 3, '').form).to.equal('result');
+    expect(listAllOrReject(repeatForever(row), 3, '').form).to.equal('result');
     expect(listAllOrReject([row], 4, '').form).to.equal('result');
-    expect(listAllOrReject(repeat(row), 4, '')).to.include({ code: 'TOO_BIG' });
+    expect(listAllOrReject(repeatForever(row), 4, '')).to.include({ code: 'TOO_BIG' });
   });
 });

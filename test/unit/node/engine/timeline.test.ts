@@ -7,7 +7,7 @@ import { WallClockTimeline } from '../../../../node/engine/timeline.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 
 /** The wall-clock time at cluster time 0. */
-const EPOCH = 1_700_000_000_000;
+const START_WALL_TIME = 1_700_000_000_000;
 const HOUR = 3_600_000;
 const YEAR = 365 * 24 * HOUR;
 
@@ -35,7 +35,7 @@ describe('wall-clock timeline of a Raft group', () => {
 
   it('equals cluster time until the first timestamp entry, and continues from there without a jump', () => {
     expect([timeline.hasTimestamp, timeline.dateAt(500), timeline.clusterTimeOf(500)]).to.deep.equal([false, 500, 500]);
-    applyTimestamp(1000, EPOCH);
+    applyTimestamp(1000, START_WALL_TIME);
     expect([timeline.hasTimestamp, timeline.dateAt(1000), timeline.dateAt(1500), timeline.lastJump]).to.deep.equal([
       true,
       1000,
@@ -45,66 +45,72 @@ describe('wall-clock timeline of a Raft group', () => {
   });
 
   it('includes cluster downtime, during which cluster time does not advance', () => {
-    applyTimestamp(1000, EPOCH);
-    applyTimestamp(1100, EPOCH + 8 * HOUR);
+    applyTimestamp(1000, START_WALL_TIME);
+    applyTimestamp(1100, START_WALL_TIME + 8 * HOUR);
     expect([timeline.dateAt(1100), timeline.lastJump]).to.deep.equal([1000 + 8 * HOUR, 2]);
     expect(timeline.clusterTimeOf(timeline.dateAt(1100) + 50)).to.equal(1150);
   });
 
   it("falls back to the nodes' wall clocks if cluster time ran too fast and no log entry has used the later time", () => {
-    applyTimestamp(0, EPOCH);
-    applyTimestamp(21_000, EPOCH + 20_000);
+    applyTimestamp(0, START_WALL_TIME);
+    applyTimestamp(21_000, START_WALL_TIME + 20_000);
     expect(timeline.dateAt(21_000)).to.equal(20_000);
   });
 
   it('slows down instead of going backwards if it is ahead of the wall clocks, until they catch up', () => {
-    applyTimestamp(0, EPOCH);
+    applyTimestamp(0, START_WALL_TIME);
     applyPlainEntry(10_000);
-    applyTimestamp(10_000, EPOCH + 9000);
+    applyTimestamp(10_000, START_WALL_TIME + 9000);
     expect([timeline.dateAt(10_000), timeline.dateAt(14_000)]).to.deep.equal([10_000, 13_200]);
     expect([timeline.dateAt(15_000), timeline.dateAt(16_000)], 'caught up').to.deep.equal([14_000, 15_000]);
     expect([13_200, 15_000].map((date) => timeline.clusterTimeOf(date))).to.deep.equal([14_000, 16_000]);
   });
 
   it('ignores a forward jump that is flagged as a clock correction, and any backward jump of more than an hour', () => {
-    applyTimestamp(0, EPOCH);
-    applyTimestamp(1000, EPOCH + 24 * HOUR, true);
+    applyTimestamp(0, START_WALL_TIME);
+    applyTimestamp(1000, START_WALL_TIME + 24 * HOUR, true);
     expect(timeline.dateAt(1000)).to.equal(1000);
     applyPlainEntry(2000);
-    applyTimestamp(2000, EPOCH - HOUR);
+    applyTimestamp(2000, START_WALL_TIME - HOUR);
     expect(timeline.dateAt(2000)).to.equal(2000);
-    applyTimestamp(3000, EPOCH - HOUR + 1000);
+    applyTimestamp(3000, START_WALL_TIME - HOUR + 1000);
     expect(timeline.dateAt(3000)).to.equal(3000);
   });
 
   it('follows cluster time while the wall-clock time is unknown, and continues without a jump once it is known', () => {
-    applyTimestamp(0, EPOCH);
+    applyTimestamp(0, START_WALL_TIME);
     applyTimestamp(1000, 0);
     expect(timeline.dateAt(5000)).to.equal(5000);
-    applyTimestamp(5000, EPOCH + HOUR);
+    applyTimestamp(5000, START_WALL_TIME + HOUR);
     expect(timeline.dateAt(5000), 'deadlines set while the time was unknown must not fire early').to.equal(5000);
-    applyTimestamp(6000, EPOCH + 2 * HOUR);
+    applyTimestamp(6000, START_WALL_TIME + 2 * HOUR);
     expect(timeline.dateAt(6000)).to.equal(5000 + HOUR);
   });
 
   it('predicts the wall-clock time of the next entry without changing its own state', () => {
-    applyTimestamp(0, EPOCH);
-    expect([timeline.previewDate(100, 0, EPOCH + HOUR), timeline.previewDate(100, 0, 0)]).to.deep.equal([HOUR, 100]);
+    applyTimestamp(0, START_WALL_TIME);
+    expect([timeline.previewDate(100, 0, START_WALL_TIME + HOUR), timeline.previewDate(100, 0, 0)]).to.deep.equal([
+      HOUR,
+      100,
+    ]);
     expect(timeline.dateAt(100)).to.equal(100);
   });
 
   it('is monotonic for any clock readings, and converts a future wall-clock time to the exact cluster time', () => {
-    const wall = fc.oneof(fc.nat(4 * EPOCH), fc.integer({ min: EPOCH - 2 * HOUR, max: EPOCH + 2 * HOUR }));
+    const wall = fc.oneof(
+      fc.nat(4 * START_WALL_TIME),
+      fc.integer({ min: START_WALL_TIME - 2 * HOUR, max: START_WALL_TIME + 2 * HOUR }),
+    );
     const step = fc.record({ counted: fc.nat(HOUR), wall: fc.option(wall), set: fc.boolean() });
     fc.assert(
       fc.property(fc.array(step), fc.nat(HOUR), (steps, ahead) => {
         const subject = new WallClockTimeline(new Tables());
         let time = 0;
         let date = 0;
-        steps.forEach(({ counted, wall: told, set }, i) => {
+        steps.forEach(({ counted, wall: reading, set }, i) => {
           const before = time;
           time += counted;
-          if (told !== null) subject.applyTimestamp(told, set, before, { index: i + 1, term: 1, time });
+          if (reading !== null) subject.applyTimestamp(reading, set, before, { index: i + 1, term: 1, time });
           expect(subject.dateAt(time)).to.be.at.least(date + Math.floor(0.8 * counted));
           date = subject.dateAt(time);
           const when = subject.clusterTimeOf(date + ahead);
@@ -122,12 +128,12 @@ describe('wall-clock timeline of a Raft group', () => {
         const subject = new WallClockTimeline(new Tables());
         let time = 0;
         let realTime = 0;
-        subject.applyTimestamp(EPOCH, false, 0, { index: 1, term: 1, time });
+        subject.applyTimestamp(START_WALL_TIME, false, 0, { index: 1, term: 1, time });
         steps.forEach(({ stopped, counted }, i) => {
           const before = time;
           time += counted;
           realTime += counted + stopped;
-          subject.applyTimestamp(EPOCH + realTime, false, before, { index: i + 2, term: 1, time });
+          subject.applyTimestamp(START_WALL_TIME + realTime, false, before, { index: i + 2, term: 1, time });
           expect(subject.dateAt(time)).to.equal(realTime);
         });
       }),
@@ -140,7 +146,7 @@ describe('wall-clock timeline of a Raft group', () => {
       fc.property(fc.array(step), fc.nat(30_000), (steps, unit) => {
         const subject = new WallClockTimeline(new Tables());
         let time = 0;
-        let wall = EPOCH;
+        let wall = START_WALL_TIME;
         subject.applyTimestamp(wall, false, 0, { index: 1, term: 1, time });
         steps.forEach(({ stopped, counted, slow, fast }, i) => {
           const [before, date, spread] = [time, subject.dateAt(time), subject.spread];
@@ -160,14 +166,14 @@ describe('wall-clock timeline of a Raft group', () => {
   });
 
   it('follows the slowest wall clock if cluster time is driven by a faster clock', () => {
-    timeline.applyTimestamp(EPOCH, false, 0, { index: 1, term: 1, time: 0 }, 2000);
-    timeline.applyTimestamp(EPOCH + HOUR, false, 0, { index: 2, term: 1, time: HOUR + 3000 }, 5000);
+    timeline.applyTimestamp(START_WALL_TIME, false, 0, { index: 1, term: 1, time: 0 }, 2000);
+    timeline.applyTimestamp(START_WALL_TIME + HOUR, false, 0, { index: 2, term: 1, time: HOUR + 3000 }, 5000);
     expect(timeline.dateAt(HOUR + 3000)).to.equal(HOUR);
   });
 
   it('restores the clock uncertainty from stored rows', () => {
     const tables = new Tables();
-    createShardMachine('s0', tables).applyEntry(encodeTimestampEntry(EPOCH - 50_000, false, 50_000), {
+    createShardMachine('s0', tables).applyEntry(encodeTimestampEntry(START_WALL_TIME - 50_000, false, 50_000), {
       index: 1,
       term: 1,
       time: 0,
@@ -176,7 +182,7 @@ describe('wall-clock timeline of a Raft group', () => {
     const copy = createShardMachine('s0');
     for (const [key, value] of tables.rows()) copy.loadRow(key, value);
     copy.onRestored(0);
-    copy.applyEntry(encodeTimestampEntry(EPOCH + 1000, false), { index: 2, term: 1, time: 1000, version: 4 });
+    copy.applyEntry(encodeTimestampEntry(START_WALL_TIME + 1000, false), { index: 2, term: 1, time: 1000, version: 4 });
     expect([copy.timeline.dateAt(1000), copy.timeline.spread]).to.deep.equal([1000, 0]);
   });
 
@@ -184,8 +190,8 @@ describe('wall-clock timeline of a Raft group', () => {
     const tables = new Tables();
     const machine = createShardMachine('s0', tables);
     const apply = (bytes: Buffer, time: number) => machine.applyEntry(bytes, { index: ++index, term: 1, time });
-    apply(encodeTimestampEntry(EPOCH, false), 0);
-    apply(encodeTimestampEntry(EPOCH + YEAR, false), 10);
+    apply(encodeTimestampEntry(START_WALL_TIME, false), 0);
+    apply(encodeTimestampEntry(START_WALL_TIME + YEAR, false), 10);
     apply(encodeTickEntry(), 20);
     expect(machine.timeline.dateAt(machine.time)).to.equal(YEAR + 10);
     expect([machine.ignoredEntries, machine.rowsVersion]).to.deep.equal([0, 4]);

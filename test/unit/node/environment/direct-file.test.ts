@@ -20,14 +20,14 @@ import { createSegment, type Segment } from '../../../../node/storage/segment.js
 import { realEnv } from '../../../../protocol/platform/real-env.js';
 import { toPromise } from '../../../support/storage/files-compliance.js';
 
-const SECTOR = Buffer.alloc(512, 'a');
+const SECTOR_DATA = Buffer.alloc(512, 'a');
 
 describe('direct I/O file', () => {
   let calls: string[];
   /** Completes the direct write that is in flight. */
   let completeDirectWrite: Callback;
   let file: DirectFile;
-  const write = (data = SECTOR) => file.write(0, data, (error) => calls.push(`done ${error?.code ?? 'ok'}`));
+  const write = (data = SECTOR_DATA) => file.write(0, data, (error) => calls.push(`done ${error?.code ?? 'ok'}`));
   const systemError = (code: string) => Object.assign(new Error(code), { code });
 
   function fakeFile(name: string): File {
@@ -98,14 +98,14 @@ describe('direct I/O file', () => {
         const real = await toPromise<File>((done) =>
           realFileSystem.open(path, { exclusive: true, durable: true, direct: true }, done),
         );
-        await toPromise<void>((done) => real.write(0, SECTOR, done));
+        await toPromise<void>((done) => real.write(0, SECTOR_DATA, done));
         await toPromise<void>((done) => real.write(512, second, done));
         expect(await toPromise<Buffer>((done) => real.read(500, 2000, done))).to.deep.equal(
-          Buffer.concat([SECTOR.subarray(500), second]),
+          Buffer.concat([SECTOR_DATA.subarray(500), second]),
         );
-        await toPromise<void>((done) => real.write(512 + second.length, SECTOR, done));
+        await toPromise<void>((done) => real.write(512 + second.length, SECTOR_DATA, done));
         await toPromise<void>((done) => real.close(done));
-        expect(readFileSync(path)).to.deep.equal(Buffer.concat([SECTOR, second, SECTOR]));
+        expect(readFileSync(path)).to.deep.equal(Buffer.concat([SECTOR_DATA, second, SECTOR_DATA]));
       }
     } finally {
       rmSync(directory, { recursive: true });

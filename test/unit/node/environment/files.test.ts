@@ -11,14 +11,14 @@ import { type CrashOutcome, SECTOR_BYTES } from '../../../simulation/inode.js';
 import { describeFilesCompliance, errorCodeOf, toPromise } from '../../../support/storage/files-compliance.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 
-const directories: string[] = [];
+const tempDirectories: string[] = [];
 after(() => {
-  for (const folder of directories) rmSync(folder, { recursive: true, force: true });
+  for (const tempDirectory of tempDirectories) rmSync(tempDirectory, { recursive: true, force: true });
 });
 
 describeFilesCompliance('real', () => {
   const directory = mkdtempSync(join(tmpdir(), 'concord-files-'));
-  directories.push(directory);
+  tempDirectories.push(directory);
   return { files: realFileSystem, directory };
 });
 
@@ -29,10 +29,10 @@ describeFilesCompliance('simulated', () => ({
 
 describe('real file opened as durable', () => {
   it('is opened with O_DSYNC on Linux, unlike a plain file', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'concord-files-'));
-    directories.push(folder);
+    const tempDirectory = mkdtempSync(join(tmpdir(), 'concord-files-'));
+    tempDirectories.push(tempDirectory);
     const openFlagsFor = async (name: string, durable: boolean) => {
-      const path = join(folder, name);
+      const path = join(tempDirectory, name);
       const file = await toPromise<File>((done) => realFileSystem.open(path, { create: true, durable }, done));
       const flagLists = openFlagsOf(path);
       await toPromise<void>((done) => file.close(done));
@@ -54,9 +54,9 @@ describe('real file system without free file descriptors', () => {
   });
 
   it('retries opening an existing file after EMFILE, but reports the error when creating a file', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'concord-files-'));
-    directories.push(folder);
-    const path = join(folder, 'file');
+    const tempDirectory = mkdtempSync(join(tmpdir(), 'concord-files-'));
+    tempDirectories.push(tempDirectory);
+    const path = join(tempDirectory, 'file');
     writeFileSync(path, 'there');
     let attempts = 0;
     Object.assign(fs, {
@@ -69,8 +69,10 @@ describe('real file system without free file descriptors', () => {
     const file = await toPromise<File>((done) => realFileSystem.open(path, {}, done));
     expect(String(await toPromise<Buffer>((done) => file.read(0, 10, done)))).to.equal('there');
     await toPromise<void>((done) => file.close(done));
-    await toPromise<void>((done) => realFileSystem.syncFolder(folder, done));
-    const creating = toPromise<File>((done) => realFileSystem.open(join(folder, 'new'), { exclusive: true }, done));
+    await toPromise<void>((done) => realFileSystem.syncFolder(tempDirectory, done));
+    const creating = toPromise<File>((done) =>
+      realFileSystem.open(join(tempDirectory, 'new'), { exclusive: true }, done),
+    );
     expect(await errorCodeOf(creating)).to.equal('EMFILE');
   });
 });
@@ -97,7 +99,7 @@ describe('simulated disk', () => {
   let files: FileSystem;
 
   /** Runs a call to completion, and returns its value or its error code. */
-  function now<T>(start: (done: Callback<T>) => void): T | string | undefined {
+  function runToCompletion<T>(start: (done: Callback<T>) => void): T | string | undefined {
     let outcome: T | string | undefined = 'no response';
     start((error, value) => {
       outcome = error ? error.code : value;
@@ -106,15 +108,15 @@ describe('simulated disk', () => {
     return outcome;
   }
   function open(path: string, durable = false): File {
-    const file = now<File>((done) => files.open(path, { create: true, durable }, done));
+    const file = runToCompletion<File>((done) => files.open(path, { create: true, durable }, done));
     if (file === undefined || typeof file === 'string') throw new Error(`open ${path}: ${file}`);
     return file;
   }
   const write = (file: File, offset: number, data: string | Buffer) =>
-    now<void>((done) => file.write(offset, Buffer.from(data), done));
-  const sync = (file: File) => now<void>((done) => file.sync(done));
-  const syncFolder = (path: string) => now<void>((done) => files.syncFolder(path, done));
-  const names = (path: string) => now<string[]>((done) => files.list(path, done));
+    runToCompletion<void>((done) => file.write(offset, Buffer.from(data), done));
+  const sync = (file: File) => runToCompletion<void>((done) => file.sync(done));
+  const syncFolder = (path: string) => runToCompletion<void>((done) => files.syncFolder(path, done));
+  const names = (path: string) => runToCompletion<string[]>((done) => files.list(path, done));
 
   /** Simulates a power failure, and mounts the disk again. */
   function crash(fate?: CrashOutcome, seed = 1): void {
@@ -208,7 +210,7 @@ describe('simulated disk', () => {
       sync(file);
     }
     syncFolder('/');
-    now<void>((done) => files.rename('/b', '/a', done));
+    runToCompletion<void>((done) => files.rename('/b', '/a', done));
     expect(disk.contents('/a').toString()).to.equal('/b');
     crash('lost');
     expect(names('/')).to.deep.equal(['a', 'b']);
@@ -216,7 +218,7 @@ describe('simulated disk', () => {
   });
 
   it('can lose a new directory and its contents until its parent is synced', () => {
-    now<void>((done) => files.makeFolder('/x/y', done));
+    runToCompletion<void>((done) => files.makeFolder('/x/y', done));
     open('/x/y/a');
     syncFolder('/x/y');
     syncFolder('/x');
@@ -336,13 +338,13 @@ describe('simulated disk', () => {
     expect(write(file, 0, 'THERE')).to.equal(undefined);
     expect(write(file, 5, 'abcdef')).to.equal('ENOSPC');
     expect(disk.contents('/a').toString()).to.equal('THEREabc');
-    now<void>((done) => files.remove('/a', done));
+    runToCompletion<void>((done) => files.remove('/a', done));
     expect(write(open('/b'), 0, 'abcdef')).to.equal(undefined);
   });
 
   it('flips the specified bit of a file', () => {
     write(open('/a'), 0, 'aaa');
-    disk.flip('/a', 8);
+    disk.flipBit('/a', 8);
     expect(disk.contents('/a').toString()).to.equal('a`a');
   });
 
@@ -379,7 +381,7 @@ describe('simulated disk', () => {
     const file = open('/a');
     open('/b');
     expect(disk.openFiles).to.equal(2);
-    now<void>((done) => file.close(done));
+    runToCompletion<void>((done) => file.close(done));
     expect(disk.openFiles).to.equal(1);
   });
 });

@@ -10,12 +10,12 @@ import type { Fault } from '../../../../protocol/schema/node-state.js';
 import { RecordingClient } from '../../../support/node/groups-fixture.js';
 import { until } from '../../../support/until.js';
 
-const MEMBERS = new Map([
+const ADDRESS_BY_MEMBER = new Map([
   ['n1', '127.0.0.1:7101'],
   ['n2', '127.0.0.1:7102'],
   ['n3', '127.0.0.1:7103'],
 ]);
-const NONE = { peer: null, way: null, ms: null, percent: null };
+const EMPTY_FAULT_FIELDS = { peer: null, way: null, ms: null, percent: null };
 
 describe('fault injection', () => {
   let data: string;
@@ -30,7 +30,7 @@ describe('fault injection', () => {
     injection = createFaultyEnvironment(createRealEnvironment(), {
       id: 'n1',
       data,
-      members: MEMBERS,
+      members: ADDRESS_BY_MEMBER,
       holdWrites: false,
     }).faults;
     client = new RecordingClient();
@@ -89,7 +89,12 @@ describe('fault injection', () => {
     return `${failure?.code}: ${failure?.message}`;
   }
 
-  const partitionFault = (peer: string, way: 'both' | 'out' | 'in') => ({ ...NONE, fault: 'partition', peer, way });
+  const partitionFault = (peer: string, way: 'both' | 'out' | 'in') => ({
+    ...EMPTY_FAULT_FIELDS,
+    fault: 'partition',
+    peer,
+    way,
+  });
 
   it('rejects every fault request on a node that was started without --faults', () => {
     admin = createAdmin(null);
@@ -121,7 +126,7 @@ describe('fault injection', () => {
   });
 
   it('slows down links and disk syncs, and removes the delay with 0 ms', () => {
-    const slow = (peer: string | null, ms: number) => ({ ...NONE, fault: 'slow', peer, ms });
+    const slow = (peer: string | null, ms: number) => ({ ...EMPTY_FAULT_FIELDS, fault: 'slow', peer, ms });
     expect(activeFaultsAfter('slow', { ms: 200, disk: false, peers: null })).to.deep.equal([
       slow('n2', 200),
       slow('n3', 200),
@@ -139,9 +144,9 @@ describe('fault injection', () => {
   });
 
   it('injects message loss and a full disk', () => {
-    const lose = { ...NONE, fault: 'lose', peer: 'n3', percent: 2.5 };
+    const lose = { ...EMPTY_FAULT_FIELDS, fault: 'lose', peer: 'n3', percent: 2.5 };
     expect(activeFaultsAfter('lose', { percent: 2.5, peers: ['n3'] })).to.deep.equal([lose]);
-    expect(activeFaultsAfter('fill')).to.deep.equal([lose, { ...NONE, fault: 'fill' }]);
+    expect(activeFaultsAfter('fill')).to.deep.equal([lose, { ...EMPTY_FAULT_FIELDS, fault: 'fill' }]);
   });
 
   it('heals all faults, or only the links to the given members', () => {

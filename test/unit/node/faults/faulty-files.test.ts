@@ -11,14 +11,14 @@ import { SimulatedDisk } from '../../../simulation/disk.js';
 import { describeFilesCompliance, errorCodeOf, toPromise } from '../../../support/storage/files-compliance.js';
 import { VirtualTime } from '../../../support/virtual-time.js';
 
-const directories: string[] = [];
+const tempDirectories: string[] = [];
 after(() => {
-  for (const folder of directories) rmSync(folder, { recursive: true, force: true });
+  for (const tempDirectory of tempDirectories) rmSync(tempDirectory, { recursive: true, force: true });
 });
 
 describeFilesCompliance('fault-injecting file system', () => {
   const directory = mkdtempSync(join(tmpdir(), 'concord-faulty-'));
-  directories.push(directory);
+  tempDirectories.push(directory);
   return { files: new FaultyFiles(realFileSystem, createRealEnvironment().scheduler), directory };
 });
 
@@ -96,15 +96,15 @@ describe('disk fault injection', () => {
 });
 
 describe('bit flipping in a file', () => {
-  let folder: string;
+  let tempDirectory: string;
 
   beforeEach(() => {
-    folder = mkdtempSync(join(tmpdir(), 'concord-flip-'));
-    directories.push(folder);
+    tempDirectory = mkdtempSync(join(tmpdir(), 'concord-flip-'));
+    tempDirectories.push(tempDirectory);
   });
 
   it('flips one bit, and restores it on a second flip', async () => {
-    const path = join(folder, 'a');
+    const path = join(tempDirectory, 'a');
     const file = await toPromise<File>((done) => realFileSystem.open(path, { create: true }, done));
     await toPromise<void>((done) => file.write(0, Buffer.from('abc'), done));
     const flip = () => toPromise((done) => flipBit(realFileSystem, path, 1, 3, done));
@@ -115,10 +115,10 @@ describe('bit flipping in a file', () => {
   });
 
   it('fails if the file is missing or the offset is past its end', async () => {
-    expect(await errorCodeOf(toPromise((done) => flipBit(realFileSystem, join(folder, 'b'), 0, 0, done)))).to.equal(
-      'ENOENT',
-    );
-    const path = join(folder, 'a');
+    expect(
+      await errorCodeOf(toPromise((done) => flipBit(realFileSystem, join(tempDirectory, 'b'), 0, 0, done))),
+    ).to.equal('ENOENT');
+    const path = join(tempDirectory, 'a');
     const file = await toPromise<File>((done) => realFileSystem.open(path, { create: true }, done));
     await toPromise<void>((done) => file.close(done));
     let message = '';

@@ -15,7 +15,7 @@ import { describeFilesCompliance, errorCodeOf, toPromise } from '../../../suppor
 
 const tempDirectories: string[] = [];
 after(() => {
-  for (const folder of tempDirectories) rmSync(folder, { recursive: true, force: true });
+  for (const tempDirectory of tempDirectories) rmSync(tempDirectory, { recursive: true, force: true });
 });
 
 function createTempDirectory(): string {
@@ -26,8 +26,8 @@ function createTempDirectory(): string {
 }
 
 describeFilesCompliance('held back', () => {
-  const folder = createTempDirectory();
-  return { files: createVolatileFiles(join(folder, 'aside')), directory: join(folder, 'data') };
+  const tempDirectory = createTempDirectory();
+  return { files: createVolatileFiles(join(tempDirectory, 'aside')), directory: join(tempDirectory, 'data') };
 });
 
 describe('file system that buffers changes until a sync', () => {

@@ -12,14 +12,14 @@ import { SimulatedDisk } from '../../../simulation/disk.js';
 import { sha256 } from '../../../simulation/file-client.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 
-const DIRECTORY = '/data/n1/files';
+const PACK_DIRECTORY = '/data/n1/files';
 
-const nameOf = (data: Buffer): string => hashToString(sha256(data));
+const chunkHashOf = (data: Buffer): string => hashToString(sha256(data));
 
 /** Creates a chunk whose content is unique to `number`. */
 function createChunk(number: number, length = 1000): { name: string; data: Buffer } {
   const data = Buffer.alloc(length, `chunk ${number}.`);
-  return { name: nameOf(data), data };
+  return { name: chunkHashOf(data), data };
 }
 
 class ChunkStoreFixture {
@@ -28,7 +28,7 @@ class ChunkStoreFixture {
   store: ChunkStore;
 
   constructor() {
-    makeDurableDirectory(this.disk.mount(), dirname(DIRECTORY), () => {});
+    makeDurableDirectory(this.disk.mount(), dirname(PACK_DIRECTORY), () => {});
     this.time.settle();
     this.store = this.#open();
   }
@@ -36,9 +36,9 @@ class ChunkStoreFixture {
   /** Opens the store after syncing the data directory, as a node does at startup. */
   #open(): ChunkStore {
     const files = this.disk.mount();
-    files.syncFolder(dirname(DIRECTORY), () => {});
+    files.syncFolder(dirname(PACK_DIRECTORY), () => {});
     this.time.settle();
-    return new ChunkStore(files, DIRECTORY, this.time);
+    return new ChunkStore(files, PACK_DIRECTORY, this.time);
   }
 
   /** Starts writing a chunk. `onDone` receives '' on success, or the error code. */
@@ -64,8 +64,8 @@ class ChunkStoreFixture {
     this.store = this.#open();
   }
 
-  files(): string[] {
-    return this.disk.paths().map((path) => path.slice(DIRECTORY.length + 1));
+  packFileNames(): string[] {
+    return this.disk.paths().map((path) => path.slice(PACK_DIRECTORY.length + 1));
   }
 }
 
@@ -106,9 +106,9 @@ describe('the chunk store', () => {
             const parentBytes = Math.ceil((before.length * action.kept) / 100);
             const added = Buffer.alloc(action.by, `${action.grow} more`);
             const data = Buffer.concat([before.subarray(0, parentBytes), added]);
-            const name = nameOf(data);
+            const name = chunkHashOf(data);
             known.set(name, data);
-            fixture.store.writeAppended(name, { parent: nameOf(before), parentBytes }, added, (error) => {
+            fixture.store.writeAppended(name, { parent: chunkHashOf(before), parentBytes }, added, (error) => {
               if (error === null) durable.add(name);
             });
           } else if ('removeAny' in action && known.size > 0) {
@@ -144,26 +144,28 @@ describe('the chunk store', () => {
   it('uses space only for the appended bytes of a growing chunk, and keeps it in few fragments', () => {
     const fixture = new ChunkStoreFixture();
     const usedBytes = () =>
-      fixture.files().reduce((bytes, file) => bytes + fixture.disk.contents(`${DIRECTORY}/${file}`).length, 0);
+      fixture
+        .packFileNames()
+        .reduce((bytes, file) => bytes + fixture.disk.contents(`${PACK_DIRECTORY}/${file}`).length, 0);
     let data = Buffer.alloc(20_000, 'a');
-    fixture.store.write(nameOf(data), data, () => {});
+    fixture.store.write(chunkHashOf(data), data, () => {});
     fixture.time.settle();
     const before = usedBytes();
     const lines = 255;
     for (let i = 0; i < lines; i++) {
       const line = Buffer.from(`line ${i} of a log that grows all the time\n`);
       const grown = Buffer.concat([data, line]);
-      const growth = { parent: nameOf(data), parentBytes: data.length };
-      fixture.store.writeAppended(nameOf(grown), growth, line, (error) => expect(error).to.equal(null));
+      const growth = { parent: chunkHashOf(data), parentBytes: data.length };
+      fixture.store.writeAppended(chunkHashOf(grown), growth, line, (error) => expect(error).to.equal(null));
       fixture.time.settle();
       data = grown;
     }
     // Most of the space per append goes to the chunk's name, which is longer than the appended line.
     expect((usedBytes() - before) / lines).to.be.below(500);
-    fixture.disk.faults.slow({ operation: 'read', path: DIRECTORY, ms: 1 });
+    fixture.disk.faults.slow({ operation: 'read', path: PACK_DIRECTORY, ms: 1 });
     const start_ms = fixture.time.now();
     let read: unknown;
-    fixture.store.read(nameOf(data), (_, found) => {
+    fixture.store.read(chunkHashOf(data), (_, found) => {
       read = [found?.equals(data), fixture.time.now() - start_ms];
     });
     fixture.time.pass(100);
@@ -177,7 +179,7 @@ describe('the chunk store', () => {
     let written = 0;
     for (let i = 0; i < 64; i++) fixture.write(i, 1000, () => written++);
     fixture.time.settle();
-    expect([written, fixture.files()]).to.deep.equal([64, ['1']]);
+    expect([written, fixture.packFileNames()]).to.deep.equal([64, ['1']]);
   });
 
   it('deletes a pack with no needed chunks, and compacts a pack that is mostly garbage', () => {
@@ -185,13 +187,13 @@ describe('the chunk store', () => {
     for (let i = 0; i < 10; i++) fixture.write(i);
     fixture.time.settle();
     for (let i = 0; i < 9; i++) fixture.store.remove(createChunk(i).name);
-    expect(fixture.files()).to.deep.equal(['1']);
+    expect(fixture.packFileNames()).to.deep.equal(['1']);
     fixture.store.compact();
     fixture.time.settle();
-    expect([fixture.files(), fixture.read(9)]).to.deep.equal([['2'], createChunk(9).data]);
+    expect([fixture.packFileNames(), fixture.read(9)]).to.deep.equal([['2'], createChunk(9).data]);
     fixture.store.remove(createChunk(9).name);
     fixture.time.settle();
-    expect(fixture.files()).to.deep.equal([]);
+    expect(fixture.packFileNames()).to.deep.equal([]);
   });
 
   it('merges small packs, and rewrites each chunk only a few times', () => {
@@ -200,13 +202,13 @@ describe('the chunk store', () => {
       fixture.write(i, 100);
       fixture.time.settle();
     }
-    expect(fixture.files().length).to.be.below(100);
+    expect(fixture.packFileNames().length).to.be.below(100);
     for (let i = 300; i < 3000; i++) {
       fixture.write(i, 100);
       fixture.time.settle();
     }
-    const packs = Number(fixture.files().sort((a, b) => Number(b) - Number(a))[0]);
-    expect([packs < 3200, fixture.files().length < 100]).to.deep.equal([true, true]);
+    const packs = Number(fixture.packFileNames().sort((a, b) => Number(b) - Number(a))[0]);
+    expect([packs < 3200, fixture.packFileNames().length < 100]).to.deep.equal([true, true]);
     fixture.restart();
     for (const i of [0, 150, 299]) expect(fixture.read(i, 100)).to.deep.equal(createChunk(i, 100).data);
   });
@@ -214,11 +216,11 @@ describe('the chunk store', () => {
   it('reads adjacent chunks together during compaction', () => {
     const fixture = createMostlyRemovedPack();
     // Chunks 0 to 9 and 20 to 29 need one read each. Any further read fails.
-    fixture.disk.faults.fail({ operation: 'read', path: DIRECTORY, code: 'EIO', skip: 2, times: 100 });
+    fixture.disk.faults.fail({ operation: 'read', path: PACK_DIRECTORY, code: 'EIO', skip: 2, times: 100 });
     fixture.store.compact();
     fixture.time.settle();
     fixture.disk.faults.heal();
-    expect(fixture.files()).to.deep.equal(['2']);
+    expect(fixture.packFileNames()).to.deep.equal(['2']);
     for (const i of [0, 9, 20, 29]) expect(fixture.read(i)).to.deep.equal(createChunk(i).data);
   });
 
@@ -239,11 +241,11 @@ describe('the chunk store', () => {
       );
     };
     const corruptChunk = ({ disk, store }: ChunkStoreFixture) =>
-      disk.flip(`${DIRECTORY}/1`, 8 * (store.locate(createChunk(5).name)?.offset ?? 0));
+      disk.flipBit(`${PACK_DIRECTORY}/1`, 8 * (store.locate(createChunk(5).name)?.offset ?? 0));
     expect(unmovedChunks(corruptChunk)).to.deep.equal([5]);
     // The combined reads of both ranges fail, and then the separate read of the first chunk fails.
     const failReads = ({ disk }: ChunkStoreFixture) =>
-      disk.faults.fail({ operation: 'read', path: DIRECTORY, code: 'EIO', times: 3 });
+      disk.faults.fail({ operation: 'read', path: PACK_DIRECTORY, code: 'EIO', times: 3 });
     expect(unmovedChunks(failReads)).to.deep.equal([0]);
   });
 
@@ -252,7 +254,7 @@ describe('the chunk store', () => {
     for (const i of [1, 2]) fixture.write(i);
     fixture.time.settle();
     const { file = '', offset = 0 } = fixture.store.locate(createChunk(1).name) ?? {};
-    fixture.disk.flip(`${DIRECTORY}/${file}`, 8 * offset + 100);
+    fixture.disk.flipBit(`${PACK_DIRECTORY}/${file}`, 8 * offset + 100);
     expect([fixture.read(1), fixture.read(2)]).to.deep.equal(['ROT', createChunk(2).data]);
     fixture.write(1);
     fixture.time.settle();
@@ -267,12 +269,16 @@ describe('the chunk store', () => {
     const codes: string[] = [];
     for (const i of [2, 3]) fixture.write(i, 1000, (code) => codes.push(code));
     fixture.time.settle();
-    expect([codes, fixture.files(), fixture.read(1)]).to.deep.equal([['ENOSPC', 'ENOSPC'], ['1'], createChunk(1).data]);
-    fixture.disk.faults.fail({ operation: 'write', path: DIRECTORY, code: 'ENOSPC' });
+    expect([codes, fixture.packFileNames(), fixture.read(1)]).to.deep.equal([
+      ['ENOSPC', 'ENOSPC'],
+      ['1'],
+      createChunk(1).data,
+    ]);
+    fixture.disk.faults.fail({ operation: 'write', path: PACK_DIRECTORY, code: 'ENOSPC' });
     fixture.disk.faults.setFreeSpace(1e9);
     fixture.write(4, 1000, (code) => codes.push(code));
     fixture.time.settle();
-    expect([codes.at(-1), fixture.files()]).to.deep.equal(['ENOSPC', ['1']]);
+    expect([codes.at(-1), fixture.packFileNames()]).to.deep.equal(['ENOSPC', ['1']]);
     fixture.write(2, 1000, (code) => codes.push(code));
     fixture.time.settle();
     expect([codes.at(-1), fixture.read(2)]).to.deep.equal(['', createChunk(2).data]);
@@ -286,7 +292,7 @@ describe('the chunk store', () => {
     for (let i = 1; i < 10; i++) fixture.store.remove(createChunk(i).name);
     fixture.store.compact();
     fixture.time.settle();
-    expect([fixture.files(), fixture.read(0)]).to.deep.equal([['2'], createChunk(0).data]);
+    expect([fixture.packFileNames(), fixture.read(0)]).to.deep.equal([['2'], createChunk(0).data]);
   });
 
   it('keeps all chunks after disk errors during startup', () => {
@@ -298,7 +304,7 @@ describe('the chunk store', () => {
           fixture.write(i);
           fixture.time.settle();
         }
-        fixture.disk.faults.fail({ operation, path: DIRECTORY, code: 'EMFILE', skip, times: 3 });
+        fixture.disk.faults.fail({ operation, path: PACK_DIRECTORY, code: 'EMFILE', skip, times: 3 });
         fixture.restart();
         fixture.time.pass(5000);
         fixture.disk.faults.heal();
@@ -319,10 +325,10 @@ describe('the chunk store', () => {
       fixture.write(i);
       fixture.time.settle();
     }
-    fixture.disk.flip(`${DIRECTORY}/1`, 100);
+    fixture.disk.flipBit(`${PACK_DIRECTORY}/1`, 100);
     fixture.restart();
     expect([fixture.read(1), fixture.read(2)]).to.deep.equal([null, createChunk(2).data]);
-    expect(fixture.files()).to.deep.equal(['1.damaged', '2', '3', '4', '5']);
+    expect(fixture.packFileNames()).to.deep.equal(['1.damaged', '2', '3', '4', '5']);
   });
 
   it('changes no file after it is closed, even if a compaction was in progress', () => {
@@ -335,10 +341,10 @@ describe('the chunk store', () => {
       for (let i = 0; i < steps; i++) fixture.time.step();
       let files: string[] | null = null;
       fixture.store.close(() => {
-        files = fixture.files();
+        files = fixture.packFileNames();
       });
       fixture.time.settle();
-      expect([files, fixture.disk.openFiles]).to.deep.equal([fixture.files(), 0]);
+      expect([files, fixture.disk.openFiles]).to.deep.equal([fixture.packFileNames(), 0]);
     }
   });
 });

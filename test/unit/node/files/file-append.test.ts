@@ -12,25 +12,25 @@ import { pseudoRandomBytes, sha256, splitIntoChunks } from '../../../simulation/
 
 /** An in-memory chunk store that represents the chunks on all nodes. */
 class FakeChunkStore {
-  readonly all = new Map<string, Buffer>();
+  readonly chunkByHash = new Map<string, Buffer>();
   /** Total size of the chunks that have been read. */
   read_bytes = 0;
 
   readonly read = (chunk: string, done: (error: null, data: Buffer | null) => void): void => {
-    const data = this.all.get(chunk) ?? null;
+    const data = this.chunkByHash.get(chunk) ?? null;
     this.read_bytes += data?.length ?? 0;
     done(null, data);
   };
 
   add(data: Buffer): void {
-    for (const chunk of splitIntoChunks(data).chunks) this.all.set(hashToString(sha256(chunk)), chunk);
+    for (const chunk of splitIntoChunks(data).chunks) this.chunkByHash.set(hashToString(sha256(chunk)), chunk);
   }
 
   store({ chunk, data, prefix }: ChunkData): void {
-    const before = prefix === null ? Buffer.alloc(0) : (this.all.get(prefix.parent) ?? Buffer.alloc(0));
+    const before = prefix === null ? Buffer.alloc(0) : (this.chunkByHash.get(prefix.parent) ?? Buffer.alloc(0));
     const all = Buffer.concat([before.subarray(0, prefix?.parentBytes ?? 0), data]);
     expect(hashToString(sha256(all))).to.equal(chunk);
-    this.all.set(chunk, all);
+    this.chunkByHash.set(chunk, all);
   }
 }
 
@@ -80,7 +80,7 @@ describe('server-side file append', () => {
             for (const bytes of appended?.newChunks ?? []) chunks.store(bytes);
             const names = splitIntoChunks(data).chunks.map((chunk) => hashToString(sha256(chunk)));
             expect(new Set(appended?.chunks)).to.deep.equal(new Set(names));
-            for (const name of names) expect(chunks.all.has(name)).to.equal(true);
+            for (const name of names) expect(chunks.chunkByHash.has(name)).to.equal(true);
           });
         }
       }),

@@ -7,7 +7,7 @@ import { MaintenanceScheduler } from '../../../../node/files/maintenance-schedul
 import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
 import { VirtualTime } from '../../../support/virtual-time.js';
 
-const KEEP_MS = 3000;
+const GRACE_PERIOD_MS = 3000;
 
 describe('chunk garbage collection', () => {
   it('aborts a pass if cluster time jumps, because a file stored since then may reference the chunks', () => {
@@ -21,17 +21,22 @@ describe('chunk garbage collection', () => {
     const names = { totalChunks: 0, versionsAfter: () => [] };
     const tasks: (() => void)[] = [];
     const results: (number | null)[] = [];
-    let time = KEEP_MS;
+    let time = GRACE_PERIOD_MS;
     const host = {
       metadata: () => names as never,
       clusterTime: () => time,
       defer: (task: () => void) => tasks.push(task),
     };
-    const collector = new GarbageCollector(host, { store } as never, new GracePeriods(KEEP_MS), KEEP_MS);
+    const collector = new GarbageCollector(
+      host,
+      { store } as never,
+      new GracePeriods(GRACE_PERIOD_MS),
+      GRACE_PERIOD_MS,
+    );
     const run = () => collector.collect((unneeded) => results.push(unneeded));
     run();
     const remaining = chunks.size;
-    time += KEEP_MS;
+    time += GRACE_PERIOD_MS;
     tasks.shift()?.();
     expect([results, remaining > 0, chunks.size]).to.deep.equal([[null], true, remaining]);
     run();
@@ -51,17 +56,23 @@ describe('chunk garbage collection', () => {
       },
     };
     const host = { metadata: () => ({ fileAfter: () => undefined }) as never, clusterTime: () => time };
-    const scheduler = new MaintenanceScheduler(host, timers, collector as never, { scrubAll() {} } as never, KEEP_MS);
+    const scheduler = new MaintenanceScheduler(
+      host,
+      timers,
+      collector as never,
+      { scrubAll() {} } as never,
+      GRACE_PERIOD_MS,
+    );
     scheduler.start();
-    clock.after(KEEP_MS / 100, () => {
-      time = 100 * KEEP_MS;
+    clock.after(GRACE_PERIOD_MS / 100, () => {
+      time = 100 * GRACE_PERIOD_MS;
     });
     for (let i = 1; i < 10; i++)
-      clock.after((i * KEEP_MS) / 5, () => {
-        time += KEEP_MS / 5;
+      clock.after((i * GRACE_PERIOD_MS) / 5, () => {
+        time += GRACE_PERIOD_MS / 5;
       });
-    clock.pass(2 * KEEP_MS);
+    clock.pass(2 * GRACE_PERIOD_MS);
     expect(runs).to.have.length(1);
-    expect(runs[0]).to.be.within(KEEP_MS, 1.5 * KEEP_MS);
+    expect(runs[0]).to.be.within(GRACE_PERIOD_MS, 1.5 * GRACE_PERIOD_MS);
   });
 });

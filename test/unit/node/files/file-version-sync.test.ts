@@ -7,13 +7,13 @@ import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
 import { FILE_SERVICE } from '../../../../protocol/schema/services/files.js';
 import { VirtualTime } from '../../../support/virtual-time.js';
 
-const MISSING_MAX = FILE_SERVICE.limits.missing_max.value;
+const MISSING_VERSIONS_MAX = FILE_SERVICE.limits.missing_max.value;
 
 describe('file version reports of a node', () => {
   it('reports as many missing versions as fit into one log entry if more are missing', () => {
     const time = new VirtualTime();
     const timers = new TimerHeap(time);
-    const last = 3 * MISSING_MAX;
+    const last = 3 * MISSING_VERSIONS_MAX;
     const version = (number: number) => ({ number, size: 1, root: `${number}`, nodes: 'n1 n2' });
     const names = {
       lastChange: last,
@@ -27,7 +27,7 @@ describe('file version reports of a node', () => {
       metadata: () => names as never,
       reportVersions: (upTo: number, missing: readonly number[], done: (reports: boolean) => void) => {
         reports.push([upTo, missing]);
-        done(missing.length <= MISSING_MAX);
+        done(missing.length <= MISSING_VERSIONS_MAX);
       },
     };
     const store = { has: (_: string, done: (has: boolean) => void) => done(false) };
@@ -41,10 +41,10 @@ describe('file version reports of a node', () => {
     time.pass(2000);
     const [upTo, missing] = reports.at(-1) ?? [0, []];
     expect([upTo, missing.length, missing[0], missing.at(-1)]).to.deep.equal([
-      2 * MISSING_MAX + 1,
-      MISSING_MAX,
+      2 * MISSING_VERSIONS_MAX + 1,
+      MISSING_VERSIONS_MAX,
       2,
-      2 * MISSING_MAX,
+      2 * MISSING_VERSIONS_MAX,
     ]);
   });
 });

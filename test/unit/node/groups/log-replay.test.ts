@@ -10,15 +10,15 @@ import type { ConcordError } from '../../../../protocol/errors.js';
 import { seededRandom } from '../../../simulation/time.js';
 import { GroupsFixture } from '../../../support/node/groups-fixture.js';
 
-const SESSIONS = 300;
+const SESSION_COUNT = 300;
 /** Number of entries in the shard with the short log. */
 const SHORT_LOG_ENTRIES = 60;
 
 /** Returns the log of a node that opened `SESSIONS` sessions, with one entry batch per session. */
-function recordedRuns(): { place: Buffer; run: RecoveredEntryBatch }[] {
+function recordEntryBatches(): { place: Buffer; run: RecoveredEntryBatch }[] {
   const fixture = new GroupsFixture(['n1']);
   fixture.makeLeader('n1', 'c');
-  for (let i = 0; i < SESSIONS; i++) fixture.openSession('n1', 100_000);
+  for (let i = 0; i < SESSION_COUNT; i++) fixture.openSession('n1', 100_000);
   const { log } = fixture.replica('n1', 'c').raft;
   const runs: { place: Buffer; run: RecoveredEntryBatch }[] = [];
   for (let at = 1; at <= log.last; ) {
@@ -31,7 +31,7 @@ function recordedRuns(): { place: Buffer; run: RecoveredEntryBatch }[] {
 }
 
 describe('log replay after a restart', () => {
-  const runs = recordedRuns();
+  const runs = recordEntryBatches();
   let now: number;
   /** If true, each reading of the clock advances it by 1 ms. */
   let isSlow: boolean;
@@ -152,7 +152,7 @@ describe('log replay after a restart', () => {
       for (const { place, done } of reads.splice(0)) done(place);
       groups.apply();
     }
-    expect(shard?.applied).to.be.below(SESSIONS / 10);
+    expect(shard?.applied).to.be.below(SESSION_COUNT / 10);
   });
 
   it('replays a shard with a short log before a shard with a long log', () => {
@@ -165,17 +165,17 @@ describe('log replay after a restart', () => {
       groups.apply();
     }
     expect(short?.applied).to.be.above(SHORT_LOG_ENTRIES);
-    expect(long?.applied).to.be.below(SESSIONS / 10);
+    expect(long?.applied).to.be.below(SESSION_COUNT / 10);
   });
 
   it('applies entries in log order, even if disk reads complete out of order', () => {
     becomeLeader();
     replay((all) => all.reverse());
-    expect([...groups.sessions.all()]).to.have.length(SESSIONS);
+    expect([...groups.sessions.all()]).to.have.length(SESSION_COUNT);
     const { machine } = groups.coordination;
     const before = new GroupsFixture(['n1']);
     before.makeLeader('n1', 'c');
-    for (let i = 0; i < SESSIONS; i++) before.openSession('n1', 100_000);
+    for (let i = 0; i < SESSION_COUNT; i++) before.openSession('n1', 100_000);
     expect(machine.fingerprint()).to.equal(before.replica('n1', 'c').machine.fingerprint());
   });
 });

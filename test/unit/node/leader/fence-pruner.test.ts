@@ -7,33 +7,33 @@ import { toProposal } from '../../../../node/replicas/replica.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 import { commandEnvelope } from '../../../support/services/test-replica.js';
 
-const LONG_MS = 1_000_000;
+const LONG_TTL_MS = 1_000_000;
 /** The lowest fencing token that these tests use by default. */
 const FIRST_TOKEN = 1000;
 
 describe('low-water mark of fencing tokens', () => {
-  let env: GroupsFixture;
+  let fixture: GroupsFixture;
   /** The lowest held token as reported by each node's replica of `c`, by node ID. */
   let lowest: Record<string, number>;
   let session: number;
   let lane: number;
 
   function startCluster(ids: readonly string[]): void {
-    env = new GroupsFixture(ids);
-    env.makeLeader('n1', 's0');
-    env.makeLeader('n1', 'c');
+    fixture = new GroupsFixture(ids);
+    fixture.makeLeader('n1', 's0');
+    fixture.makeLeader('n1', 'c');
     lowest = Object.fromEntries(ids.map((id) => [id, 0]));
-    const floors = ids.map((id) => new FencePruner(env.replica(id, 's0'), () => lowest[id] ?? 0));
-    env.onIteration = () => {
-      for (const floor of floors) floor.onIterationEnd(env.now);
+    const floors = ids.map((id) => new FencePruner(fixture.replica(id, 's0'), () => lowest[id] ?? 0));
+    fixture.onIteration = () => {
+      for (const floor of floors) floor.onIterationEnd(fixture.now);
     };
-    session = env.openSession('n1', LONG_MS);
+    session = fixture.openSession('n1', LONG_TTL_MS);
     lane = 0;
   }
 
   beforeEach(() => startCluster(['n1', 'n2', 'n3']));
 
-  const shard = (id = 'n1') => env.replica(id, 's0');
+  const shard = (id = 'n1') => fixture.replica(id, 's0');
   const tokenCount = (id = 'n1') => shard(id).machine.fences.size;
   const floor = (id = 'n1') => shard(id).machine.fences.floor(0);
 
@@ -47,7 +47,7 @@ describe('low-water mark of fencing tokens', () => {
       const envelope = commandEnvelope('s0', session, lane, 'queue.size', [], { fence, confirmed: lane - 1 });
       shard().propose(toProposal(encodeFirstCommandEntry(session, envelope)), null);
     }
-    env.runUntilIdle();
+    fixture.runUntilIdle();
   }
 
   /** Runs a fenced read and returns its response. */
@@ -55,16 +55,16 @@ describe('low-water mark of fencing tokens', () => {
     lane++;
     const client = new RecordingClient();
     const envelope = commandEnvelope('s0', session, lane, 'queue.size', [], { fence, confirmed: lane - 1 });
-    shard().propose(toProposal(encodeFirstCommandEntry(session, envelope)), env.createWaiter(client, 1, session));
-    env.runUntilIdle();
-    env.runUntil(() => client.responses.length > 0);
+    shard().propose(toProposal(encodeFirstCommandEntry(session, envelope)), fixture.createWaiter(client, 1, session));
+    fixture.runUntilIdle();
+    fixture.runUntil(() => client.responses.length > 0);
     return client.outcomes[1];
   }
 
   it('rises once enough tokens have accumulated, and every node discards the tokens below it', () => {
     useTokens(FENCE_PRUNE_THRESHOLD + 1);
     for (const id of ['n1', 'n2', 'n3']) lowest[id] = FIRST_TOKEN + 500;
-    env.advance(1000);
+    fixture.advance(1000);
     for (const id of ['n1', 'n2', 'n3']) {
       expect(floor(id), id).to.equal(FIRST_TOKEN + 500);
       expect(tokenCount(id), id).to.equal(FENCE_PRUNE_THRESHOLD + 1 - 500);
@@ -77,7 +77,7 @@ describe('low-water mark of fencing tokens', () => {
   it('does not rise while few tokens have accumulated', () => {
     useTokens(FENCE_PRUNE_THRESHOLD);
     lowest['n1'] = FIRST_TOKEN + 500;
-    env.advance(2000);
+    fixture.advance(2000);
     expect([floor(), tokenCount()]).to.deep.equal([0, FENCE_PRUNE_THRESHOLD]);
   });
 
@@ -85,7 +85,7 @@ describe('low-water mark of fencing tokens', () => {
     useTokens(FENCE_PRUNE_THRESHOLD + 1);
     lowest['n1'] = FIRST_TOKEN;
     const { last } = shard().raft.log;
-    env.advance(5000);
+    fixture.advance(5000);
     expect(shard().raft.log.last).to.equal(last);
     expect(floor()).to.equal(0);
   });
@@ -93,45 +93,45 @@ describe('low-water mark of fencing tokens', () => {
   it("follows the shard leader's own replica of the coordination group, even if that replica lags, and never falls", () => {
     useTokens(FENCE_PRUNE_THRESHOLD + 1);
     lowest = { n1: FIRST_TOKEN + 10, n2: FIRST_TOKEN + 900, n3: FIRST_TOKEN + 5 };
-    env.advance(1000);
+    fixture.advance(1000);
     expect(floor()).to.equal(FIRST_TOKEN + 10);
-    env.makeLeader('n3', 's0');
+    fixture.makeLeader('n3', 's0');
     useTokens(50, FIRST_TOKEN + 2000);
-    env.advance(1000);
+    fixture.advance(1000);
     expect(floor('n3'), 'the low-water mark never falls').to.equal(FIRST_TOKEN + 10);
   });
 
   it('is proposed again if the leader did not accept the first proposal', () => {
     useTokens(FENCE_PRUNE_THRESHOLD + 1);
     // A leader accepts no proposals during a leadership transfer, and the target never receives the transfer.
-    env.unreachable.add('n3/s0');
-    expect(shard().raft.transferLeadership('n3', env.now)).to.equal(true);
+    fixture.unreachableReplicas.add('n3/s0');
+    expect(shard().raft.transferLeadership('n3', fixture.now)).to.equal(true);
     lowest['n1'] = FIRST_TOKEN + 500;
-    env.runUntilIdle();
+    fixture.runUntilIdle();
     expect(floor()).to.equal(0);
-    env.unreachable.clear();
+    fixture.unreachableReplicas.clear();
     lowest = { n1: FIRST_TOKEN + 500, n2: FIRST_TOKEN + 500, n3: FIRST_TOKEN + 500 };
-    env.runUntil(() => floor() === FIRST_TOKEN + 500);
+    fixture.runUntil(() => floor() === FIRST_TOKEN + 500);
   });
 
   it('discards a large number of tokens over several log entries', () => {
     startCluster(['n1']);
     useTokens(PRUNED_TOKENS_MAX + FENCE_PRUNE_THRESHOLD + 10);
     lowest['n1'] = FIRST_TOKEN + PRUNED_TOKENS_MAX + FENCE_PRUNE_THRESHOLD + 10;
-    env.runUntil(() => tokenCount() <= FENCE_PRUNE_THRESHOLD + 10);
+    fixture.runUntil(() => tokenCount() <= FENCE_PRUNE_THRESHOLD + 10);
     expect(tokenCount()).to.equal(FENCE_PRUNE_THRESHOLD + 10);
-    env.runUntil(() => tokenCount() === 0);
+    fixture.runUntil(() => tokenCount() === 0);
   });
 
   it('is the lowest token held in the coordination group, or the next unissued token if no lock is held', () => {
     // Disable the test's stand-in, so that the node's own low-water mark logic runs with real locks.
-    env.onIteration = () => {};
-    const c = env.replica('n1', 'c');
+    fixture.onIteration = () => {};
+    const c = fixture.replica('n1', 'c');
     const runLockCommand = (number: number, name: 'lock.acquire' | 'lock.release', argument: unknown) => {
       const client = new RecordingClient();
       const envelope = commandEnvelope('c', session, number, name, argument as never);
-      c.propose(toProposal(encodeCommandEntry(envelope)), env.createWaiter(client, 1, session));
-      env.runUntilIdle();
+      c.propose(toProposal(encodeCommandEntry(envelope)), fixture.createWaiter(client, 1, session));
+      fixture.runUntilIdle();
       return client.outcomes[1];
     };
     const [[, , token]] = runLockCommand(1, 'lock.acquire', [1, [['deploy', 3]], 0, 0, 0, 0, '']) as [
@@ -140,13 +140,13 @@ describe('low-water mark of fencing tokens', () => {
     runLockCommand(2, 'lock.acquire', [2, [['build', 3]], 0, 0, 0, 0, '']);
     // Tokens of locks that were released long ago.
     useTokens(FENCE_PRUNE_THRESHOLD + 1, FIRST_TOKEN, () => 1);
-    env.runUntil(() => tokenCount() === 0);
+    fixture.runUntil(() => tokenCount() === 0);
     expect(floor()).to.equal(token);
     expect(fencedRead(`deploy:${token}`)).to.equal(0);
     runLockCommand(3, 'lock.release', [1, 'deploy', 0, 0]);
     runLockCommand(4, 'lock.release', [2, 'build', 0, 0]);
     useTokens(FENCE_PRUNE_THRESHOLD + 1, FIRST_TOKEN, () => token);
-    env.runUntil(() => tokenCount('n3') === 0);
+    fixture.runUntil(() => tokenCount('n3') === 0);
     expect(floor('n3')).to.equal(c.applied + 1);
     expect(fencedRead(`deploy:${token}`)).to.equal('FENCED');
   });
@@ -154,12 +154,12 @@ describe('low-water mark of fencing tokens', () => {
 
 describe('fenced read', () => {
   it('is rejected if sent as a plain read, with a hint to send it as a command', () => {
-    const env = new GroupsFixture();
-    env.makeLeader('n1', 's0');
+    const fixture = new GroupsFixture();
+    fixture.makeLeader('n1', 's0');
     const client = new RecordingClient();
     const read = { kind: 'read', correlation: 1, deadline_ms: 1000, group: 's0', name: '', operation: 18 } as const;
-    env.reads('n1').read(client, { ...read, fence: 'deploy:5', body: Buffer.from([0x90]) });
-    env.advance(100);
+    fixture.readHandlerOf('n1').read(client, { ...read, fence: 'deploy:5', body: Buffer.from([0x90]) });
+    fixture.advance(100);
     expect(client.failure(1)).to.deep.include({ code: 'INVALID', definite: true });
     expect(client.failure(1)?.message).to.include('as a command');
   });
@@ -167,24 +167,24 @@ describe('fenced read', () => {
 
 describe('count of commands rejected with FENCED', () => {
   it('is kept only by the leader, and includes commands that were waiting', () => {
-    const env = new GroupsFixture(['n1', 'n2', 'n3']);
-    env.makeLeader('n1', 's0');
-    env.makeLeader('n1', 'c');
-    const session = env.openSession('n1');
+    const fixture = new GroupsFixture(['n1', 'n2', 'n3']);
+    fixture.makeLeader('n1', 's0');
+    fixture.makeLeader('n1', 'c');
+    const session = fixture.openSession('n1');
     let lane = 0;
     const run = (name: 'queue.size' | 'queue.dequeue', argument: [] | [number], fence: string) => {
       lane++;
       const envelope = commandEnvelope('s0', session, lane, name, argument as [], { fence });
-      const waiter = env.createWaiter(new RecordingClient(), lane, session);
-      env.replica('n1', 's0').propose(toProposal(encodeFirstCommandEntry(session, envelope)), waiter);
-      env.runUntilIdle();
+      const waiter = fixture.createWaiter(new RecordingClient(), lane, session);
+      fixture.replica('n1', 's0').propose(toProposal(encodeFirstCommandEntry(session, envelope)), waiter);
+      fixture.runUntilIdle();
     };
     run('queue.dequeue', [1000], 'deploy:5');
     run('queue.size', [], 'deploy:9');
     run('queue.size', [], 'deploy:5');
     run('queue.size', [], 'deploy:9');
-    env.advance(200);
-    expect(env.replica('n1', 's0').counts.fencedCommands).to.equal(2);
-    expect(env.replica('n2', 's0').counts.fencedCommands).to.equal(0);
+    fixture.advance(200);
+    expect(fixture.replica('n1', 's0').counts.fencedCommands).to.equal(2);
+    expect(fixture.replica('n2', 's0').counts.fencedCommands).to.equal(0);
   });
 });

@@ -15,10 +15,10 @@ const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
 const MIDNIGHT = Date.parse('2027-01-05T00:00:00Z');
-const NIGHTLY = '0 3 * * *';
+const NIGHTLY_CRON = '0 3 * * *';
 
 /** Creates a shard and its leader, with the wall clock at `start` ms after `MIDNIGHT`. */
-function createLedShard(start: number, version = 4) {
+function createShardWithLeader(start: number, version = 4) {
   const { replica, ask } = createQueueShard({}, true);
   const { machine } = replica;
   const proposals: Buffer[] = [];
@@ -98,7 +98,7 @@ function createLedShard(start: number, version = 4) {
 describe('late runs of a schedule', () => {
   for (const when of ['* * * * * *', 1000]) {
     it(`are all produced after a delay of up to 5 s (${when})`, () => {
-      const { set, pass, jobs, next } = createLedShard(0);
+      const { set, pass, jobs, next } = createShardWithLeader(0);
       set(when);
       pass(4200);
       expect([jobs(), next()]).to.deep.equal([4, 800]);
@@ -109,7 +109,7 @@ describe('late runs of a schedule', () => {
         [4, 30_200],
         [3, 4200],
       ] as const) {
-        const { set, pass, jobs, next } = createLedShard(0, version);
+        const { set, pass, jobs, next } = createShardWithLeader(0, version);
         set(when);
         pass(delay);
         expect([jobs(), next()]).to.deep.equal([1, 800]);
@@ -118,15 +118,15 @@ describe('late runs of a schedule', () => {
   }
 
   it('are coalesced into one run if the interval is shorter than a second', () => {
-    const { set, pass, jobs } = createLedShard(0);
+    const { set, pass, jobs } = createShardWithLeader(0);
     set(10);
     pass(1000);
     expect(jobs()).to.equal(1);
   });
 
   it('are not lost if the cluster stops between a run and the planning of the next run', () => {
-    const { set, apply, pass, jobs } = createLedShard(2 * HOUR);
-    set(NIGHTLY);
+    const { set, apply, pass, jobs } = createShardWithLeader(2 * HOUR);
+    set(NIGHTLY_CRON);
     apply(encodeTimestampEntry(MIDNIGHT + 3 * HOUR, false));
     pass(DAY + 2 * HOUR);
     expect(jobs()).to.equal(2);
@@ -135,9 +135,9 @@ describe('late runs of a schedule', () => {
 
 describe('a schedule that runs every second', () => {
   it('is planned before other schedules that have no next run time yet', () => {
-    const { set, store, apply, planOnce } = createLedShard(0);
+    const { set, store, apply, planOnce } = createShardWithLeader(0);
     set('* * * * * *', '', false, 'pulse');
-    for (const name of ['a', 'z']) store(NIGHTLY, '', false, name);
+    for (const name of ['a', 'z']) store(NIGHTLY_CRON, '', false, name);
     apply(encodeTimestampEntry(MIDNIGHT + 1000, false));
     expect(planOnce()).to.deep.equal(['pulse', 'z', 'a']);
   });
@@ -145,8 +145,8 @@ describe('a schedule that runs every second', () => {
 
 describe('a cron schedule when the wall clock jumps', () => {
   it('runs at its time of day after a jump forward, while an interval schedule is unaffected', () => {
-    const { set, jump, pass, jobs } = createLedShard(-4 * HOUR);
-    set(NIGHTLY);
+    const { set, jump, pass, jobs } = createShardWithLeader(-4 * HOUR);
+    set(NIGHTLY_CRON);
     set(HOUR, '', false, 'interval');
     jump(7 * HOUR - 1000);
     expect(jobs()).to.equal(0);
@@ -160,8 +160,8 @@ describe('a cron schedule when the wall clock jumps', () => {
       [true, MINUTE + 1, 0],
       [true, MINUTE, 1],
     ] as const) {
-      const { set, jump, jobs, next } = createLedShard(0);
-      set(NIGHTLY, '', skipMissed);
+      const { set, jump, jobs, next } = createShardWithLeader(0);
+      set(NIGHTLY_CRON, '', skipMissed);
       jump(3 * HOUR + late);
       expect([jobs(), next()]).to.deep.equal([expected, DAY - (late % DAY)]);
     }
@@ -169,8 +169,8 @@ describe('a cron schedule when the wall clock jumps', () => {
 
   it('does not run early after a jump back', () => {
     for (const back of [30_000, HOUR]) {
-      const { set, jump, pass, jobs } = createLedShard(3 * HOUR - 1000);
-      set(NIGHTLY);
+      const { set, jump, pass, jobs } = createShardWithLeader(3 * HOUR - 1000);
+      set(NIGHTLY_CRON);
       jump(-back);
       pass(back + 999);
       expect(jobs()).to.equal(0);
@@ -180,22 +180,22 @@ describe('a cron schedule when the wall clock jumps', () => {
   });
 
   it('runs at a time that recurs after a jump back, if it has not yet run at that time', () => {
-    const { set, jump, next } = createLedShard(4 * HOUR);
-    set(NIGHTLY);
+    const { set, jump, next } = createShardWithLeader(4 * HOUR);
+    set(NIGHTLY_CRON);
     jump(-2 * HOUR);
     expect(next()).to.equal(HOUR);
   });
 
   for (const [title, cron, back, expected] of [
     ['repeats no run after a jump back of up to a minute', '* * * * * *', MINUTE, MINUTE + 1000],
-    ['does not repeat a nightly run after a jump back of up to 3 hours', NIGHTLY, 3 * HOUR, DAY + 3 * HOUR],
+    ['does not repeat a nightly run after a jump back of up to 3 hours', NIGHTLY_CRON, 3 * HOUR, DAY + 3 * HOUR],
     ['does not repeat an hourly run after a jump back of minutes', '@hourly', 5 * MINUTE, HOUR + 5 * MINUTE],
     ['does not pause an every-minute schedule after a jump back of an hour', '* * * * *', HOUR, MINUTE],
-    ['runs again after a jump back of more than 3 hours', NIGHTLY, 7 * HOUR, 7 * HOUR],
-    ['resumes after the correction of a clock that was years ahead', NIGHTLY, 1000 * DAY + HOUR, HOUR],
+    ['runs again after a jump back of more than 3 hours', NIGHTLY_CRON, 7 * HOUR, 7 * HOUR],
+    ['resumes after the correction of a clock that was years ahead', NIGHTLY_CRON, 1000 * DAY + HOUR, HOUR],
   ] as const)
     it(title, () => {
-      const { set, jump, pass, elect, jobs, next } = createLedShard(3 * HOUR - 1000);
+      const { set, jump, pass, elect, jobs, next } = createShardWithLeader(3 * HOUR - 1000);
       set(cron);
       pass(1000);
       jump(-back);
@@ -208,8 +208,8 @@ describe('a cron schedule when the wall clock jumps', () => {
     });
 
   it('still runs at its planned time while the wall-clock time is unknown', () => {
-    const { set, apply, replica, jobs } = createLedShard(2 * HOUR);
-    set(NIGHTLY);
+    const { set, apply, replica, jobs } = createShardWithLeader(2 * HOUR);
+    set(NIGHTLY_CRON);
     apply(encodeTimestampEntry(0, false));
     expect(replica.machine.deadline()).to.equal(replica.time + HOUR);
     replica.advance(HOUR);
@@ -219,8 +219,8 @@ describe('a cron schedule when the wall clock jumps', () => {
 
 describe('a cron schedule created by release 0.2.0', () => {
   it('follows the wall clock after the cluster switches to the rules of 0.3.0', () => {
-    const { set, elect, jump, jobs, next } = createLedShard(0, 3);
-    set(NIGHTLY);
+    const { set, elect, jump, jobs, next } = createShardWithLeader(0, 3);
+    set(NIGHTLY_CRON);
     elect(4);
     expect(next()).to.equal(3 * HOUR);
     jump(3 * HOUR);
@@ -228,8 +228,8 @@ describe('a cron schedule created by release 0.2.0', () => {
   });
 
   it('is reactivated after the upgrade if a leader that lacked its time zone had ended it', () => {
-    const { store, apply, replica, elect, next } = createLedShard(0, 3);
-    store(NIGHTLY, 'Europe/Berlin');
+    const { store, apply, replica, elect, next } = createShardWithLeader(0, 3);
+    store(NIGHTLY_CRON, 'Europe/Berlin');
     apply(encodePlanEntry(MIDNIGHT, [['jobs', 's', replica.index, 0]]));
     expect(next()).to.equal(null);
     elect(4);
@@ -237,7 +237,7 @@ describe('a cron schedule created by release 0.2.0', () => {
   });
 
   it('keeps its run times if 0.2.0 misparsed its expression, reports the problem, and can be set again unchanged', () => {
-    const { set, elect, check, next, problem, problems } = createLedShard(0, 3);
+    const { set, elect, check, next, problem, problems } = createShardWithLeader(0, 3);
     set('0 12 * * ? *');
     elect(4);
     expect(next()).to.equal(12 * MINUTE);
@@ -247,8 +247,8 @@ describe('a cron schedule created by release 0.2.0', () => {
   });
 
   it('rejects the syntax `0/15` while a 0.2.0 member could become leader', () => {
-    expect(createLedShard(0, 3).check('0/15 * * * *')).to.contain('n3');
-    expect(createLedShard(0).check('0/15 * * * *')).to.equal(undefined);
+    expect(createShardWithLeader(0, 3).check('0/15 * * * *')).to.contain('n3');
+    expect(createShardWithLeader(0).check('0/15 * * * *')).to.equal(undefined);
   });
 });
 
@@ -270,8 +270,8 @@ describe('a leader that does not know the time zone of a schedule', () => {
     [4, 'Africa/Dakar'],
   ] as const)
     it(`produces the planned run, logs the problem once, and leaves planning to a later leader (rules version ${version})`, () => {
-      const { set, elect, pass, jobs, next, problem, problems } = createLedShard(0, version);
-      set(NIGHTLY, zone);
+      const { set, elect, pass, jobs, next, problem, problems } = createShardWithLeader(0, version);
+      set(NIGHTLY_CRON, zone);
       hideTimeZones();
       elect();
       pass(3 * HOUR);
@@ -286,12 +286,12 @@ describe('a leader that does not know the time zone of a schedule', () => {
 });
 
 describe('queue listing', () => {
-  const names = ({ replica }: ReturnType<typeof createLedShard>) =>
+  const names = ({ replica }: ReturnType<typeof createShardWithLeader>) =>
     (replica.query('queue.list', ['', '', 10]) as ResultOf<'queue.list'>).map(([name]) => name);
 
   it('includes an empty queue until its last schedule is removed', () => {
-    const leader = createLedShard(0);
-    for (const name of ['a', 'b', 'a']) leader.set(NIGHTLY, '', false, name);
+    const leader = createShardWithLeader(0);
+    for (const name of ['a', 'b', 'a']) leader.set(NIGHTLY_CRON, '', false, name);
     leader.ask(PRODUCER, 'queue.unschedule', ['a']);
     expect(names(leader)).to.deep.equal(['jobs']);
     leader.ask(PRODUCER, 'queue.unschedule', ['b']);
@@ -300,7 +300,7 @@ describe('queue listing', () => {
   });
 
   it('includes a queue whose only setting is `keep_ms`', () => {
-    const leader = createLedShard(0);
+    const leader = createShardWithLeader(0);
     leader.ask(PRODUCER, 'queue.keep', [HOUR]);
     expect(names(leader)).to.deep.equal(['jobs']);
     leader.ask(PRODUCER, 'queue.keep', [0]);

@@ -11,7 +11,7 @@ import { commandEnvelope } from '../../../support/services/test-replica.js';
 
 const TTL_MS = 10_000;
 /** Tolerance for expiry times: cluster time can lag, and the leader checks for expiry only periodically. */
-const SLACK_MS = 300;
+const TOLERANCE_MS = 300;
 
 describe('session expiry on the leader', () => {
   let fixture: GroupsFixture;
@@ -31,7 +31,7 @@ describe('session expiry on the leader', () => {
 
   /** Sends a keepalive to a node, and returns the correlation ID under which `client` records the response. */
   function sendKeepalive(session: number, id = 'n1'): number {
-    fixture.reads(id).keepalive(client, { kind: 'keepalive', correlation: ++correlation, session });
+    fixture.readHandlerOf(id).keepalive(client, { kind: 'keepalive', correlation: ++correlation, session });
     fixture.runUntilIdle();
     return correlation;
   }
@@ -45,21 +45,21 @@ describe('session expiry on the leader', () => {
 
   it('expires a session that is idle for its TTL, and not earlier', () => {
     const session = fixture.openSession('n1', TTL_MS);
-    fixture.advance(TTL_MS - SLACK_MS);
+    fixture.advance(TTL_MS - TOLERANCE_MS);
     expect(isAlive(session)).to.equal(true);
-    fixture.advance(2 * SLACK_MS);
+    fixture.advance(2 * TOLERANCE_MS);
     expect(isAlive(session)).to.equal(false);
   });
 
   it('measures the TTL from the last keepalive', () => {
     const [renewed, idle] = [fixture.openSession('n1', TTL_MS), fixture.openSession('n1', TTL_MS)];
     for (let i = 0; i < 5; i++) {
-      fixture.advance(TTL_MS - SLACK_MS);
+      fixture.advance(TTL_MS - TOLERANCE_MS);
       keepAlive(renewed);
     }
     expect([isAlive(renewed), isAlive(idle)]).to.deep.equal([true, false]);
-    expect(fixture.node('n1').sessionExpirer.idleTimeOf(renewed)).to.be.at.most(SLACK_MS);
-    fixture.advance(TTL_MS + SLACK_MS);
+    expect(fixture.node('n1').sessionExpirer.idleTimeOf(renewed)).to.be.at.most(TOLERANCE_MS);
+    fixture.advance(TTL_MS + TOLERANCE_MS);
     expect(isAlive(renewed)).to.equal(false);
   });
 
@@ -89,7 +89,7 @@ describe('session expiry on the leader', () => {
     fixture.runUntil(() => client.outcomes[requestId] !== undefined);
     expect(client.outcomes[requestId]).to.equal('RETRY');
     expect(isAlive(session)).to.equal(true);
-    fixture.advance(TTL_MS + SLACK_MS);
+    fixture.advance(TTL_MS + TOLERANCE_MS);
     expect(isAlive(session)).to.equal(false);
   });
 
@@ -103,13 +103,13 @@ describe('session expiry on the leader', () => {
     fixture.pauseAll(arrived + TTL_MS - 0.5 - fixture.now);
     fixture.runUntilIdle();
     expect(isAlive(session)).to.equal(true);
-    fixture.advance(SLACK_MS);
+    fixture.advance(TOLERANCE_MS);
     expect(isAlive(session)).to.equal(false);
   });
 
   it("applies each session's own TTL", () => {
     const [short, long] = [fixture.openSession('n1', 1000), fixture.openSession('n1', 30_000)];
-    fixture.advance(1000 + SLACK_MS);
+    fixture.advance(1000 + TOLERANCE_MS);
     expect([isAlive(short), isAlive(long)]).to.deep.equal([false, true]);
     fixture.advance(29_000);
     expect(isAlive(long)).to.equal(false);
@@ -121,11 +121,11 @@ describe('session expiry on the leader', () => {
     const [renewed, idle] = [fixture.openSession('n1', TTL_MS), fixture.openSession('n1', TTL_MS)];
     fixture.advance(TTL_MS / 2);
     keepAlive(renewed);
-    fixture.advance(TTL_MS / 2 + SLACK_MS);
+    fixture.advance(TTL_MS / 2 + TOLERANCE_MS);
     expect([isAlive(renewed), isAlive(idle)]).to.deep.equal([true, false]);
-    fixture.advance(TTL_MS / 2 - 2 * SLACK_MS);
+    fixture.advance(TTL_MS / 2 - 2 * TOLERANCE_MS);
     expect(isAlive(renewed), 'not before').to.equal(true);
-    fixture.advance(2 * SLACK_MS);
+    fixture.advance(2 * TOLERANCE_MS);
     expect(isAlive(renewed)).to.equal(false);
   });
 
@@ -155,15 +155,15 @@ describe('session expiry on the leader', () => {
 
   it("responds to a keepalive with RETRY while the session's expiry is uncommitted", () => {
     const session = fixture.openSession('n1', TTL_MS);
-    fixture.advance(TTL_MS - SLACK_MS);
-    for (const id of ['n2', 'n3']) fixture.stalled.add(`${id}/c`);
-    fixture.advance(2 * SLACK_MS);
+    fixture.advance(TTL_MS - TOLERANCE_MS);
+    for (const id of ['n2', 'n3']) fixture.stalledReplicas.add(`${id}/c`);
+    fixture.advance(2 * TOLERANCE_MS);
     expect(isAlive(session), 'the expiry is proposed but not committed').to.equal(true);
     const requestId = sendKeepalive(session);
     fixture.runUntil(() => client.outcomes[requestId] !== undefined);
     expect(client.outcomes[requestId], 'the session is reported as neither alive nor expired').to.equal('RETRY');
     expect(isAlive(session)).to.equal(true);
-    fixture.stalled.clear();
+    fixture.stalledReplicas.clear();
     fixture.runUntilIdle();
     expect(isAlive(session)).to.equal(false);
     const retryId = sendKeepalive(session);
@@ -173,7 +173,7 @@ describe('session expiry on the leader', () => {
 
   it('does not acknowledge a keepalive until a majority confirms the leadership', () => {
     const session = fixture.openSession('n1', TTL_MS);
-    for (const id of ['n2', 'n3']) fixture.unreachable.add(`${id}/c`);
+    for (const id of ['n2', 'n3']) fixture.unreachableReplicas.add(`${id}/c`);
     const requestId = sendKeepalive(session);
     fixture.advance(500);
     expect(client.outcomes[requestId]).to.equal(undefined);
@@ -186,7 +186,7 @@ describe('session expiry on the leader', () => {
     const { raft } = fixture.replica('n2', 'c');
     // Once n2 is elected, no write becomes durable on any node.
     fixture.onIteration = () => {
-      if (raft.isLeader) for (const id of ['n1', 'n2', 'n3']) fixture.stalled.add(`${id}/c`);
+      if (raft.isLeader) for (const id of ['n1', 'n2', 'n3']) fixture.stalledReplicas.add(`${id}/c`);
     };
     fixture.replica('n1', 'c').raft.transferLeadership('n2', fixture.now);
     fixture.runUntil(() => raft.isLeader);
@@ -198,18 +198,18 @@ describe('session expiry on the leader', () => {
       undefined,
     ]);
     fixture.onIteration = () => {};
-    fixture.stalled.clear();
+    fixture.stalledReplicas.clear();
     fixture.runUntil(() => client.outcomes[requestId] !== undefined);
     expect(client.outcomes[requestId]).to.equal(true);
   });
 
   it('restarts the TTL under a new leader', () => {
     const session = fixture.openSession('n1', TTL_MS);
-    fixture.advance(TTL_MS - SLACK_MS);
+    fixture.advance(TTL_MS - TOLERANCE_MS);
     fixture.makeLeader('n2', 'c');
-    fixture.advance(TTL_MS - SLACK_MS);
+    fixture.advance(TTL_MS - TOLERANCE_MS);
     expect(isAlive(session)).to.equal(true);
-    fixture.advance(2 * SLACK_MS);
+    fixture.advance(2 * TOLERANCE_MS);
     expect(['n1', 'n2', 'n3'].map((id) => isAlive(session, id))).to.deep.equal([false, false, false]);
   });
 
@@ -225,13 +225,13 @@ describe('session expiry on the leader', () => {
   it('retries an expiry proposal that was rejected', () => {
     startCluster(['n1', 'n2', 'n3'], 0);
     const session = fixture.openSession('n1', TTL_MS);
-    fixture.advance(TTL_MS - SLACK_MS);
+    fixture.advance(TTL_MS - TOLERANCE_MS);
     // With one uncommitted entry in flight, the leader rejects further proposals.
-    for (const id of ['n2', 'n3']) fixture.stalled.add(`${id}/c`);
+    for (const id of ['n2', 'n3']) fixture.stalledReplicas.add(`${id}/c`);
     fixture.openSession('n1', TTL_MS);
-    fixture.advance(2 * SLACK_MS);
-    fixture.stalled.clear();
-    fixture.advance(SLACK_MS);
+    fixture.advance(2 * TOLERANCE_MS);
+    fixture.stalledReplicas.clear();
+    fixture.advance(TOLERANCE_MS);
     expect(isAlive(session), 'the proposal was rejected').to.equal(true);
     fixture.advance(2500);
     expect(isAlive(session)).to.equal(false);

@@ -65,16 +65,16 @@ describe('sweep of ended sessions from a shard', () => {
     const session = fixture.openSession('n2', TTL_MS);
     fixture.advance(100);
     createLanes([session]);
-    fixture.unreachable.add('n1/c');
+    fixture.unreachableReplicas.add('n1/c');
     fixture.advance(TTL_MS + 500);
     expect(fixture.node('n2').sessions.isOpen(session)).to.equal(false);
     expect(lanes()).to.deep.equal([session]);
-    fixture.unreachable.clear();
+    fixture.unreachableReplicas.clear();
     fixture.runUntil(() => lanes().length === 0);
   });
 
   it("does not treat a session as ended if the shard's leader has not yet applied the session's opening", () => {
-    fixture.unreachable.add('n3/c');
+    fixture.unreachableReplicas.add('n3/c');
     const session = fixture.openSession('n2', LONG_TTL_MS);
     fixture.advance(100);
     createLanes([session]);
@@ -91,7 +91,7 @@ describe('sweep of ended sessions from a shard', () => {
     const session = fixture.openSession('n2', TTL_MS);
     createLanes([session]);
     // n1 leads the shard, but its replica of the coordination group is cut off, so it does not sweep.
-    fixture.unreachable.add('n1/c');
+    fixture.unreachableReplicas.add('n1/c');
     fixture.advance(TTL_MS + 500);
     expect(lanes('n3')).to.deep.equal([session]);
     fixture.makeLeader('n3', 's0');
@@ -114,7 +114,7 @@ describe('sweep of ended sessions from a shard', () => {
   it("removes a lane that was created under another leader that did not know of the session's end", () => {
     const session = fixture.openSession('n2', TTL_MS);
     fixture.advance(100);
-    fixture.unreachable.add('n3/c');
+    fixture.unreachableReplicas.add('n3/c');
     fixture.runUntil(() => !fixture.node('n1').sessions.isOpen(session));
     fixture.advance(500);
     fixture.makeLeader('n3', 's0');
@@ -131,12 +131,12 @@ describe('sweep of ended sessions from a shard', () => {
     createLanes([session]);
     fixture.advance(TTL_MS - 200);
     // A leader rejects proposals during a leadership transfer, and this transfer never reaches its target.
-    fixture.unreachable.add('n3/s0');
+    fixture.unreachableReplicas.add('n3/s0');
     expect(fixture.replica('n1', 's0').raft.transferLeadership('n3', fixture.now)).to.equal(true);
     fixture.runUntil(() => !fixture.node('n1').sessions.isOpen(session));
     fixture.advance(1000);
     expect(lanes(), 'the sweep was rejected').to.deep.equal([session]);
-    fixture.unreachable.clear();
+    fixture.unreachableReplicas.clear();
     fixture.runUntil(() => lanes().length === 0, 4000);
   });
 
@@ -146,10 +146,10 @@ describe('sweep of ended sessions from a shard', () => {
     createLanes(sessions);
     expect(lanes()).to.have.length(10_001);
     // Keep the shard without a leader until all sessions have expired.
-    fixture.stalled.add('n1/s0');
+    fixture.stalledReplicas.add('n1/s0');
     fixture.replica('n1', 's0').raft.resign('for the test', fixture.now);
     fixture.runUntil(() => fixture.node('n1').sessions.size === 0);
-    fixture.stalled.clear();
+    fixture.stalledReplicas.clear();
     fixture.runUntil(() => lanes().length === 0);
   });
 });

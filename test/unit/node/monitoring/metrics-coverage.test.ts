@@ -23,10 +23,10 @@ import { alterLastByte } from '../../../support/storage/stored-rows.js';
 const SEED = 1;
 
 /** By metric kind, the suffix of the series that shows an increase. */
-const SERIES_SUFFIXES: Partial<Record<string, string>> = { histogram: '_count', summary: '_count' };
+const SUFFIX_BY_METRIC_KIND: Partial<Record<string, string>> = { histogram: '_count', summary: '_count' };
 
 /** Options for a log with small segments that is compacted early. */
-const SMALL_LOG: SimulationOptions = {
+const SMALL_LOG_OPTIONS: SimulationOptions = {
   segment_bytes: 64 << 10,
   budgets: { memory_budget: 1 << 20, log_budget: 256 << 10 },
 };
@@ -35,10 +35,10 @@ interface MetricScenario {
   readonly options?: SimulationOptions;
   /** Runs the scenario. Except in the first scenario, the cluster is already up and n1 leads both Raft groups. */
   readonly run: (cluster: MetricsWatchingCluster) => Promise<unknown>;
-  readonly increases: readonly MetricName[];
+  readonly increasedMetrics: readonly MetricName[];
 }
 
-const SCENARIOS: Record<string, MetricScenario> = {
+const METRIC_SCENARIOS: Record<string, MetricScenario> = {
   'three nodes are bootstrapped': {
     run: async (cluster) => {
       cluster.start(...cluster.ids);
@@ -46,7 +46,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       await waitForLeader(cluster, 's0');
       await cluster.advance(500);
     },
-    increases: [
+    increasedMetrics: [
       'up',
       'uptime_seconds',
       'turn_seconds',
@@ -94,7 +94,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       const waiting = [queue.dequeue(), queue.dequeue({ wait_ms: 100 })];
       await cluster.result(Promise.all(waiting));
     },
-    increases: [
+    increasedMetrics: [
       'slowest_seconds',
       'commands_total',
       'command_seconds',
@@ -148,7 +148,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       await produce('', 50);
       await cluster.advance(200);
     },
-    increases: [
+    increasedMetrics: [
       'queue_dedup_ids',
       'queue_states',
       'queue_oldest_seconds',
@@ -174,7 +174,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       const client = await cluster.result(cluster.client('a'));
       await cluster.result(Promise.all(Array.from({ length: 101 }, (_, i) => client.queue(`q${i}`).enqueue('x'))));
     },
-    increases: ['queues_omitted'],
+    increasedMetrics: ['queues_omitted'],
   },
   'a client cannot reach the leader': {
     run: async (cluster) => {
@@ -183,7 +183,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       const client = await cluster.result(cluster.client('far'));
       await cluster.result(client.queue().enqueue('x', { timeout_ms: 20_000 }));
     },
-    increases: ['client_connections_led'],
+    increasedMetrics: ['client_connections_led'],
   },
   'a command has a stale fencing token': {
     run: async (cluster) => {
@@ -192,7 +192,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       const stale = client.queue().enqueue('y', { fence: 'deploy:5' });
       await cluster.result(stale.catch(() => {}));
     },
-    increases: ['fence_marks', 'fenced_total'],
+    increasedMetrics: ['fence_marks', 'fenced_total'],
   },
   'clients contend for locks, with timeouts, a deadlock, a revocation and a crash': {
     run: async (cluster) => {
@@ -213,7 +213,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       cluster.killClient('b');
       await cluster.advance(3000);
     },
-    increases: [
+    increasedMetrics: [
       'locks',
       'lock_holds',
       'lock_held',
@@ -258,7 +258,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       cluster.start(...killed.filter((id) => id !== 'n2'));
       await get(cluster.ids.find((id) => !killed.includes(id)) ?? '');
     },
-    increases: [
+    increasedMetrics: [
       'cache_hits_total',
       'cache_misses_total',
       'cache_writes_total',
@@ -289,12 +289,12 @@ const SCENARIOS: Record<string, MetricScenario> = {
         file: '',
         offset: 0,
       };
-      cluster.disk('n1').flip(`/n1/files/${file}`, 8 * offset);
+      cluster.disk('n1').flipBit(`/n1/files/${file}`, 8 * offset);
       await client.admin('n1', 'verify', {});
-      await client.stage(Buffer.from('of no file'), 'n1');
+      await client.stageChunks(Buffer.from('of no file'), 'n1');
       await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}file_chunks_removed_total`), STEP_TIMEOUT_MS);
     },
-    increases: [
+    increasedMetrics: [
       'files',
       'file_chunks',
       'file_chunk_bytes',
@@ -315,7 +315,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       cluster.network.heal();
       await cluster.result(enqueued);
     },
-    increases: ['commands_parked', 'commands_parked_bytes'],
+    increasedMetrics: ['commands_parked', 'commands_parked_bytes'],
   },
   'a client stops sending keepalives': {
     run: async (cluster) => {
@@ -325,7 +325,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       cluster.killClient('a');
       await cluster.advance(2000);
     },
-    increases: ['keepalives_total', 'sessions_expired_total'],
+    increasedMetrics: ['keepalives_total', 'sessions_expired_total'],
   },
   'the leader is partitioned and loses its links': {
     run: async (cluster) => {
@@ -336,7 +336,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       cluster.kill('n2');
       await cluster.advance(100);
     },
-    increases: ['leaderships_lost_total', 'member_links_lost_total'],
+    increasedMetrics: ['leaderships_lost_total', 'member_links_lost_total'],
   },
   'a command arrives during a leadership transfer': {
     run: async (cluster) => {
@@ -349,7 +349,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       }
       await load.stop();
     },
-    increases: ['proposals_refused_total'],
+    increasedMetrics: ['proposals_refused_total'],
   },
   'a client sends a request for an unknown Raft group': {
     run: async (cluster) => {
@@ -359,14 +359,14 @@ const SCENARIOS: Record<string, MetricScenario> = {
       const read = { kind: 'read', correlation: 1, deadline_ms: 1000, group: 's9', name: '', fence: '' } as const;
       await connection.request({ ...read, operation: number, body });
     },
-    increases: ['requests_refused_total'],
+    increasedMetrics: ['requests_refused_total'],
   },
   'a node joins': {
     run: async (cluster) => {
       cluster.join('n4');
       await cluster.until(() => cluster.map?.member('n4') !== undefined, STEP_TIMEOUT_MS);
     },
-    increases: ['members', 'member_names'],
+    increasedMetrics: ['members', 'member_names'],
   },
   'an entry of a newer version is committed': {
     run: async (cluster) => {
@@ -374,17 +374,17 @@ const SCENARIOS: Record<string, MetricScenario> = {
       leader?.propose(toProposal(Buffer.from([255, 1])), null);
       await cluster.until(() => cluster.convergedIndex('s0') === leader?.raft.log.last, STEP_TIMEOUT_MS);
     },
-    increases: ['entries_ignored_total'],
+    increasedMetrics: ['entries_ignored_total'],
   },
   'a member needs a snapshot because the log was compacted while it was down': {
-    options: SMALL_LOG,
+    options: SMALL_LOG_OPTIONS,
     run: async (cluster) => {
       cluster.kill('n3');
       await overflowLog(cluster);
       cluster.start('n3');
       await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}snapshots_sent_total`), STEP_TIMEOUT_MS);
     },
-    increases: [
+    increasedMetrics: [
       'checkpoint_seconds',
       'checkpoint_bytes',
       'checkpoint_index',
@@ -403,7 +403,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
     ],
   },
   'leadership changes during a snapshot transfer': {
-    options: SMALL_LOG,
+    options: SMALL_LOG_OPTIONS,
     run: async (cluster) => {
       cluster.kill('n3');
       await overflowLog(cluster);
@@ -418,17 +418,17 @@ const SCENARIOS: Record<string, MetricScenario> = {
       await makeLeader(cluster, 'n2', sentGroup);
       await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}snapshots_declined_total`), STEP_TIMEOUT_MS);
     },
-    increases: ['snapshots_unsent_total', 'snapshots_declined_total'],
+    increasedMetrics: ['snapshots_unsent_total', 'snapshots_declined_total'],
   },
   'a checkpoint is due and the disk is full': {
     // Large segments give the log enough space, so the checkpoint is the first to hit the full disk.
-    options: { ...SMALL_LOG, segment_bytes: 1 << 20 },
+    options: { ...SMALL_LOG_OPTIONS, segment_bytes: 1 << 20 },
     run: async (cluster) => {
       cluster.disk('n3').faults.setFreeSpace(0);
       await overflowLog(cluster);
       await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}base_full`), STEP_TIMEOUT_MS);
     },
-    increases: ['base_full', 'client_request_bytes', 'request_bytes'],
+    increasedMetrics: ['base_full', 'client_request_bytes', 'request_bytes'],
   },
   'a node has lost its log': {
     run: async (cluster) => {
@@ -441,53 +441,53 @@ const SCENARIOS: Record<string, MetricScenario> = {
         STEP_TIMEOUT_MS,
       );
     },
-    increases: ['repairing', 'damage_found_total'],
+    increasedMetrics: ['repairing', 'damage_found_total'],
   },
   'an operation throws on one replica': {
     options: { injectsBugs: true },
     run: async (cluster) => {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
-      faults.throwIn('queue.produce', 'n3');
+      faults.makeOperationThrow('queue.produce', 'n3');
       await cluster.result(faults.client.queue().produce('x'));
       await faults.waitUntilStopped('s0', 'n3');
     },
-    increases: ['replica_stopped'],
+    increasedMetrics: ['replica_stopped'],
   },
   'a read throws': {
     options: { injectsBugs: true },
     run: async (cluster) => {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
-      faults.throwIn('queue.size', ...cluster.ids);
+      faults.makeOperationThrow('queue.size', ...cluster.ids);
       await expectFailure(cluster, faults.client.queue().size());
     },
-    increases: ['internal_errors_total'],
+    increasedMetrics: ['internal_errors_total'],
   },
   'a row of one replica is altered': {
     options: { injectsBugs: true },
     run: async (cluster) => {
       const faults = new SoftwareFaults(cluster, await cluster.result(cluster.client('a')));
       await cluster.result(faults.client.queue().enqueue(20));
-      await faults.compare('s0');
+      await faults.compareReplicas('s0');
       await faults.restartWithAlteredRow(['n3'], 's0', 'messages', alterLastByte);
-      await faults.compare('s0');
+      await faults.compareReplicas('s0');
       await faults.waitUntilStopped('s0', 'n3');
       await faults.waitUntilStopped('s0');
     },
-    increases: ['replica_comparisons_total', 'replicas_differ', 'replica_rebuilds_total'],
+    increasedMetrics: ['replica_comparisons_total', 'replicas_differ', 'replica_rebuilds_total'],
   },
   'a client records a complete backup': {
     run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.result(client.command('backup.done', [Math.floor(cluster.wallTime)]));
     },
-    increases: ['last_backup_time_seconds'],
+    increasedMetrics: ['last_backup_time_seconds'],
   },
   'a user is created': {
     run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.result(client.command('user.set', ['ann', [['operate', '', '']], 0, null, 0]));
     },
-    increases: ['users'],
+    increasedMetrics: ['users'],
   },
   'a node restarts and replays its log': {
     run: async (cluster) => {
@@ -495,7 +495,7 @@ const SCENARIOS: Record<string, MetricScenario> = {
       cluster.start('n3');
       await cluster.until(() => (cluster.replica('n3', 's0')?.applied ?? 0) > 0, STEP_TIMEOUT_MS);
     },
-    increases: ['disk_runs_read_total'],
+    increasedMetrics: ['disk_runs_read_total'],
   },
 };
 
@@ -510,16 +510,16 @@ async function overflowLog(cluster: MetricsWatchingCluster): Promise<void> {
 describe('node metrics', () => {
   it('covers every metric in a scenario here, in the process metric tests or in the login tests', () => {
     const tested = [
-      ...Object.values(SCENARIOS).flatMap(({ increases }) => increases),
+      ...Object.values(METRIC_SCENARIOS).flatMap(({ increasedMetrics }) => increasedMetrics),
       ...PROCESS_METRICS,
       ...LOGIN_METRICS,
     ];
     expect([...tested].sort()).to.deep.equal(Object.keys(METRICS).sort());
   });
 
-  Object.entries(SCENARIOS).forEach(([scenario, { run, increases, options }], position) => {
+  Object.entries(METRIC_SCENARIOS).forEach(([scenario, { run, increasedMetrics, options }], position) => {
     describe(`metrics that increase when ${scenario}`, () => {
-      let grown: ReadonlySet<string>;
+      let increasedSeries: ReadonlySet<string>;
 
       before(async () => {
         const cluster = new MetricsWatchingCluster(SEED, { disk_ms: position > 0 ? 0.2 : 40, ...options });
@@ -527,14 +527,16 @@ describe('node metrics', () => {
           cluster.start(...cluster.ids);
           await makeLeader(cluster, 'n1', 'c', 's0');
         }
-        cluster.watchMetrics(increases);
+        cluster.watchMetrics(increasedMetrics);
         await run(cluster);
-        grown = cluster.increased;
+        increasedSeries = cluster.increased;
       });
 
-      for (const name of increases)
+      for (const name of increasedMetrics)
         it(name, () => {
-          expect([...grown]).to.include(`${METRIC_PREFIX}${name}${SERIES_SUFFIXES[METRICS[name].kind] ?? ''}`);
+          expect([...increasedSeries]).to.include(
+            `${METRIC_PREFIX}${name}${SUFFIX_BY_METRIC_KIND[METRICS[name].kind] ?? ''}`,
+          );
         });
     });
   });

@@ -23,7 +23,7 @@ describe('process metrics', () => {
   });
 
   /** Returns the value of the series with this name, label value and suffix, or 0 if there is none. */
-  function value(name: ProcessMetric, label = '', suffix = ''): number {
+  function metricValue(name: ProcessMetric, label = '', suffix = ''): number {
     const row = metrics
       .rows()
       .find(
@@ -37,10 +37,10 @@ describe('process metrics', () => {
    * call.
    */
   function expectIncrease(name: ProcessMetric, make: () => unknown, label = ''): void {
-    let previous = value(name, label);
+    let previous = metricValue(name, label);
     for (let i = 0; i < ATTEMPTS_MAX; i++) {
       retained.push(make());
-      const current = value(name, label);
+      const current = metricValue(name, label);
       if (current > previous) return;
       previous = current;
     }
@@ -48,18 +48,18 @@ describe('process metrics', () => {
   }
 
   it('reports a start_time_seconds in the past', () => {
-    expect(value('start_time_seconds'))
+    expect(metricValue('start_time_seconds'))
       .to.be.above(1.7e9)
       .and.at.most(Date.now() / 1000);
   });
 
   it('reports disk_free_bytes of at most disk_size_bytes', () => {
-    expect(value('disk_free_bytes')).to.be.within(1, value('disk_size_bytes'));
+    expect(metricValue('disk_free_bytes')).to.be.within(1, metricValue('disk_size_bytes'));
   });
 
   it('increases cpu_seconds_total with CPU work', () => {
     expectIncrease('cpu_seconds_total', () => Array.from({ length: 100_000 }, Math.random).sort(), 'user');
-    expect(value('cpu_seconds_total', 'system')).to.be.above(0);
+    expect(metricValue('cpu_seconds_total', 'system')).to.be.above(0);
   });
 
   it('increases resident_memory_bytes and external_memory_bytes when buffers are allocated', () => {
@@ -73,15 +73,17 @@ describe('process metrics', () => {
   });
 
   it('reports in event_loop_delay_seconds how long the event loop was blocked beyond the sampling interval', async () => {
-    const sampleCount = () => value('event_loop_delay_seconds', '', '_count');
+    const sampleCount = () => metricValue('event_loop_delay_seconds', '', '_count');
     while (sampleCount() < 2) await sleep(5);
-    const before = value('event_loop_delay_seconds', '', '_sum');
+    const before = metricValue('event_loop_delay_seconds', '', '_sum');
     // Block for longer than the sampling interval, so that a sample is delayed.
     for (const until = performance.now() + 500; performance.now() < until; );
     const seen = sampleCount();
     while (sampleCount() < seen + 2) await sleep(5);
-    expect(value('event_loop_delay_seconds', '1')).to.be.above(0.1);
-    expect(value('event_loop_delay_seconds', '', '_sum')).to.be.above(before);
-    expect(value('event_loop_delay_seconds', '0.5')).to.be.at.most(value('event_loop_delay_seconds', '0.99'));
+    expect(metricValue('event_loop_delay_seconds', '1')).to.be.above(0.1);
+    expect(metricValue('event_loop_delay_seconds', '', '_sum')).to.be.above(before);
+    expect(metricValue('event_loop_delay_seconds', '0.5')).to.be.at.most(
+      metricValue('event_loop_delay_seconds', '0.99'),
+    );
   });
 });

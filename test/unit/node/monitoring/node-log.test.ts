@@ -12,9 +12,9 @@ import { until } from '../../../support/until.js';
 
 describe('node log output', () => {
   let directory: string;
-  const read = (name: string) =>
+  const readLogFile = (name: string) =>
     fs.existsSync(join(directory, name)) ? fs.readFileSync(join(directory, name), 'utf8') : '';
-  const events = (name: string) => [...read(name).matchAll(/"msg":"(.*?)"/g)].map(([, event]) => event);
+  const loggedEvents = (name: string) => [...readLogFile(name).matchAll(/"msg":"(.*?)"/g)].map(([, event]) => event);
 
   beforeEach(() => {
     directory = fs.mkdtempSync(join(tmpdir(), 'node-log-'));
@@ -30,7 +30,7 @@ describe('node log output', () => {
       const log = openNodeLog(directory, 'n1', { log_level });
       for (const event of ['role', 'peer down', 'internal error', 'audit']) log.event(event, {});
       log.flush();
-      expect(events('node.log')).to.deep.equal(expected);
+      expect(loggedEvents('node.log')).to.deep.equal(expected);
     });
 
   it('names the log_file setting in the error if the file cannot be opened', () => {
@@ -53,7 +53,7 @@ describe('node log output', () => {
     fs.renameSync(join(directory, 'node.log'), join(directory, 'node.log.1'));
     fs.mkdirSync(join(directory, 'node.log'));
     log.reopen();
-    await until('the warning is written', () => events('node.log.1').includes('log not reopened'));
+    await until('the warning is written', () => loggedEvents('node.log.1').includes('log not reopened'));
   });
 
   it('writes to a new file after the old one was moved and the log reopened', async () => {
@@ -63,17 +63,17 @@ describe('node log output', () => {
     fs.renameSync(join(directory, 'node.log'), join(directory, 'node.log.1'));
     log.reopen();
     log.event('after', {});
-    await until('the new file has the line', () => events('node.log').length === 1);
-    expect(events('node.log.1')).to.deep.equal(['before']);
+    await until('the new file has the line', () => loggedEvents('node.log').length === 1);
+    expect(loggedEvents('node.log.1')).to.deep.equal(['before']);
   });
 
   it('rotates node.log to node.log.old at the maximum size, replacing the previous node.log.old', async () => {
     fs.writeFileSync(join(directory, 'node.log.old'), 'oldest\n');
     fs.writeFileSync(join(directory, 'node.log'), 'older\n'.repeat(30));
     openNodeLog(directory, 'n1', { log_file_bytes: 200 }).event('new', {});
-    await until('the line is written', () => events('node.log').length === 1);
-    expect(read('node.log')).not.to.contain('older');
-    expect(read('node.log.old')).to.equal('older\n'.repeat(30));
+    await until('the line is written', () => loggedEvents('node.log').length === 1);
+    expect(readLogFile('node.log')).not.to.contain('older');
+    expect(readLogFile('node.log.old')).to.equal('older\n'.repeat(30));
   });
 
   describe('in a child process @long', () => {
@@ -98,7 +98,7 @@ describe('node log output', () => {
     it('writes to node.log, not to the journal, if the systemd environment variables were only inherited from a parent', async () => {
       const inherited = "Object.assign(process.env, { JOURNAL_STREAM: '8:1', SYSTEMD_EXEC_PID: process.ppid })";
       expect(await text(spawnWithLog(LOG_ONE_LINE, inherited).stdout)).to.equal('');
-      expect(events('node.log')).to.deep.equal(['starting']);
+      expect(loggedEvents('node.log')).to.deep.equal(['starting']);
     });
 
     for (const state of ['blocked', 'closed'])

@@ -15,7 +15,7 @@ describe('selection of queues for per-queue metrics', () => {
   let selection: QueueSelection;
   let id = 0;
 
-  function fill(sizes: Record<string, number>): void {
+  function fillQueues(sizes: Record<string, number>): void {
     for (const [name, size] of Object.entries(sizes))
       for (let i = 0; i < size; i++) shard.getOrCreate(name).append(++id, Buffer.from('x'));
   }
@@ -30,19 +30,19 @@ describe('selection of queues for per-queue metrics', () => {
   });
 
   it('initially selects the largest queues, and counts the omitted ones', () => {
-    fill({ a: 1, b: 1, c: 3, d: 1, e: 1, f: 2, g: 2 });
+    fillQueues({ a: 1, b: 1, c: 3, d: 1, e: 1, f: 2, g: 2 });
     expect(updateSelection()).to.deep.equal(['c,f', 5]);
   });
 
   it('keeps the selection when an unselected queue grows', () => {
-    fill({ a: 1, b: 1 });
+    fillQueues({ a: 1, b: 1 });
     updateSelection();
-    fill({ c: 9 });
+    fillQueues({ c: 9 });
     expect(updateSelection()).to.deep.equal(['a,b', 1]);
   });
 
   it('keeps an empty queue for the retention period, then replaces it with another queue', () => {
-    fill({ a: 1, b: 1, c: 1 });
+    fillQueues({ a: 1, b: 1, c: 1 });
     updateSelection();
     const location = shard.getOrCreate('a').find(id - 2);
     if (location !== undefined) shard.getOrCreate('a').removeAt(location);

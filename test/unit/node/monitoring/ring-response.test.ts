@@ -14,7 +14,7 @@ describe('response to the `ring` admin request', () => {
   it("lists each member's share of the shards, including members that have just joined or are leaving", () => {
     const coordination = new ClusterMapFixture().bootstrap(4);
     coordination.join('n4');
-    coordination.place(['s0', 1, ['n1', 'n2', 'n4'], '']);
+    coordination.placeShards(['s0', 1, ['n1', 'n2', 'n4'], '']);
     coordination.leave('n3');
     expect(buildRingReport(coordination.map, '')).to.deep.equal({
       nodes: [
@@ -39,7 +39,7 @@ describe('response to the `ring` admin request', () => {
     expect(response)
       .to.have.property('why')
       .that.matches(/^the hash of 7 selects shard s\d, which the hash ring places on n\d n\d n\d$/);
-    coordination.place([group, 1, ['n1'], 'n1']);
+    coordination.placeShards([group, 1, ['n1'], 'n1']);
     const moved = buildRingReport(coordination.map, 'jobs');
     expect(moved).to.deep.include({ name: 'jobs', group, replicas: ['n1'], leader: 'n1', epoch: 2 });
     expect(moved)

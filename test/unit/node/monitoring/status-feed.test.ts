@@ -62,17 +62,17 @@ class RecordingSubscriber implements StatusConnection {
 
 describe('status feed', () => {
   let state: NodeState;
-  let snapshots: number;
+  let stateReads: number;
   let feed: StatusFeed;
   let subscriber: RecordingSubscriber;
   let now: number;
 
   beforeEach(() => {
     state = INITIAL_STATE;
-    snapshots = 0;
+    stateReads = 0;
     now = 0;
     feed = new StatusFeed(() => {
-      snapshots++;
+      stateReads++;
       return state;
     });
     subscriber = new RecordingSubscriber();
@@ -123,7 +123,7 @@ describe('status feed', () => {
 
   it("does not read the node's state while nothing has changed", () => {
     for (let later = 1000; later < 10_000; later += 1000) feed.onIterationEnd(later);
-    expect(snapshots).to.equal(1);
+    expect(stateReads).to.equal(1);
   });
 
   it('waits for the push interval, and then sends the latest state', () => {
@@ -172,9 +172,9 @@ describe('status feed', () => {
     change({ sessions: 2 });
     // From here on, only the slow subscriber has pending changes.
     expect(feed.deadline()).to.equal(1000);
-    const before = snapshots;
+    const before = stateReads;
     feed.onIterationEnd(now + 500);
-    expect(snapshots).to.equal(before);
+    expect(stateReads).to.equal(before);
   });
 
   it('restarts with the full state if a client subscribes again', () => {

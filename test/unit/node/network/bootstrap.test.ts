@@ -14,7 +14,7 @@ import { type Identity, newIdentity } from '../../../../node/storage/identity.js
 import { seededRandom } from '../../../simulation/time.js';
 import { BootstrapSimulation } from '../../../support/node/bootstrap-simulation.js';
 
-const MEMBERS = ['n1', 'n2', 'n3'];
+const INITIAL_MEMBERS = ['n1', 'n2', 'n3'];
 const FRESH_IDENTITY = newIdentity('demo', 'n1', 'a1');
 
 /** Builds a peer's introduction. By default the peer has not met any other node. */
@@ -28,7 +28,7 @@ function formatOutcome(outcome: AdmissionResult): string {
 
 /** Creates a node that has met `peers` and persisted what it learned. */
 function bootstrapAfterMeeting(identity: Identity, ...peers: PeerIntroduction[]): Bootstrap {
-  const bootstrap = new Bootstrap(identity, MEMBERS, 1);
+  const bootstrap = new Bootstrap(identity, INITIAL_MEMBERS, 1);
   bootstrap.start();
   for (const introduction of peers) bootstrap.admitPeer(introduction);
   bootstrap.markDurable(bootstrap.identity);
@@ -36,10 +36,14 @@ function bootstrapAfterMeeting(identity: Identity, ...peers: PeerIntroduction[])
 }
 
 /** The identity of n1 once it knows all initial members. `bootstrapped`, below, is its identity once it is a member. */
-const complete = bootstrapAfterMeeting(FRESH_IDENTITY, createPeer('n2'), createPeer('n3')).identity;
-const createAgreeingPeer = (id: string, overrides: Partial<PeerIntroduction> = {}): PeerIntroduction =>
-  createPeer(id, { cluster: complete.cluster, recorded: 'a1', ...overrides });
-const bootstrapped = bootstrapAfterMeeting(complete, createAgreeingPeer('n2'), createAgreeingPeer('n3')).identity;
+const completeIdentity = bootstrapAfterMeeting(FRESH_IDENTITY, createPeer('n2'), createPeer('n3')).identity;
+const createSameClusterPeer = (id: string, overrides: Partial<PeerIntroduction> = {}): PeerIntroduction =>
+  createPeer(id, { cluster: completeIdentity.cluster, recorded: 'a1', ...overrides });
+const bootstrapped = bootstrapAfterMeeting(
+  completeIdentity,
+  createSameClusterPeer('n2'),
+  createSameClusterPeer('n3'),
+).identity;
 
 describe('cluster bootstrap', () => {
   describe('a node with an empty data directory', () => {
@@ -54,7 +58,7 @@ describe('cluster bootstrap', () => {
     });
 
     it('shows its peers only the identity that it has already persisted', () => {
-      const bootstrap = new Bootstrap(FRESH_IDENTITY, MEMBERS, 1);
+      const bootstrap = new Bootstrap(FRESH_IDENTITY, INITIAL_MEMBERS, 1);
       bootstrap.admitPeer(createPeer('n2'));
       expect(bootstrap.durableIdentity).to.deep.equal(FRESH_IDENTITY);
       bootstrap.markDurable(bootstrap.identity);
@@ -71,40 +75,45 @@ describe('cluster bootstrap', () => {
     });
 
     it('derives the cluster name once it knows all initial members, but is not bootstrapped yet', () => {
-      expect(complete.bootstrapped).to.equal(false);
-      expect(complete.cluster).to.match(/^demo#[0-9a-f]{8}$/);
-      expect(clusterName(complete.cluster)).to.equal('demo');
+      expect(completeIdentity.bootstrapped).to.equal(false);
+      expect(completeIdentity.cluster).to.match(/^demo#[0-9a-f]{8}$/);
+      expect(clusterName(completeIdentity.cluster)).to.equal('demo');
     });
 
     it('bootstraps once every peer reports the same full set of members', () => {
-      const bootstrap = bootstrapAfterMeeting(complete, createAgreeingPeer('n2'));
+      const bootstrap = bootstrapAfterMeeting(completeIdentity, createSameClusterPeer('n2'));
       expect(bootstrap.identity.bootstrapped, 'n3 may not know n2').to.equal(false);
-      expect(bootstrap.admitPeer(createAgreeingPeer('n3')).action).to.equal('remember');
-      expect(bootstrap.identity).to.deep.equal({ ...complete, bootstrapped: true });
+      expect(bootstrap.admitPeer(createSameClusterPeer('n3')).action).to.equal('remember');
+      expect(bootstrap.identity).to.deep.equal({ ...completeIdentity, bootstrapped: true });
     });
 
     it('bootstraps if an already bootstrapped peer reports the same members', () => {
       expect(
-        bootstrapAfterMeeting(complete, createAgreeingPeer('n2', { bootstrapped: true })).identity.bootstrapped,
+        bootstrapAfterMeeting(completeIdentity, createSameClusterPeer('n2', { bootstrapped: true })).identity
+          .bootstrapped,
       ).to.equal(true);
     });
 
     it('rejects a bootstrapped peer that reports a different set of members', () => {
-      const bootstrap = new Bootstrap(complete, MEMBERS, 1);
-      const outcome = bootstrap.admitPeer(createAgreeingPeer('n2', { cluster: 'demo#00000000', bootstrapped: true }));
+      const bootstrap = new Bootstrap(completeIdentity, INITIAL_MEMBERS, 1);
+      const outcome = bootstrap.admitPeer(
+        createSameClusterPeer('n2', { cluster: 'demo#00000000', bootstrapped: true }),
+      );
       expect(formatOutcome(outcome)).to.match(/^refuse WRONG_CLUSTER: .*demo#[0-9a-f]{8}.*demo#00000000/);
-      expect(bootstrap.identity).to.equal(complete);
+      expect(bootstrap.identity).to.equal(completeIdentity);
     });
 
     it('records an already bootstrapped peer, but does not bootstrap until it has met all initial members', () => {
-      const bootstrap = bootstrapAfterMeeting(FRESH_IDENTITY, createAgreeingPeer('n2', { bootstrapped: true }));
+      const bootstrap = bootstrapAfterMeeting(FRESH_IDENTITY, createSameClusterPeer('n2', { bootstrapped: true }));
       expect(bootstrap.identity).to.deep.equal({ ...FRESH_IDENTITY, members: { n2: 'a2' } });
       bootstrap.admitPeer(createPeer('n3'));
-      expect(bootstrap.identity).to.deep.equal({ ...complete, bootstrapped: true });
+      expect(bootstrap.identity).to.deep.equal({ ...completeIdentity, bootstrapped: true });
     });
 
     it('stops if a peer that knows all members has recorded a different incarnation ID for this node', () => {
-      const outcome = bootstrapAfterMeeting(FRESH_IDENTITY).admitPeer(createAgreeingPeer('n2', { recorded: 'lost' }));
+      const outcome = bootstrapAfterMeeting(FRESH_IDENTITY).admitPeer(
+        createSameClusterPeer('n2', { recorded: 'lost' }),
+      );
       expect(formatOutcome(outcome)).to.match(
         /^stop UNKNOWN_MEMBER: n1 connected as incarnation a1 instead of lost: .*lost or replaced/,
       );
@@ -113,7 +122,7 @@ describe('cluster bootstrap', () => {
     it('forgets peers of a previously configured member list once it has met all initial members', () => {
       const before = { ...FRESH_IDENTITY, members: { n7: 'a7' } };
       const bootstrap = bootstrapAfterMeeting(before, createPeer('n2'), createPeer('n3'));
-      expect(bootstrap.identity).to.deep.equal(complete);
+      expect(bootstrap.identity).to.deep.equal(completeIdentity);
     });
 
     it('bootstraps immediately if it is the only member', () => {
@@ -125,20 +134,24 @@ describe('cluster bootstrap', () => {
   });
 
   for (const [stage, identity] of [
-    ['complete', complete],
+    ['complete', completeIdentity],
     ['bootstrapped', bootstrapped],
   ] as const)
     describe(`a node that knows all initial members (stage: ${stage})`, () => {
       it('accepts known members at any stage of their own bootstrap', () => {
-        const bootstrap = new Bootstrap(identity, MEMBERS, 1);
-        for (const introduction of [createPeer('n2'), createPeer('n2', { recorded: 'a1' }), createAgreeingPeer('n2')])
+        const bootstrap = new Bootstrap(identity, INITIAL_MEMBERS, 1);
+        for (const introduction of [
+          createPeer('n2'),
+          createPeer('n2', { recorded: 'a1' }),
+          createSameClusterPeer('n2'),
+        ])
           expect(bootstrap.admitPeer(introduction).action).to.equal('welcome');
         expect(bootstrap.identity).to.equal(identity);
       });
 
       it('rejects a member that connects with another incarnation, whether or not that member is bootstrapped', () => {
         for (const overrides of [{}, { cluster: 'demo#12345678', bootstrapped: true, recorded: 'a1' }]) {
-          const bootstrap = new Bootstrap(identity, MEMBERS, 1);
+          const bootstrap = new Bootstrap(identity, INITIAL_MEMBERS, 1);
           const outcome = bootstrap.admitPeer(createPeer('n2', { incarnation: 'b2', ...overrides }));
           expect(formatOutcome(outcome)).to.match(
             /^refuse UNKNOWN_MEMBER: n2 connected as incarnation b2 instead of a2/,
@@ -148,7 +161,7 @@ describe('cluster bootstrap', () => {
       });
 
       it('resumes from its persisted state after a restart', () => {
-        const bootstrap = new Bootstrap(identity, MEMBERS, 1);
+        const bootstrap = new Bootstrap(identity, INITIAL_MEMBERS, 1);
         expect(bootstrap.start().action).to.equal('welcome');
         expect(bootstrap.durableIdentity).to.equal(identity);
       });
@@ -162,16 +175,18 @@ describe('cluster bootstrap', () => {
     ]);
 
     it('learns which members have joined and left, and persists the new list', () => {
-      const bootstrap = new Bootstrap(bootstrapped, MEMBERS, 1);
+      const bootstrap = new Bootstrap(bootstrapped, INITIAL_MEMBERS, 1);
       expect(bootstrap.updateMembers(currentMembers, 9).action).to.equal('remember');
       expect(bootstrap.identity.members).to.deep.equal({ n2: 'a2', n4: 'a4' });
       expect(bootstrap.identity.addresses['n4']).to.equal('127.0.0.1:7104');
-      expect(bootstrap.identity.firstMembers, 'every Raft log starts with the initial members').to.deep.equal(MEMBERS);
+      expect(bootstrap.identity.firstMembers, 'every Raft log starts with the initial members').to.deep.equal(
+        INITIAL_MEMBERS,
+      );
       expect(bootstrap.updateMembers(currentMembers, 12).action, 'unchanged members').to.equal('welcome');
     });
 
     it('persists its own registered address, so that a later start can detect an address change', () => {
-      const bootstrap = new Bootstrap(bootstrapped, MEMBERS, 1);
+      const bootstrap = new Bootstrap(bootstrapped, INITIAL_MEMBERS, 1);
       bootstrap.updateMembers(currentMembers, 9);
       expect(bootstrap.updateMembers(currentMembers, 12, '127.0.0.1:7101').action).to.equal('remember');
       expect(bootstrap.identity.addresses['n1']).to.equal('127.0.0.1:7101');
@@ -181,7 +196,7 @@ describe('cluster bootstrap', () => {
     });
 
     it('ignores an older member list while it replays the Raft log', () => {
-      const bootstrap = new Bootstrap(bootstrapped, MEMBERS, 1);
+      const bootstrap = new Bootstrap(bootstrapped, INITIAL_MEMBERS, 1);
       bootstrap.updateMembers(currentMembers, 9);
       const { identity } = bootstrap;
       expect(
@@ -191,21 +206,21 @@ describe('cluster bootstrap', () => {
     });
 
     it('accepts a joined member with the recorded incarnation, and rejects a member that has left', () => {
-      const bootstrap = new Bootstrap(bootstrapped, MEMBERS, 1);
+      const bootstrap = new Bootstrap(bootstrapped, INITIAL_MEMBERS, 1);
       bootstrap.updateMembers(currentMembers, 9);
-      expect(bootstrap.admitPeer(createAgreeingPeer('n4', { bootstrapped: true })).action).to.equal('welcome');
-      const empty = bootstrap.admitPeer(createAgreeingPeer('n4', { bootstrapped: true, incarnation: 'b4' }));
+      expect(bootstrap.admitPeer(createSameClusterPeer('n4', { bootstrapped: true })).action).to.equal('welcome');
+      const empty = bootstrap.admitPeer(createSameClusterPeer('n4', { bootstrapped: true, incarnation: 'b4' }));
       expect(formatOutcome(empty)).to.match(/^refuse UNKNOWN_MEMBER: n4 connected as incarnation b4 instead of a4/);
-      expect(formatOutcome(bootstrap.admitPeer(createAgreeingPeer('n3')))).to.match(
+      expect(formatOutcome(bootstrap.admitPeer(createSameClusterPeer('n3')))).to.match(
         /^refuse UNKNOWN_MEMBER: n3 .*n1, n2, n4/,
       );
     });
   });
 
   describe('a node at any stage', () => {
-    for (const identity of [FRESH_IDENTITY, complete, bootstrapped])
+    for (const identity of [FRESH_IDENTITY, completeIdentity, bootstrapped])
       it(`rejects unknown nodes and other clusters${identity === FRESH_IDENTITY ? '' : `, ${identity.bootstrapped ? 'when bootstrapped' : 'when it knows all members'}`}`, () => {
-        const bootstrap = new Bootstrap(identity, MEMBERS, 1);
+        const bootstrap = new Bootstrap(identity, INITIAL_MEMBERS, 1);
         expect(formatOutcome(bootstrap.admitPeer(createPeer('n4')))).to.match(
           /^refuse UNKNOWN_MEMBER: n4 .*n1, n2, n3/,
         );
@@ -217,7 +232,7 @@ describe('cluster bootstrap', () => {
       });
 
     it('rejects a peer whose cluster was formed without this node', () => {
-      const outcome = bootstrapAfterMeeting(FRESH_IDENTITY).admitPeer(createAgreeingPeer('n2', { recorded: '' }));
+      const outcome = bootstrapAfterMeeting(FRESH_IDENTITY).admitPeer(createSameClusterPeer('n2', { recorded: '' }));
       expect(formatOutcome(outcome)).to.equal(
         'refuse UNKNOWN_MEMBER: n2 belongs to a cluster that does not include n1',
       );
@@ -225,14 +240,14 @@ describe('cluster bootstrap', () => {
 
     it('distinguishes clusters that have the same name and the same node IDs', () => {
       const other = bootstrapAfterMeeting(FRESH_IDENTITY, createPeer('n2'), createPeer('n3', { incarnation: 'z' }));
-      expect(other.identity.cluster).to.not.equal(complete.cluster);
+      expect(other.identity.cluster).to.not.equal(completeIdentity.cluster);
     });
 
     it('derives the same cluster name on every member', () => {
       const n2 = new Bootstrap({ ...FRESH_IDENTITY, node: 'n2', incarnation: 'a2' }, ['n3', 'n2', 'n1'], 1);
       n2.admitPeer(createPeer('n3'));
       n2.admitPeer(createPeer('n1'));
-      expect(n2.identity.cluster).to.equal(complete.cluster);
+      expect(n2.identity.cluster).to.equal(completeIdentity.cluster);
     });
   });
 
@@ -244,7 +259,9 @@ describe('cluster bootstrap', () => {
         simulation.runSteps(seed % 300);
         if (simulation.cluster === '') unfinishedRuns++;
         simulation.heal();
-        expect(simulation.bootstrappedIds, `seed ${seed}\n${simulation.trace.join('\n')}`).to.deep.equal(MEMBERS);
+        expect(simulation.bootstrappedIds, `seed ${seed}\n${simulation.trace.join('\n')}`).to.deep.equal(
+          INITIAL_MEMBERS,
+        );
       }
       expect(unfinishedRuns, 'runs that had not bootstrapped before the faults stopped').to.be.within(60, 540);
     });

@@ -3,12 +3,12 @@ import { expect } from 'chai';
 import { findOutdatedMember } from '../../../../node/network/entry-versions.js';
 
 describe('detection of members that run an older release', () => {
-  const outdated = (said: Record<string, number>, bootIds: Record<string, string>, ...votes: string[]) =>
+  const outdated = (announced: Record<string, number>, bootIds: Record<string, string>, ...voters: string[]) =>
     findOutdatedMember(
       ['n2', 'n3'],
-      { announced: new Map(Object.entries(said)), bootIds, relayed: new Map() },
+      { announced: new Map(Object.entries(announced)), bootIds, relayed: new Map() },
       2,
-      (id) => votes.includes(id),
+      (id) => voters.includes(id),
     );
 
   it('reports an outdated member even if it is not a voter, because any Raft group can move to that member', () => {
@@ -27,15 +27,15 @@ describe('detection of members that run an older release', () => {
   });
 
   it('reports a member whose recorded boot ID comes from a release older than the required version', () => {
-    const outdated = (start: string) =>
-      findOutdatedMember(['n3'], { announced: new Map(), bootIds: { n3: start }, relayed: new Map() }, 3, () => true);
+    const outdated = (bootId: string) =>
+      findOutdatedMember(['n3'], { announced: new Map(), bootIds: { n3: bootId }, relayed: new Map() }, 3, () => true);
     expect([outdated('7-000000cc'), outdated('8-000000cc-3')]).to.deep.equal(['n3', '']);
   });
 
   it('accepts the version that other nodes report for a member, unless the member itself reported an older one', () => {
     const relayed = new Map([['n3', 2]]);
-    const outdated = (said: [string, number][]) =>
-      findOutdatedMember(['n3'], { announced: new Map(said), bootIds: {}, relayed }, 2, () => true);
+    const outdated = (announced: [string, number][]) =>
+      findOutdatedMember(['n3'], { announced: new Map(announced), bootIds: {}, relayed }, 2, () => true);
     expect([outdated([]), outdated([['n3', 1]])]).to.deep.equal(['', 'n3']);
   });
 });

@@ -7,9 +7,9 @@ const IN_FLIGHT_MAX = 64;
 
 describe('fair scheduling of requests among users', () => {
   let now: number;
-  let greedy: UserShare;
-  let modest: UserShare;
-  let started: number;
+  let heavyUser: UserShare;
+  let lightUser: UserShare;
+  let startedCount: number;
   let timers: { readonly at: number; readonly task: () => void }[];
 
   beforeEach(() => {
@@ -20,15 +20,15 @@ describe('fair scheduling of requests among users', () => {
       return { cancel() {} };
     };
     const scheduler = new FairScheduler({ now: () => now, after, defer: (task) => task() });
-    greedy = new UserShare(scheduler);
-    modest = new UserShare(scheduler);
-    started = 0;
+    heavyUser = new UserShare(scheduler);
+    lightUser = new UserShare(scheduler);
+    startedCount = 0;
   });
 
   function submit(count: number, bytes = 0): void {
     for (let i = 0; i < count; i++)
-      if (greedy.tryAcquire(bytes)) started++;
-      else greedy.enqueue(bytes, () => ++started > 0);
+      if (heavyUser.tryAcquire(bytes)) startedCount++;
+      else heavyUser.enqueue(bytes, () => ++startedCount > 0);
   }
 
   function advance(ms: number): void {
@@ -42,90 +42,90 @@ describe('fair scheduling of requests among users', () => {
 
   it('does not limit the only active user', () => {
     submit(5000, 10_000);
-    expect(started).to.equal(5000);
+    expect(startedCount).to.equal(5000);
   });
 
   it('limits a user while another user has a request in flight, however long that request takes', () => {
-    expect(modest.tryAcquire(0)).to.equal(true);
+    expect(lightUser.tryAcquire(0)).to.equal(true);
     now += 60_000;
     submit(5000);
-    expect(started).to.equal(IN_FLIGHT_MAX);
-    greedy.release(10, 0);
-    expect(started).to.equal(IN_FLIGHT_MAX + 10);
+    expect(startedCount).to.equal(IN_FLIGHT_MAX);
+    heavyUser.release(10, 0);
+    expect(startedCount).to.equal(IN_FLIGHT_MAX + 10);
   });
 
   it('limits a user while another user was recently active', () => {
-    modest.tryAcquire(0);
-    modest.release(1, 0);
+    lightUser.tryAcquire(0);
+    lightUser.release(1, 0);
     now += 50;
     submit(100);
-    expect(started).to.equal(IN_FLIGHT_MAX);
+    expect(startedCount).to.equal(IN_FLIGHT_MAX);
     now += 100;
-    greedy.release(1, 0);
-    expect(started, 'alone again').to.equal(100);
+    heavyUser.release(1, 0);
+    expect(startedCount, 'alone again').to.equal(100);
   });
 
   it('limits the bytes in flight, and runs an oversized request on its own', () => {
-    modest.tryAcquire(0);
+    lightUser.tryAcquire(0);
     submit(3, 300_000);
-    expect(started).to.equal(1);
-    greedy.release(1, 300_000);
-    expect(started).to.equal(2);
+    expect(startedCount).to.equal(1);
+    heavyUser.release(1, 300_000);
+    expect(startedCount).to.equal(2);
   });
 
   it("starts a user's requests in FIFO order, even if a later request would fit", () => {
-    modest.tryAcquire(0);
+    lightUser.tryAcquire(0);
     submit(IN_FLIGHT_MAX);
     const order: string[] = [];
-    greedy.enqueue(0, () => order.push('first') > 0);
-    greedy.release(1, 0);
-    greedy.enqueue(0, () => order.push('second') > 0);
-    expect(greedy.tryAcquire(0), 'a new request does not overtake the second request').to.equal(false);
-    greedy.release(1, 0);
+    heavyUser.enqueue(0, () => order.push('first') > 0);
+    heavyUser.release(1, 0);
+    heavyUser.enqueue(0, () => order.push('second') > 0);
+    expect(heavyUser.tryAcquire(0), 'a new request does not overtake the second request').to.equal(false);
+    heavyUser.release(1, 0);
     expect(order).to.deep.equal(['first', 'second']);
   });
 
   it('reserves no capacity for cancelled requests', () => {
-    modest.tryAcquire(0);
+    lightUser.tryAcquire(0);
     submit(IN_FLIGHT_MAX);
-    for (let i = 0; i < 10; i++) greedy.enqueue(0, () => false);
+    for (let i = 0; i < 10; i++) heavyUser.enqueue(0, () => false);
     submit(1);
-    greedy.release(1, 0);
-    expect(started).to.equal(IN_FLIGHT_MAX + 1);
+    heavyUser.release(1, 0);
+    expect(startedCount).to.equal(IN_FLIGHT_MAX + 1);
   });
 
   it("starts a request after a short delay even if the user's large request in flight never ends", () => {
-    modest.tryAcquire(0);
+    lightUser.tryAcquire(0);
     submit(1, 1_000_000);
     submit(1);
-    expect(started).to.equal(1);
+    expect(startedCount).to.equal(1);
     advance(60);
-    expect(started).to.equal(2);
+    expect(startedCount).to.equal(2);
   });
 
   it('does not delay a user with a light load because of their own stalled requests', () => {
-    modest.tryAcquire(0);
+    lightUser.tryAcquire(0);
     for (let i = 1; i <= 1000; i++) {
       advance(1);
       submit(1);
-      expect(started).to.equal(i);
+      expect(startedCount).to.equal(i);
     }
   });
 
   it("starts a user's requests at only the guaranteed minimum rate while none of them completes", () => {
-    modest.tryAcquire(0);
+    lightUser.tryAcquire(0);
     submit(5000);
     advance(100);
-    expect(started).to.equal(11 * IN_FLIGHT_MAX);
+    expect(startedCount).to.equal(11 * IN_FLIGHT_MAX);
   });
 
   it("starts no requests beyond the in-flight limit while the user's requests complete faster than the guaranteed rate", () => {
-    modest.tryAcquire(0);
+    lightUser.tryAcquire(0);
     submit(50_000);
     for (let i = 0; i < 100; i++) {
       advance(1);
-      greedy.release(IN_FLIGHT_MAX / 2, 0);
+      heavyUser.release(IN_FLIGHT_MAX / 2, 0);
     }
-    expect(started).to.equal(IN_FLIGHT_MAX + (100 * IN_FLIGHT_MAX) / 2);
+    expect(startedCount).to.equal(IN_FLIGHT_MAX + (100 * IN_FLIGHT_MAX) / 2);
   });
 });

@@ -15,56 +15,56 @@ const REPLACE_MS = 60_000;
  * replica's node is down.
  */
 class PlacementFixture {
-  readonly c = new ClusterMapFixture();
+  readonly coordination = new ClusterMapFixture();
   /** History of the target voter sets of the coordination group. */
   readonly voterTargets: string[] = [];
   /** Nodes that are under repair and wait for all other members. */
-  readonly repairing = new Set<string>();
+  readonly repairingNodes = new Set<string>();
   /** Nodes that store files with too few copies on other nodes. */
-  readonly lastCopies = new Set<string>();
+  readonly lastCopyHolders = new Set<string>();
   /** If true, demoted voters are not learners yet, because that takes another log entry. */
   isBetweenRoles = false;
   /** Nodes whose link counts as up even while they are unresponsive. */
-  readonly linked = new Set<string>();
+  readonly linkedNodes = new Set<string>();
   /** The time at which each unresponsive node went down. */
-  readonly #down = new Map<string, number>();
+  readonly #markDown = new Map<string, number>();
   readonly #controller: PlacementController;
   /** The time at which each node joined the coordination group. */
-  readonly #joinedAt = new Map<string, number>();
+  readonly #joinedAtByNode = new Map<string, number>();
   /** The current replica nodes of each shard. */
-  readonly #currentNodes = new Map<string, readonly string[]>();
+  readonly #nodesByShard = new Map<string, readonly string[]>();
   #now = 0;
-  #target: Members = { voters: INITIAL_MEMBERS, learners: [] };
+  #targetMembers: Members = { voters: INITIAL_MEMBERS, learners: [] };
 
   constructor(copies: number) {
     const raft = {
       isEstablishedLeader: true,
       commit: 0,
-      view: () => ({ configuration: { ...this.#target, outgoing: [] }, aim: null }),
+      view: () => ({ configuration: { ...this.#targetMembers, outgoing: [] }, aim: null }),
       lastContactAt: (id: string) => {
-        const since = this.#joinedAt.get(id);
-        return since === undefined ? undefined : Math.max(this.#down.get(id) ?? this.#now, since);
+        const since = this.#joinedAtByNode.get(id);
+        return since === undefined ? undefined : Math.max(this.#markDown.get(id) ?? this.#now, since);
       },
-      configurationAt: () => ({ ...this.#target, outgoing: [], ...(this.isBetweenRoles && { learners: [] }) }),
+      configurationAt: () => ({ ...this.#targetMembers, outgoing: [], ...(this.isBetweenRoles && { learners: [] }) }),
       setTargetMembers: (to: Members) => {
         const all = [...to.voters, ...to.learners];
-        for (const id of this.#joinedAt.keys()) if (!all.includes(id)) this.#joinedAt.delete(id);
-        for (const id of all) if (!this.#joinedAt.has(id)) this.#joinedAt.set(id, this.#now);
-        this.#target = to;
+        for (const id of this.#joinedAtByNode.keys()) if (!all.includes(id)) this.#joinedAtByNode.delete(id);
+        for (const id of all) if (!this.#joinedAtByNode.has(id)) this.#joinedAtByNode.set(id, this.#now);
+        this.#targetMembers = to;
         this.voterTargets.push(to.voters.join());
       },
     };
     const propose = ({ kind, payload }: ReturnType<typeof toProposal>) =>
-      this.c.applyEntry(Buffer.concat([Buffer.from([kind]), payload]));
+      this.coordination.applyEntry(Buffer.concat([Buffer.from([kind]), payload]));
     const plan = { shards: 8, copies, replace_ms: REPLACE_MS };
     this.#controller = new PlacementController({ raft, readableIndex: 0, propose } as unknown as Replica, plan, {
       now: () => this.#now,
-      map: () => this.c.map,
+      map: () => this.coordination.map,
       clusterName: () => 'test#1',
       initialMembers: () => INITIAL_MEMBERS.map(testMember),
-      isConnected: (id) => this.linked.has(id) || !this.#down.has(id),
-      requiredStay: (id) => (this.lastCopies.has(id) ? 1000 : 0),
-      repairDuration: (id) => (this.repairing.has(id) ? Number.POSITIVE_INFINITY : 0),
+      isConnected: (id) => this.linkedNodes.has(id) || !this.#markDown.has(id),
+      requiredStay: (id) => (this.lastCopyHolders.has(id) ? 1000 : 0),
+      repairDuration: (id) => (this.repairingNodes.has(id) ? Number.POSITIVE_INFINITY : 0),
     });
   }
 
@@ -88,62 +88,64 @@ class PlacementFixture {
 
   /** Returns the shards that have reached their target nodes. A new replica must be up to catch up. */
   #arrivedShards(): [group: string, epoch: number][] {
-    const arrived = [...this.c.map.placements()].filter(({ group, replicas }) => {
-      const current = this.#currentNodes.get(group) ?? INITIAL_MEMBERS;
-      return replicas.every((id) => current.includes(id) || !this.#down.has(id));
+    const arrived = [...this.coordination.map.placements()].filter(({ group, replicas }) => {
+      const current = this.#nodesByShard.get(group) ?? INITIAL_MEMBERS;
+      return replicas.every((id) => current.includes(id) || !this.#markDown.has(id));
     });
-    for (const { group, replicas } of arrived) this.#currentNodes.set(group, replicas);
+    for (const { group, replicas } of arrived) this.#nodesByShard.set(group, replicas);
     return arrived.map(({ group, epoch }) => [group, epoch]);
   }
 
-  down(id: string): this {
-    this.#down.set(id, this.#now);
+  markDown(id: string): this {
+    this.#markDown.set(id, this.#now);
     return this;
   }
 
-  up(id: string): this {
-    this.#down.delete(id);
+  markUp(id: string): this {
+    this.#markDown.delete(id);
     return this;
   }
 
   get voters(): readonly string[] {
-    return [...this.#target.voters].sort();
+    return [...this.#targetMembers.voters].sort();
   }
 
   /** The nodes to which the cluster map assigns at least one replica. */
-  get nodes(): ReadonlySet<string> {
-    return new Set([...this.c.map.placements()].flatMap(({ replicas }) => replicas));
+  get assignedNodes(): ReadonlySet<string> {
+    return new Set([...this.coordination.map.placements()].flatMap(({ replicas }) => replicas));
   }
 
   /** Returns the shards that the cluster map assigns to a node. */
   shardsOn(id: string): string[] {
-    return [...this.c.map.placements()].filter(({ replicas }) => replicas.includes(id)).map(({ group }) => group);
+    return [...this.coordination.map.placements()]
+      .filter(({ replicas }) => replicas.includes(id))
+      .map(({ group }) => group);
   }
 
   /** The distinct replica counts of all shards. */
   get replicaCounts(): number[] {
-    return [...new Set([...this.c.map.placements()].map(({ replicas }) => replicas.length))];
+    return [...new Set([...this.coordination.map.placements()].map(({ replicas }) => replicas.length))];
   }
 }
 
 describe("placement controller on the coordination group's leader", () => {
   it('bootstraps the cluster map with the configured number of replicas per shard', () => {
     const fixture = new PlacementFixture(1).notifyAndAdvance(10_000);
-    expect([fixture.c.map.info?.copies, fixture.replicaCounts]).to.deep.equal([1, [1]]);
+    expect([fixture.coordination.map.info?.copies, fixture.replicaCounts]).to.deep.equal([1, [1]]);
   });
 
   it('uses the replica count in the cluster map instead of its own configuration', () => {
     const fixture = new PlacementFixture(1);
-    fixture.c.bootstrap(8, 3);
+    fixture.coordination.bootstrap(8, 3);
     expect(fixture.notifyAndAdvance(10_000).replicaCounts).to.deep.equal([3]);
   });
 
   it('replaces a member only after it has been down for `replace_ms`', () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
-    fixture.c.join('n4');
+    fixture.coordination.join('n4');
     fixture
       .notifyAndAdvance(1000)
-      .down('n2')
+      .markDown('n2')
       .notifyAndAdvance(REPLACE_MS - 1);
     expect(fixture.voters).to.include('n2');
     fixture.notifyAndAdvance(1);
@@ -152,93 +154,93 @@ describe("placement controller on the coordination group's leader", () => {
 
   it('keeps live members as voters when the voter set shrinks', () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
-    fixture.c.join('n4');
-    fixture.c.join('n5');
+    fixture.coordination.join('n4');
+    fixture.coordination.join('n5');
     expect(fixture.notifyAndAdvance(1000).voters).to.deep.equal(['n1', 'n2', 'n3', 'n4', 'n5']);
-    fixture.down('n1').c.leave('n2');
+    fixture.markDown('n1').coordination.leave('n2');
     expect(fixture.notifyAndAdvance(1000).voters).to.deep.equal(['n3', 'n4', 'n5']);
-    expect(fixture.up('n1').notifyAndAdvance(1000).voters).to.deep.equal(['n3', 'n4', 'n5']);
+    expect(fixture.markUp('n1').notifyAndAdvance(1000).voters).to.deep.equal(['n3', 'n4', 'n5']);
   });
 
   it('removes a member promptly while another is down, by moving its shards to live nodes', () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
-    fixture.c.join('n4');
-    fixture.c.join('n5');
-    fixture.notifyAndAdvance(10_000).down('n1');
+    fixture.coordination.join('n4');
+    fixture.coordination.join('n5');
+    fixture.notifyAndAdvance(10_000).markDown('n1');
     const shardsBefore = fixture.shardsOn('n1');
-    fixture.c.leave('n2');
-    expect(fixture.notifyAndAdvance(10_000).c.map.member('n2')?.state).to.equal('removed');
+    fixture.coordination.leave('n2');
+    expect(fixture.notifyAndAdvance(10_000).coordination.map.member('n2')?.state).to.equal('removed');
     expect(fixture.shardsOn('n1')).to.deep.equal(shardsBefore);
     expect(fixture.replicaCounts).to.deep.equal([3]);
   });
 
   it('retargets a shard move if the target node stays down', () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
-    fixture.c.join('n4');
-    fixture.c.join('n5');
+    fixture.coordination.join('n4');
+    fixture.coordination.join('n5');
     fixture.notifyAndAdvance(10_000);
     const shardsBefore = fixture.shardsOn('n1');
-    fixture.linked.add('n1');
-    fixture.down('n1').c.leave('n2');
+    fixture.linkedNodes.add('n1');
+    fixture.markDown('n1').coordination.leave('n2');
     const planned = fixture.notifyAndAdvance(1000).shardsOn('n1');
     expect(planned.length).to.be.greaterThan(shardsBefore.length);
-    fixture.linked.delete('n1');
+    fixture.linkedNodes.delete('n1');
     expect(fixture.notifyAndAdvance(3000).shardsOn('n1')).to.deep.equal(planned);
     expect(fixture.advance(10_000).shardsOn('n1')).to.deep.equal(shardsBefore);
-    expect(fixture.c.map.member('n2')?.state).to.equal('removed');
+    expect(fixture.coordination.map.member('n2')?.state).to.equal('removed');
   });
 
   it('assigns shards to a replaced member again as soon as it responds, without any other event', () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
-    fixture.c.join('n4');
-    fixture.notifyAndAdvance(1000).down('n2').notifyAndAdvance(REPLACE_MS).notifyAndAdvance(10_000);
-    expect(fixture.nodes).not.to.include('n2');
-    expect(fixture.up('n2').advance(2000).nodes).to.include('n2');
+    fixture.coordination.join('n4');
+    fixture.notifyAndAdvance(1000).markDown('n2').notifyAndAdvance(REPLACE_MS).notifyAndAdvance(10_000);
+    expect(fixture.assignedNodes).not.to.include('n2');
+    expect(fixture.markUp('n2').advance(2000).assignedNodes).to.include('n2');
   });
 
   it('removes a lost member while a node under repair waits for that member, and makes the node a voter only afterwards', () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
-    fixture.c.join('n4');
-    fixture.notifyAndAdvance(1000).down('n3');
-    fixture.repairing.add('n4');
-    fixture.c.leave('n3');
+    fixture.coordination.join('n4');
+    fixture.notifyAndAdvance(1000).markDown('n3');
+    fixture.repairingNodes.add('n4');
+    fixture.coordination.leave('n3');
     fixture.notifyAndAdvance(10_000);
     expect(fixture.voterTargets).to.include('n1,n2');
-    expect(fixture.c.map.member('n3')?.state).to.equal('removed');
+    expect(fixture.coordination.map.member('n3')?.state).to.equal('removed');
     expect(fixture.notifyAndAdvance(10_000).voters).to.deep.equal(['n1', 'n2', 'n4']);
     expect(fixture.replicaCounts).to.deep.equal([3]);
   });
 
   it("waits for a leaving member's files to be copied during a brief outage, but not after a long outage", () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
-    fixture.c.join('n4');
-    fixture.notifyAndAdvance(1000).lastCopies.add('n2');
-    fixture.c.leave('n2');
-    fixture.notifyAndAdvance(10_000).down('n2').notifyAndAdvance(2000);
-    expect(fixture.c.map.member('n2')?.state).to.equal('leaving');
-    expect(fixture.advance(10_000).c.map.member('n2')?.state).to.equal('removed');
+    fixture.coordination.join('n4');
+    fixture.notifyAndAdvance(1000).lastCopyHolders.add('n2');
+    fixture.coordination.leave('n2');
+    fixture.notifyAndAdvance(10_000).markDown('n2').notifyAndAdvance(2000);
+    expect(fixture.coordination.map.member('n2')?.state).to.equal('leaving');
+    expect(fixture.advance(10_000).coordination.map.member('n2')?.state).to.equal('removed');
   });
 
   it('keeps a leaving member that has the last copy of a file, even while that member is neither voter nor learner', () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
-    fixture.c.join('n4');
-    fixture.notifyAndAdvance(1000).lastCopies.add('n2');
+    fixture.coordination.join('n4');
+    fixture.notifyAndAdvance(1000).lastCopyHolders.add('n2');
     fixture.isBetweenRoles = true;
-    fixture.c.leave('n2');
-    expect(fixture.notifyAndAdvance(10_000).c.map.member('n2')?.state).to.equal('leaving');
-    fixture.lastCopies.clear();
-    expect(fixture.advance(2000).c.map.member('n2')?.state).to.equal('removed');
+    fixture.coordination.leave('n2');
+    expect(fixture.notifyAndAdvance(10_000).coordination.map.member('n2')?.state).to.equal('leaving');
+    fixture.lastCopyHolders.clear();
+    expect(fixture.advance(2000).coordination.map.member('n2')?.state).to.equal('removed');
   });
 
   it('restarts the replacement timeout for a removed member that rejoins', () => {
-    const fixture = new PlacementFixture(3).down('n4').notifyAndAdvance(1000);
-    fixture.linked.add('n4');
-    fixture.c.join('n4');
+    const fixture = new PlacementFixture(3).markDown('n4').notifyAndAdvance(1000);
+    fixture.linkedNodes.add('n4');
+    fixture.coordination.join('n4');
     fixture.notifyAndAdvance(REPLACE_MS / 2);
-    fixture.c.leave('n4');
-    fixture.c.completeRemoval('n4');
+    fixture.coordination.leave('n4');
+    fixture.coordination.completeRemoval('n4');
     fixture.notifyAndAdvance(REPLACE_MS);
-    fixture.c.join('n4');
-    expect(fixture.notifyAndAdvance(1).nodes).to.include('n4');
+    fixture.coordination.join('n4');
+    expect(fixture.notifyAndAdvance(1).assignedNodes).to.include('n4');
   });
 });

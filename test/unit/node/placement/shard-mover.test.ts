@@ -13,7 +13,7 @@ describe("shard move on the shard's leader", () => {
   it('polls until the new Raft configuration is committed, then reports completion until the cluster map records it', () => {
     const coordination = new ClusterMapFixture().bootstrap(1);
     coordination.join('n4');
-    coordination.place(['s0', 1, ['n1', 'n2', 'n4'], '']);
+    coordination.placeShards(['s0', 1, ['n1', 'n2', 'n4'], '']);
     let committed = configurationOf('n1', 'n2', 'n3');
     const targets: Members[] = [];
     const raft = {
@@ -49,7 +49,7 @@ describe("shard move on the shard's leader", () => {
     expect(reports).to.deep.equal([[['s0', 2]]]);
     runAtDeadline();
     expect(reports, 'the first report may have been lost').to.have.length(2);
-    coordination.settle('s0', 2);
+    coordination.settlePlacement('s0', 2);
     runAtDeadline();
     expect([runAtDeadline(), reports.length]).to.deep.equal([Number.POSITIVE_INFINITY, 2]);
   });

@@ -6,19 +6,19 @@ import { toProposal } from '../../../../node/replicas/replica.js';
 import { GroupsFixture } from '../../../support/node/groups-fixture.js';
 import { testMember } from '../../../support/services/cluster-map-fixture.js';
 
-const IDS = ['n1', 'n2', 'n3', 'n4'];
+const NODE_IDS = ['n1', 'n2', 'n3', 'n4'];
 
 describe('moving the replicas of a shard', () => {
   let fixture: GroupsFixture;
 
-  const leaderOf = (group: string) => IDS.find((id) => fixture.replica(id, group).raft.isEstablishedLeader) ?? '';
+  const leaderOf = (group: string) => NODE_IDS.find((id) => fixture.replica(id, group).raft.isEstablishedLeader) ?? '';
   /** Proposes a cluster map entry on the leader of the coordination group. */
   const proposeMapEntry = (entry: Buffer) => fixture.replica(leaderOf('c'), 'c').propose(toProposal(entry), null);
   const voters = () => fixture.replica(leaderOf('s0'), 's0').raft.view().configuration.voters;
 
   beforeEach(() => {
-    fixture = new GroupsFixture(IDS);
-    const movers = IDS.map((self) => {
+    fixture = new GroupsFixture(NODE_IDS);
+    const movers = NODE_IDS.map((self) => {
       const groups = fixture.node(self);
       return new ShardMover({
         self,
@@ -44,8 +44,8 @@ describe('moving the replicas of a shard', () => {
       }
     };
     fixture.runUntil(() => ['c', 's0'].every((group) => leaderOf(group) !== ''));
-    proposeMapEntry(encodeBootstrapEntry('test#1', 1, 3, IDS.map(testMember)));
-    fixture.runUntil(() => IDS.every((id) => fixture.node(id).clusterMap.info !== undefined));
+    proposeMapEntry(encodeBootstrapEntry('test#1', 1, 3, NODE_IDS.map(testMember)));
+    fixture.runUntil(() => NODE_IDS.every((id) => fixture.node(id).clusterMap.info !== undefined));
   });
 
   /** Assigns shard s0 to `replicas` in the cluster map, and waits until the move is complete. */
@@ -68,14 +68,14 @@ describe('moving the replicas of a shard', () => {
     const currentPlacement = () => fixture.node(leaderOf('c')).clusterMap.placement('s0');
     const { epoch = 0 } = currentPlacement() ?? {};
     const now = () => fixture.replica('n1', 's0').raft.view().configuration;
-    for (const id of ['n2', 'n3', 'n4']) fixture.unreachable.add(`${id}/s0`);
+    for (const id of ['n2', 'n3', 'n4']) fixture.unreachableReplicas.add(`${id}/s0`);
     proposeMapEntry(encodePlaceEntry([['s0', epoch, ['n1', 'n2', 'n4'], '']]));
     fixture.runUntil(() => now().learners.includes('n4'));
     proposeMapEntry(encodePlaceEntry([['s0', epoch + 1, ['n1', 'n2', 'n3'], '']]));
     fixture.runUntil(() => currentPlacement()?.epoch === epoch + 2);
     fixture.advance(50);
     expect(currentPlacement()?.settled, 'n4 can still become a voter').to.equal(false);
-    fixture.unreachable.clear();
+    fixture.unreachableReplicas.clear();
     fixture.runUntil(() => currentPlacement()?.settled === true);
     expect(now()).to.deep.equal({ voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] });
   });
@@ -84,11 +84,11 @@ describe('moving the replicas of a shard', () => {
     fixture.makeLeader('n1', 'c');
     fixture.makeLeader('n1', 's0');
     // Blocks the move until n2 has stopped receiving cluster map updates.
-    fixture.unreachable.add('n1/s0');
+    fixture.unreachableReplicas.add('n1/s0');
     proposeMapEntry(encodePlaceEntry([['s0', 1, ['n1', 'n2', 'n3'], '']]));
     fixture.runUntil(() => fixture.node('n2').clusterMap.placement('s0')?.epoch === 2);
-    fixture.unreachable.add('n2/c');
-    fixture.unreachable.delete('n1/s0');
+    fixture.unreachableReplicas.add('n2/c');
+    fixture.unreachableReplicas.delete('n1/s0');
     fixture.runUntil(() => fixture.node('n1').clusterMap.placement('s0')?.settled === true);
     expect(
       fixture.node('n2').clusterMap.placement('s0')?.settled,
@@ -98,7 +98,7 @@ describe('moving the replicas of a shard', () => {
     fixture.makeLeader('n2', 's0');
     fixture.advance(5000);
     expect(voters()).to.deep.equal(['n1', 'n2', 'n4']);
-    fixture.unreachable.clear();
+    fixture.unreachableReplicas.clear();
     fixture.advance(5000);
     expect(voters()).to.deep.equal(['n1', 'n2', 'n4']);
   });

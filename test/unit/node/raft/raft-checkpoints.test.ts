@@ -7,7 +7,7 @@ import type { ReplicaCounts } from '../../../../node/stats/replica-counts.js';
 import {
   compactedLeader,
   configurationBatch,
-  JOINT,
+  JOINT_CONFIGURATION,
   SINGLE_VOTER,
 } from '../../../support/raft/raft-compaction-helpers.js';
 import {
@@ -46,15 +46,15 @@ describe('Raft log compaction', () => {
     core.propose('a');
     core.sync().propose('b');
     core.sync().raft.rewriteUnapplied(1000, core.now);
-    core.startSave();
-    expect(core.saving.map(({ batches }) => batches.map(({ first }) => first))).to.deep.equal([[2, 3]]);
+    core.startWrite();
+    expect(core.pendingWrites.map(({ batches }) => batches.map(({ first }) => first))).to.deep.equal([[2, 3]]);
     core.raft.rewriteUnapplied(1000, core.now);
-    expect(core.startSave().saving, 'no second rewrite while the first is in flight').to.have.length(1);
+    expect(core.startWrite().pendingWrites, 'no second rewrite while the first is in flight').to.have.length(1);
     expect(core.raft.log.durable, 'durable entries stay durable').to.equal(3);
-    core.finishSave();
+    core.finishWrite();
     expect(core.terms).to.deep.equal([1, 1, 1]);
     core.raft.rewriteUnapplied(10, core.now);
-    expect(core.startSave().saving, 'no rewrite above the byte limit').to.have.length(0);
+    expect(core.startWrite().pendingWrites, 'no rewrite above the byte limit').to.have.length(0);
   });
 
   it('keeps entries in memory while they wait to be written to disk again, even if they are applied first', () => {
@@ -63,9 +63,9 @@ describe('Raft log compaction', () => {
     core.sync().raft.rewriteUnapplied(1000, core.now);
     core.receive('n2', ack(1, 2)).raft.onApplied(2);
     core.raft.evictUnapplied();
-    expect(core.startSave().saving.map(({ batches }) => batches.map(({ bytes }) => bytes !== null))).to.deep.equal([
-      [true],
-    ]);
+    expect(
+      core.startWrite().pendingWrites.map(({ batches }) => batches.map(({ bytes }) => bytes !== null)),
+    ).to.deep.equal([[true]]);
   });
 
   it('loads entries that were evicted from memory before writing them to disk again', () => {
@@ -73,11 +73,11 @@ describe('Raft log compaction', () => {
     core.propose('a');
     core.sync().raft.evictUnapplied();
     core.raft.rewriteUnapplied(1000, core.now);
-    core.beat('n2');
+    core.startRound('n2');
     core.replyToRound('n2');
-    expect(core.startSave().saving).to.have.length(0);
+    expect(core.startWrite().pendingWrites).to.have.length(0);
     core.load().raft.rewriteUnapplied(1000, core.now);
-    expect(core.startSave().saving).to.have.length(1);
+    expect(core.startWrite().pendingWrites).to.have.length(1);
   });
 
   it("uses the checkpoint's last term and index in elections if the log is empty", () => {
@@ -116,14 +116,18 @@ describe('Raft log compaction', () => {
         1,
         0,
         0,
-        [entryBatch(1, 1, ['a']), configurationBatch(1, 2, JOINT), configurationBatch(1, 3, SINGLE_VOTER)],
+        [
+          entryBatch(1, 1, ['a']),
+          configurationBatch(1, 2, JOINT_CONFIGURATION),
+          configurationBatch(1, 3, SINGLE_VOTER),
+        ],
         3,
       ),
     );
     core.sync().apply();
     expect(core.raft.configurationAt(1).voters).to.deep.equal(['n1', 'n2', 'n3']);
     core.compact(2);
-    expect(core.raft.configurationAt(2)).to.deep.equal(JOINT);
+    expect(core.raft.configurationAt(2)).to.deep.equal(JOINT_CONFIGURATION);
     expect(core.raft.view().configuration).to.deep.equal(SINGLE_VOTER);
     expect(() => core.raft.configurationAt(1)).to.throw(InvariantError, 'compacted');
     core.compact(3);
@@ -134,7 +138,7 @@ describe('Raft log compaction', () => {
 describe('Raft replica that starts from a checkpoint', () => {
   it('treats the checkpoint as committed and applied, and continues with the entries after it', () => {
     const core = new RaftHarness({
-      start: checkpoint(4, 2, { time: 900, configuration: JOINT }),
+      start: checkpoint(4, 2, { time: 900, configuration: JOINT_CONFIGURATION }),
       runs: logOf([2, 3], 5),
       hardState: { term: 3, vote: '' },
     });
@@ -144,7 +148,7 @@ describe('Raft replica that starts from a checkpoint', () => {
       first: 5,
       last: 6,
       durable: 6,
-      configuration: JOINT,
+      configuration: JOINT_CONFIGURATION,
     });
     expect(core.time).to.equal(900);
     core.heartbeat('n2', 3, 6);
@@ -154,11 +158,15 @@ describe('Raft replica that starts from a checkpoint', () => {
   it('applies only the configuration entries after the checkpoint', () => {
     const options = {
       hardState: { term: 2, vote: '' },
-      runs: [configurationBatch(1, 1, SINGLE_VOTER), entryBatch(1, 2, ['a']), configurationBatch(2, 3, JOINT)],
+      runs: [
+        configurationBatch(1, 1, SINGLE_VOTER),
+        entryBatch(1, 2, ['a']),
+        configurationBatch(2, 3, JOINT_CONFIGURATION),
+      ],
     };
     const found = [
       { index: 1, configuration: SINGLE_VOTER },
-      { index: 3, configuration: JOINT },
+      { index: 3, configuration: JOINT_CONFIGURATION },
     ];
     const before = { ...SINGLE_VOTER, voters: ['n1', 'n9'] };
     const core = new RaftHarness({
@@ -166,7 +174,7 @@ describe('Raft replica that starts from a checkpoint', () => {
       configurations: found,
       start: checkpoint(2, 1, { configuration: before }),
     });
-    expect(core.raft.view().configuration).to.deep.equal(JOINT);
+    expect(core.raft.view().configuration).to.deep.equal(JOINT_CONFIGURATION);
     expect(core.raft.configurationAt(2)).to.deep.equal(before);
   });
 
@@ -177,14 +185,14 @@ describe('Raft replica that starts from a checkpoint', () => {
   });
 
   it("first persists the new start of the log if the log does not contain the checkpoint's entry", () => {
-    const core = new RaftHarness({ start: checkpoint(7, 3), hardState: { term: 3, vote: '' } }).startSave();
-    expect(core.saving[0]).to.deep.include({ start: { index: 7, term: 3 }, hardState: null, batches: [] });
+    const core = new RaftHarness({ start: checkpoint(7, 3), hardState: { term: 3, vote: '' } }).startWrite();
+    expect(core.pendingWrites[0]).to.deep.include({ start: { index: 7, term: 3 }, hardState: null, batches: [] });
     const consistent = new RaftHarness({
       start: checkpoint(2, 1),
       log: [1, 1, 1],
       hardState: { term: 1, vote: '' },
-    }).startSave();
-    expect(consistent.saving).to.deep.equal([]);
+    }).startWrite();
+    expect(consistent.pendingWrites).to.deep.equal([]);
   });
 });
 
@@ -237,9 +245,9 @@ describe('Raft replica with a paused state machine', () => {
     core.sync().raft.rewriteUnapplied(1000, core.now);
     const replica = new Replica(core.raft, createShardMachine('s0'), 1, {} as ReplicaCounts, {} as ReplicaHost);
     replica.deferApply();
-    expect(core.startSave().saving.map(({ batches }) => batches.map(({ bytes }) => bytes !== null))).to.deep.equal([
-      [true],
-    ]);
+    expect(
+      core.startWrite().pendingWrites.map(({ batches }) => batches.map(({ bytes }) => bytes !== null)),
+    ).to.deep.equal([[true]]);
   });
 
   it('evicts unapplied entries above the log cache limit', () => {

@@ -26,7 +26,7 @@ describe('cluster time of a Raft group', () => {
     const core = settledLeader();
     const before = core.time;
     for (let i = 0; i < 20; i++) {
-      core.beat('n2');
+      core.startRound('n2');
       core.advance(100).replyToRound('n2');
     }
     expect(core.time - before).to.equal(2000);
@@ -121,7 +121,7 @@ describe('cluster time of a Raft group', () => {
   it("is included in the leader's heartbeats and entries", () => {
     const core = settledLeader();
     core.advance(300);
-    const { rows } = core.beat('n2');
+    const { rows } = core.startRound('n2');
     expect(rows).to.deep.equal([[GROUP, 1, 1, core.time]]);
     core.propose('a');
     expect(core.raft.log.batchAt(2)?.time).to.equal(core.time);
@@ -133,7 +133,7 @@ describe('cluster time of a Raft group', () => {
       for (let i = 0; i < 10; i++) {
         cluster.until(() => cluster.hasConverged());
         cluster.propose(cluster.leader(), `${i}`);
-        cluster.advance(cluster.pick(1000));
+        cluster.advance(cluster.randomBelow(1000));
         const oldLeader = cluster.leader();
         cluster.crash(oldLeader);
         cluster.until(() => cluster.leader() !== '');

@@ -17,14 +17,14 @@ import {
   settledLeader,
 } from '../../../support/raft/raft-harness.js';
 
-const joint: Configuration = { voters: ['n1', 'n2', 'n3'], outgoing: ['n1', 'n4', 'n5'], learners: [] };
+const jointConfiguration: Configuration = { voters: ['n1', 'n2', 'n3'], outgoing: ['n1', 'n4', 'n5'], learners: [] };
 
 const configurationBatch = (term: number, first: number, configuration: Configuration): EntryBatch =>
   encodeEntryBatch(GROUP, term, first, 0, [{ kind: CONFIGURATION_ENTRY, payload: encodeConfiguration(configuration) }]);
 
 describe('joint Raft configuration', () => {
   it('elects a leader only with majorities of both the old and the new voters', () => {
-    const core = new RaftHarness({ configuration: joint }).link('n2', 'n3', 'n4', 'n5').timeOut();
+    const core = new RaftHarness({ configuration: jointConfiguration }).link('n2', 'n3', 'n4', 'n5').timeOut();
     core.receive('n2', grantVote(1, true)).receive('n3', grantVote(1, true));
     expect(core.role).to.equal('precandidate');
     expect(core.receive('n4', grantVote(1, true)).sync().role).to.equal('candidate');
@@ -34,7 +34,7 @@ describe('joint Raft configuration', () => {
   });
 
   it('commits only with majorities of both the old and the new voters', () => {
-    const core = newLeader({ configuration: joint });
+    const core = newLeader({ configuration: jointConfiguration });
     core.receive('n2', ack(1, 1)).receive('n3', ack(1, 1));
     expect(core.raft.commit).to.equal(0);
     core.receive('n5', ack(1, 1));
@@ -42,9 +42,9 @@ describe('joint Raft configuration', () => {
   });
 
   it('confirms leadership for a read only with majorities of both the old and the new voters', () => {
-    const core = newLeader({ configuration: joint }).read(7);
+    const core = newLeader({ configuration: jointConfiguration }).read(7);
     for (let i = 0; i < 12; i++) {
-      core.beat('n2', 'n3');
+      core.startRound('n2', 'n3');
       core.replyToRound('n2').replyToRound('n3').advance(100);
     }
     expect(core.reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
@@ -53,10 +53,12 @@ describe('joint Raft configuration', () => {
 
   it('elects no leader until both voter sets have a majority, and then completes the change', () => {
     for (const missing of ['n2', 'n4']) {
-      const cluster = new RaftCluster({ ids: ['n1', 'n2', 'n3', 'n4', 'n5'], configuration: joint });
+      const cluster = new RaftCluster({ ids: ['n1', 'n2', 'n3', 'n4', 'n5'], configuration: jointConfiguration });
       cluster.start(...cluster.ids.filter((id) => id !== 'n1' && id !== missing)).advance(5000);
       expect(cluster.leader(), `without ${missing}`).to.equal('');
-      cluster.start(missing).until(() => cluster.hasConverged() && cluster.members().join() === joint.voters.join());
+      cluster
+        .start(missing)
+        .until(() => cluster.hasConverged() && cluster.members().join() === jointConfiguration.voters.join());
     }
   });
 });
@@ -65,7 +67,7 @@ describe('Raft learner', () => {
   it('receives entries but does not count towards commits or reads', () => {
     const core = newLeader({ configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4', 'n5'] } });
     core.receive('n4', ack(1, 1)).receive('n5', ack(1, 1)).read(7);
-    core.beat('n4', 'n5');
+    core.startRound('n4', 'n5');
     core.replyToRound('n4').replyToRound('n5');
     expect(core.raft.commit).to.equal(0);
     expect(core.reads).to.deep.equal([]);
@@ -109,9 +111,13 @@ describe('configuration entry in the Raft log', () => {
     const previous = core.raft.view().configuration;
     core.receive(
       'n2',
-      append(1, 0, 0, [entryBatch(1, 1, ['a']), configurationBatch(1, 2, next), configurationBatch(1, 3, joint)]),
+      append(1, 0, 0, [
+        entryBatch(1, 1, ['a']),
+        configurationBatch(1, 2, next),
+        configurationBatch(1, 3, jointConfiguration),
+      ]),
     );
-    expect(core.raft.view().configuration).to.deep.equal(joint);
+    expect(core.raft.view().configuration).to.deep.equal(jointConfiguration);
     core.receive('n3', append(2, 2, 1, [entryBatch(2, 3, ['x'])]));
     expect(core.raft.view().configuration).to.deep.equal(next);
     core.receive('n2', append(3, 1, 1, [entryBatch(3, 2, ['y'])]));

@@ -11,7 +11,7 @@ import {
   voteRequest,
 } from '../../../support/raft/raft-harness.js';
 
-const ELECTION_MS = 1000;
+const ELECTION_TIMEOUT_MS = 1000;
 
 describe('Raft pre-vote (thesis 9.6)', () => {
   it('precedes an election, and requests the next term without incrementing the current one', () => {
@@ -70,7 +70,7 @@ describe('Raft pre-vote (thesis 9.6)', () => {
   it('is refused by the leader, and by a follower in contact with the leader', () => {
     const core = follower('n2', { log: [1] });
     expect(core.receive('n3', voteRequest(9, 9, 9, { pre: true })).takeOne('vote_reply').granted).to.equal(false);
-    core.advance(ELECTION_MS - 1);
+    core.advance(ELECTION_TIMEOUT_MS - 1);
     expect(core.receive('n3', voteRequest(9, 9, 9, { pre: true })).takeOne('vote_reply').granted).to.equal(false);
     expect(
       newLeader()
@@ -81,7 +81,7 @@ describe('Raft pre-vote (thesis 9.6)', () => {
 
   it('is granted once the leader has been unresponsive for an election timeout', () => {
     const core = follower('n2', { log: [1] });
-    core.now += ELECTION_MS;
+    core.now += ELECTION_TIMEOUT_MS;
     expect(core.receive('n3', voteRequest(9, 9, 9, { pre: true })).takeOne('vote_reply').granted).to.equal(true);
   });
 });
@@ -90,11 +90,11 @@ describe('Raft voting (paper 5.2)', () => {
   it('persists a vote before sending it', () => {
     const core = new RaftHarness()
       .receive('n2', voteRequest(3, 0, 0))
-      .startSave()
+      .startWrite()
       .receive('n2', voteRequest(3, 0, 0));
     expect(core.take('vote_reply')).to.deep.equal([]);
-    expect(core.saving[0]?.hardState).to.deep.equal({ term: 3, vote: 'n2' });
-    expect(core.finishSave().takeOne('vote_reply', 'n2')).to.deep.equal(grantVote(3));
+    expect(core.pendingWrites[0]?.hardState).to.deep.equal({ term: 3, vote: 'n2' });
+    expect(core.finishWrite().takeOne('vote_reply', 'n2')).to.deep.equal(grantVote(3));
   });
 
   it('grants one vote per term, and repeats it only to the same candidate', () => {
@@ -111,8 +111,8 @@ describe('Raft voting (paper 5.2)', () => {
   });
 
   it('never sends a vote if the term advanced before the vote was persisted', () => {
-    const core = new RaftHarness().receive('n2', voteRequest(3, 0, 0)).startSave();
-    core.receive('n3', voteRequest(4, 0, 0)).finishSave();
+    const core = new RaftHarness().receive('n2', voteRequest(3, 0, 0)).startWrite();
+    core.receive('n3', voteRequest(4, 0, 0)).finishWrite();
     expect(core.take('vote_reply', 'n2')).to.deep.equal([]);
     expect(core.sync().takeOne('vote_reply')).to.deep.equal(grantVote(4));
   });
@@ -125,12 +125,12 @@ describe('Raft voting (paper 5.2)', () => {
 
   it("sends vote requests only after the candidate's own vote is durable", () => {
     const core = new RaftHarness().link('n2', 'n3').timeOut();
-    core.receive('n2', grantVote(1, true)).startSave();
+    core.receive('n2', grantVote(1, true)).startWrite();
     core.take('vote_request');
     core.link('n3');
     expect(core.take('vote_request')).to.deep.equal([]);
     expect(core.role).to.equal('candidate');
-    core.finishSave();
+    core.finishWrite();
     expect(core.take('vote_request')).to.have.length(2);
     expect(core.receive('n2', grantVote(1)).role, 'two votes, including its own').to.equal('leader');
   });
@@ -153,7 +153,7 @@ describe('Raft voting (paper 5.2)', () => {
     expect(core.role).to.equal('follower');
     core.receive('n3', grantVote(5, true));
     expect(core.raft.term, 'a late pre-vote grant must not depose the candidate that got the vote').to.equal(4);
-    expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_MS);
+    expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_TIMEOUT_MS);
   });
 
   it("resets a follower's election timer when it grants a vote", () => {
@@ -162,7 +162,7 @@ describe('Raft voting (paper 5.2)', () => {
       .advance(core.raft.deadline() - core.now - 1)
       .receive('n2', voteRequest(4, 0, 0))
       .sync();
-    expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_MS);
+    expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_TIMEOUT_MS);
   });
 
   it('refuses a vote request for the term that the voter itself leads', () => {
@@ -192,7 +192,7 @@ describe('Raft election restriction: up-to-date log (paper 5.4.1)', () => {
     const core = follower('n3', { log: [1] });
     core
       .receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['a', 'b'])]))
-      .startSave()
+      .startWrite()
       .unlink('n3');
     expect(core.raft.log.last).to.equal(3);
     expect(
@@ -225,9 +225,9 @@ describe('Raft election with slow disks', () => {
 
   it('keeps the candidate in its term for as long as a vote takes to become durable', () => {
     const core = new RaftHarness().link('n2', 'n3').timeOut();
-    core.receive('n2', grantVote(1, true)).startSave().advance(SYNC_MS);
+    core.receive('n2', grantVote(1, true)).startWrite().advance(SYNC_MS);
     expect(core.raft.view()).to.include({ role: 'candidate', term: 1 });
-    core.finishSave().advance(2 * SYNC_MS);
+    core.finishWrite().advance(2 * SYNC_MS);
     expect(core.raft.view(), 'the voters also need time to persist their votes').to.include({
       role: 'candidate',
       term: 1,
@@ -250,10 +250,10 @@ describe('Raft election with slow disks', () => {
 
   it('requests votes with the log position that is durable at the time of sending', () => {
     const core = follower('n3', { log: [1] });
-    core.receive('n3', append(1, 1, 1, [entryBatch(1, 2, ['a'])])).startSave();
+    core.receive('n3', append(1, 1, 1, [entryBatch(1, 2, ['a'])])).startWrite();
     core.unlink('n3').timeOut().receive('n2', grantVote(2, true));
     core.take('vote_request');
-    expect(core.finishSave().sync().take('vote_request')[0]).to.include({ lastIndex: 2, pre: false });
+    expect(core.finishWrite().sync().take('vote_request')[0]).to.include({ lastIndex: 2, pre: false });
   });
 
   it('does not reveal a new term to the old leader before that term is durable', () => {
@@ -311,8 +311,8 @@ describe('Raft node in contact with a leader', () => {
 describe('Raft node without a known leader', () => {
   it('campaigns early once a majority is connected, and otherwise waits for the election timeout', () => {
     const core = new RaftHarness({ members: ['n1', 'n2', 'n3', 'n4', 'n5'] }).link('n2');
-    expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_MS);
-    expect(core.link('n3').raft.deadline() - core.now).to.be.at.most(ELECTION_MS / 10);
+    expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_TIMEOUT_MS);
+    expect(core.link('n3').raft.deadline() - core.now).to.be.at.most(ELECTION_TIMEOUT_MS / 10);
   });
 
   it('campaigns early when a peer reconnects, even if it had a leader before', () => {
@@ -320,16 +320,16 @@ describe('Raft node without a known leader', () => {
       .receive('n3', voteRequest(2, 1, 1, { transfer: true }))
       .sync();
     expect(core.raft.view()).to.include({ role: 'follower', leader: '' });
-    expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_MS);
+    expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_TIMEOUT_MS);
     core.unlink('n3').link('n3');
-    expect(core.raft.deadline() - core.now).to.be.at.most(ELECTION_MS / 10);
+    expect(core.raft.deadline() - core.now).to.be.at.most(ELECTION_TIMEOUT_MS / 10);
   });
 
   it('does not campaign early on a reconnection while it has a leader', () => {
     const core = follower('n2', { log: [1] })
       .unlink('n3')
       .link('n3');
-    expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_MS);
+    expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_TIMEOUT_MS);
   });
 });
 
@@ -344,16 +344,16 @@ describe('Raft election that has not been won', () => {
   it('continues while a connected voter can still grant its vote', () => {
     const core = candidate()
       .receive('n3', refuseVote(1))
-      .advance(ELECTION_MS / 2);
+      .advance(ELECTION_TIMEOUT_MS / 2);
     expect(core.role).to.equal('candidate');
     expect(core.receive('n2', grantVote(1)).role).to.equal('leader');
   });
 
   it('is retried early if no connected voter can still grant its vote', () => {
     const core = candidate().unlink('n3').receive('n2', refuseVote(1));
-    expect(core.raft.deadline() - core.now).to.be.below(ELECTION_MS / 4);
+    expect(core.raft.deadline() - core.now).to.be.below(ELECTION_TIMEOUT_MS / 4);
     const late = candidate().receive('n2', refuseVote(1)).unlink('n3');
-    expect(late.raft.deadline() - late.now).to.be.below(ELECTION_MS / 4);
+    expect(late.raft.deadline() - late.now).to.be.below(ELECTION_TIMEOUT_MS / 4);
   });
 
   it('is retried early if it failed because of a stale term', () => {
@@ -362,7 +362,7 @@ describe('Raft election that has not been won', () => {
       .timeOut()
       .receive('n2', refuseVote(7, true));
     expect(core.raft.view()).to.include({ term: 7, role: 'follower' });
-    expect(core.raft.deadline() - core.now).to.be.below(ELECTION_MS / 4);
+    expect(core.raft.deadline() - core.now).to.be.below(ELECTION_TIMEOUT_MS / 4);
   });
 
   it('is retried with randomized, increasing backoff', () => {
@@ -373,7 +373,7 @@ describe('Raft election that has not been won', () => {
       longest = Math.max(longest, core.raft.deadline() - core.now);
       core.timeOut();
     }
-    expect(longest).to.be.within(ELECTION_MS / 4, 2 * ELECTION_MS);
+    expect(longest).to.be.within(ELECTION_TIMEOUT_MS / 4, 2 * ELECTION_TIMEOUT_MS);
   });
 
   it('resends the vote request to a voter that reconnects', () => {
@@ -403,8 +403,8 @@ describe('Raft group with a single voter', () => {
   it('commits entries once they are on its own disk, and serves reads immediately', () => {
     const core = new RaftHarness({ members: ['n1'] }).timeOut().sync();
     expect(core.propose('a')).to.equal(2);
-    expect(core.startSave().raft.commit).to.equal(1);
-    expect(core.finishSave().raft.commit).to.equal(2);
+    expect(core.startWrite().raft.commit).to.equal(1);
+    expect(core.finishWrite().raft.commit).to.equal(2);
     core.read(7);
     expect(core.reads).to.deep.equal([{ context: 7, index: 2, refused: false }]);
   });

@@ -15,36 +15,36 @@ import {
 } from '../../../../node/raft/entry-batch.js';
 import type { Proposal } from '../../../../node/raft/types.js';
 
-const u48 = fc.integer({ min: 1, max: 2 ** 48 - 1 });
-const entry: fc.Arbitrary<Proposal> = fc.record({
+const anyUint48 = fc.integer({ min: 1, max: 2 ** 48 - 1 });
+const anyEntry: fc.Arbitrary<Proposal> = fc.record({
   kind: fc.nat(255),
   payload: fc.uint8Array({ maxLength: 30 }).map((bytes) => Buffer.from(bytes)),
 });
 const anyBatch = fc
   .tuple(
     fc.constantFrom('c', 's0', 's31', ''),
-    u48,
+    anyUint48,
     fc.integer({ min: 1, max: 2 ** 40 }),
-    u48,
-    fc.array(entry, { minLength: 1, maxLength: 20 }),
+    anyUint48,
+    fc.array(anyEntry, { minLength: 1, maxLength: 20 }),
   )
   .map(([group, term, first, time, entries]) => ({
     run: encodeEntryBatch(group, term, first, time, entries),
     entries,
   }));
 
-function bytesOf(run: EntryBatch): Buffer {
-  if (run.bytes === null) throw new Error('no bytes');
-  return run.bytes;
+function bytesOf(batch: EntryBatch): Buffer {
+  if (batch.bytes === null) throw new Error('no bytes');
+  return batch.bytes;
 }
 
-function entriesOf(run: EntryBatch, from = run.first, to = lastIndexOf(run)): [number, number, string][] {
+function entriesOf(batch: EntryBatch, from = batch.first, to = lastIndexOf(batch)): [number, number, string][] {
   const found: [number, number, string][] = [];
-  forEachEntry(bytesOf(run), from, to, (index, item, time) => found.push([index, time, item.toString('hex')]));
+  forEachEntry(bytesOf(batch), from, to, (index, item, time) => found.push([index, time, item.toString('hex')]));
   return found;
 }
 
-const hex = ({ kind, payload }: Proposal) => Buffer.concat([Buffer.from([kind]), payload]).toString('hex');
+const entryToHex = ({ kind, payload }: Proposal) => Buffer.concat([Buffer.from([kind]), payload]).toString('hex');
 
 describe('memory of Raft entry batches', () => {
   it('is shared only within one Raft group, because each log frees its oldest entries first', () => {
@@ -58,53 +58,57 @@ describe('memory of Raft entry batches', () => {
 describe('Raft entry batch', () => {
   it('round-trips through encoding and decoding', () => {
     fc.assert(
-      fc.property(anyBatch, ({ run, entries }) => {
-        expect(decodeEntryBatch(bytesOf(run))).to.deep.equal(run);
-        expect(entriesOf(run)).to.deep.equal(entries.map((item, i) => [run.first + i, run.time, hex(item)]));
-        expect(firstEntry(bytesOf(run)).toString('hex')).to.equal(hex(entries[0] as Proposal));
+      fc.property(anyBatch, ({ run: batch, entries }) => {
+        expect(decodeEntryBatch(bytesOf(batch))).to.deep.equal(batch);
+        expect(entriesOf(batch)).to.deep.equal(
+          entries.map((item, i) => [batch.first + i, batch.time, entryToHex(item)]),
+        );
+        expect(firstEntry(bytesOf(batch)).toString('hex')).to.equal(entryToHex(entries[0] as Proposal));
       }),
     );
   });
 
   it('iterates over exactly the entries in an index range', () => {
     fc.assert(
-      fc.property(anyBatch, fc.nat(25), fc.nat(25), ({ run, entries }, skip, count) => {
-        const from = run.first + skip;
-        const expected = entries.map((item, i) => [run.first + i, run.time, hex(item)]).slice(skip, skip + count);
-        expect(entriesOf(run, from, from + count - 1)).to.deep.equal(expected);
+      fc.property(anyBatch, fc.nat(25), fc.nat(25), ({ run: batch, entries }, skip, count) => {
+        const from = batch.first + skip;
+        const expected = entries
+          .map((item, i) => [batch.first + i, batch.time, entryToHex(item)])
+          .slice(skip, skip + count);
+        expect(entriesOf(batch, from, from + count - 1)).to.deep.equal(expected);
       }),
     );
   });
 
   it('slices into a valid batch with its own bytes, the same time and no disk location', () => {
     fc.assert(
-      fc.property(anyBatch, fc.nat(), fc.nat(), ({ run }, a, b) => {
-        const from = run.first + (a % run.count);
-        const to = from + (b % (lastIndexOf(run) - from + 1));
-        run.location = 'on disk';
-        const slice = sliceBatch(run, from, to);
-        expect(entriesOf(slice)).to.deep.equal(entriesOf(run, from, to));
-        if (from === run.first && to === lastIndexOf(run)) expect(slice).to.equal(run);
+      fc.property(anyBatch, fc.nat(), fc.nat(), ({ run: batch }, a, b) => {
+        const from = batch.first + (a % batch.count);
+        const to = from + (b % (lastIndexOf(batch) - from + 1));
+        batch.location = 'on disk';
+        const slice = sliceBatch(batch, from, to);
+        expect(entriesOf(slice)).to.deep.equal(entriesOf(batch, from, to));
+        if (from === batch.first && to === lastIndexOf(batch)) expect(slice).to.equal(batch);
         else expect(decodeEntryBatch(bytesOf(slice))).to.deep.equal(slice);
       }),
     );
   });
 
   it('keeps its entry version when sliced', () => {
-    const run = encodeEntryBatch('g', 1, 1, 0, [
+    const batch = encodeEntryBatch('g', 1, 1, 0, [
       { kind: 16, payload: Buffer.from('a') },
       { kind: 16, payload: Buffer.from('b') },
     ]);
-    bytesOf(run).writeUInt16BE(ENTRIES_VERSION - 1, 2 + 1 + 18);
-    expect(bytesOf(sliceBatch(run, 2, 2)).readUInt16BE(2 + 1 + 18)).to.equal(ENTRIES_VERSION - 1);
+    bytesOf(batch).writeUInt16BE(ENTRIES_VERSION - 1, 2 + 1 + 18);
+    expect(bytesOf(sliceBatch(batch, 2, 2)).readUInt16BE(2 + 1 + 18)).to.equal(ENTRIES_VERSION - 1);
   });
 
   it('cannot be sliced while it is evicted from memory', () => {
-    const run = encodeEntryBatch('g', 1, 1, 0, [
+    const batch = encodeEntryBatch('g', 1, 1, 0, [
       { kind: 16, payload: Buffer.from('a') },
       { kind: 16, payload: Buffer.from('b') },
     ]);
-    expect(() => sliceBatch({ ...run, bytes: null }, 2, 2)).to.throw(EntryBatchError);
+    expect(() => sliceBatch({ ...batch, bytes: null }, 2, 2)).to.throw(EntryBatchError);
   });
 
   it('throws no other error type than its own when decoding random bytes', () => {
@@ -114,8 +118,8 @@ describe('Raft entry batch', () => {
 
   it('either decodes or throws its own error type if some bytes are corrupt', () => {
     const changes = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 });
-    const changed = fc.tuple(anyBatch, changes, fc.nat(3)).map(([{ run }, bytes, cut]) => {
-      const copy = Buffer.from(bytesOf(run));
+    const changed = fc.tuple(anyBatch, changes, fc.nat(3)).map(([{ run: batch }, bytes, cut]) => {
+      const copy = Buffer.from(bytesOf(batch));
       for (const [at, value] of bytes) copy[at % copy.length] = value;
       return copy.subarray(0, copy.length - cut);
     });
@@ -158,8 +162,8 @@ describe('Raft entry batch', () => {
 
 function expectDecodesOrRejects(bytes: Buffer): void {
   try {
-    const run = decodeEntryBatch(bytes);
-    expect(entriesOf(run)).to.have.length(run.count);
+    const batch = decodeEntryBatch(bytes);
+    expect(entriesOf(batch)).to.have.length(batch.count);
   } catch (error) {
     if (!(error instanceof EntryBatchError)) throw error;
   }

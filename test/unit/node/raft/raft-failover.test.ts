@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 
-const ELECTION_MS = 1000;
+const ELECTION_TIMEOUT_MS = 1000;
 
 describe('failover in a simulated Raft group', () => {
   const startCluster = (seed: number): RaftCluster => {
@@ -17,7 +17,7 @@ describe('failover in a simulated Raft group', () => {
       expect(
         cluster.until(() => cluster.hasConverged()),
         `seed ${seed}`,
-      ).to.be.below(ELECTION_MS / 2);
+      ).to.be.below(ELECTION_TIMEOUT_MS / 2);
     }
   });
 
@@ -38,7 +38,7 @@ describe('failover in a simulated Raft group', () => {
       cluster.until(() => cluster.hasConverged());
       cluster.pause(cluster.followers()[pausedIndex] ?? '');
       cluster.crash(cluster.leader());
-      expect(cluster.until(() => cluster.leader() !== '')).to.be.below(ELECTION_MS / 4);
+      expect(cluster.until(() => cluster.leader() !== '')).to.be.below(ELECTION_TIMEOUT_MS / 4);
     }
   });
 
@@ -48,7 +48,7 @@ describe('failover in a simulated Raft group', () => {
     const leaders = () => groups.map((group) => cluster.leader(group));
     cluster.until(() => groups.every((group) => cluster.hasConverged(group)));
     for (const group of groups) {
-      if (cluster.leader(group) !== 'n1') cluster.transfer(cluster.leader(group), 'n1', group);
+      if (cluster.leader(group) !== 'n1') cluster.transferLeadership(cluster.leader(group), 'n1', group);
       cluster.until(() => cluster.leader(group) === 'n1' && cluster.hasConverged(group));
     }
     cluster.crash('n1');
@@ -72,16 +72,16 @@ describe('failover in a simulated Raft group', () => {
       cluster.crash(cluster.leader());
       // Both followers time out simultaneously, three times, so only randomized timeouts can break the tie.
       for (let i = 0; i < 3; i++) for (const id of [a, b]) cluster.group(id).tick(cluster.group(id).deadline());
-      cluster.until(() => cluster.leader() !== '', 10 * ELECTION_MS);
+      cluster.until(() => cluster.leader() !== '', 10 * ELECTION_TIMEOUT_MS);
     }
   });
 
   it('elects a leader if disks are slow to persist votes', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const cluster = startCluster(seed);
-      for (const id of cluster.ids) cluster.setDiskLatency(id, ELECTION_MS / 4);
+      for (const id of cluster.ids) cluster.setDiskLatency(id, ELECTION_TIMEOUT_MS / 4);
       cluster.crash(cluster.leader());
-      cluster.until(() => cluster.leader() !== '', 10 * ELECTION_MS);
+      cluster.until(() => cluster.leader() !== '', 10 * ELECTION_TIMEOUT_MS);
     }
   });
 
@@ -92,15 +92,15 @@ describe('failover in a simulated Raft group', () => {
       const { term } = cluster.group(leaderId);
       const [isolated = ''] = cluster.followers();
       cluster.isolate(isolated);
-      cluster.advance(30 * ELECTION_MS);
+      cluster.advance(30 * ELECTION_TIMEOUT_MS);
       expect(cluster.group(isolated).term, 'an isolated node does not increment its term').to.equal(term);
       cluster.heal();
       cluster.until(() => cluster.hasConverged());
       cluster.crash(isolated);
-      cluster.advance(ELECTION_MS);
+      cluster.advance(ELECTION_TIMEOUT_MS);
       cluster.start(isolated);
       cluster.until(() => cluster.hasConverged());
-      cluster.advance(5 * ELECTION_MS);
+      cluster.advance(5 * ELECTION_TIMEOUT_MS);
       expect([cluster.leader(), cluster.group(leaderId).term]).to.deep.equal([leaderId, term]);
     }
   });
@@ -111,7 +111,7 @@ describe('failover in a simulated Raft group', () => {
     const { term } = cluster.group(leaderId);
     const [deaf = ''] = cluster.followers();
     for (const id of cluster.ids) cluster.block(id, deaf);
-    cluster.advance(30 * ELECTION_MS);
+    cluster.advance(30 * ELECTION_TIMEOUT_MS);
     expect([cluster.leader(), cluster.group(leaderId).term]).to.deep.equal([leaderId, term]);
   });
 
@@ -121,7 +121,7 @@ describe('failover in a simulated Raft group', () => {
     const { term } = cluster.group(leaderId);
     const [disconnected = ''] = cluster.followers();
     cluster.sever(leaderId, disconnected);
-    cluster.advance(30 * ELECTION_MS);
+    cluster.advance(30 * ELECTION_TIMEOUT_MS);
     expect([cluster.leader(), cluster.group(leaderId).term]).to.deep.equal([leaderId, term]);
     expect(cluster.group(disconnected).leader).to.equal('');
   });
@@ -154,7 +154,7 @@ describe('failover in a simulated Raft group', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const cluster = startCluster(seed);
       for (let i = 0; i < 20; i++) cluster.propose(cluster.leader(), `${i}`);
-      cluster.advance(cluster.pick(5));
+      cluster.advance(cluster.randomBelow(5));
       for (const id of cluster.ids) cluster.crash(id);
       cluster.start();
       cluster.until(() => cluster.hasConverged());

@@ -19,9 +19,9 @@ describe('Raft follower', () => {
   it('acknowledges entries only after they are durable', () => {
     const core = follower('n2').receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b'])]));
     expect(core.take('append_reply')).to.deep.equal([]);
-    core.startSave();
+    core.startWrite();
     expect(core.take('append_reply')).to.deep.equal([]);
-    expect(core.finishSave().takeOne('append_reply', 'n2')).to.deep.equal(ack(1, 2));
+    expect(core.finishWrite().takeOne('append_reply', 'n2')).to.deep.equal(ack(1, 2));
   });
 
   it('copies entry batches instead of referencing the frame that contained them', () => {
@@ -39,7 +39,7 @@ describe('Raft follower', () => {
 
   it('acknowledges nothing in a new term until the term is durable', () => {
     const core = follower('n2', { log: [1, 1] });
-    core.startSave().receive('n3', append(2, 2, 1));
+    core.startWrite().receive('n3', append(2, 2, 1));
     expect(core.take('append_reply')).to.deep.equal([]);
     expect(core.sync().takeOne('append_reply', 'n3')).to.deep.equal(ack(2, 2));
   });
@@ -63,16 +63,16 @@ describe('Raft follower', () => {
   it('acknowledges each write as it becomes durable', () => {
     const core = follower('n2')
       .receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a'])]))
-      .startSave();
-    core.receive('n2', append(1, 1, 1, [entryBatch(1, 2, ['b'])])).startSave();
-    expect(core.finishSave().takeOne('append_reply')).to.deep.equal(ack(1, 1));
-    expect(core.finishSave().takeOne('append_reply')).to.deep.equal(ack(1, 2));
+      .startWrite();
+    core.receive('n2', append(1, 1, 1, [entryBatch(1, 2, ['b'])])).startWrite();
+    expect(core.finishWrite().takeOne('append_reply')).to.deep.equal(ack(1, 1));
+    expect(core.finishWrite().takeOne('append_reply')).to.deep.equal(ack(1, 2));
   });
 
   it('sends no acknowledgement to the leader of a past term', () => {
     const core = follower('n2')
       .receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a'])]))
-      .startSave();
+      .startWrite();
     core.heartbeat('n3', 2);
     expect(core.sync().take('append_reply')).to.deep.equal([]);
   });
@@ -158,7 +158,7 @@ describe('delayed, duplicated or reordered Raft appends', () => {
       .receive('n2', append(1, 0, 0))
       .receive('n2', append(1, 1, 1, [entryBatch(1, 2, ['b'])]));
     expect(core.terms).to.deep.equal([1, 1, 1]);
-    expect(core.startSave().saving, 'nothing is rewritten').to.deep.equal([]);
+    expect(core.startWrite().pendingWrites, 'nothing is rewritten').to.deep.equal([]);
   });
 
   it("make the follower converge on the leader's log in any order, and commit only what the leader committed", () => {
@@ -222,9 +222,9 @@ describe('Raft log truncation during a pending write', () => {
   it('does not mark truncated entries as durable when the write completes', () => {
     const core = follower('n2')
       .receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b', 'c'])]))
-      .startSave();
+      .startWrite();
     core.receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['x', 'y', 'z'])]));
-    core.finishSave();
+    core.finishWrite();
     expect(core.raft.log.durable).to.equal(1);
     expect(core.take('append_reply', 'n3')).to.deep.equal([]);
     expect(core.sync().take('append_reply', 'n3').at(-1)).to.deep.equal(ack(2, 4));
@@ -233,19 +233,19 @@ describe('Raft log truncation during a pending write', () => {
   it('does not mark entries as durable from an earlier write of the same entries (ABA)', () => {
     const core = follower('n2')
       .receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b'])]))
-      .startSave();
-    core.receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['x'])])).startSave();
-    core.receive('n2', append(3, 0, 0, [entryBatch(1, 1, ['a', 'b'])])).startSave();
-    expect(core.finishSave().raft.log.durable, 'the first write').to.equal(1);
-    expect(core.finishSave().raft.log.durable, 'the second write, which was also truncated').to.equal(1);
-    expect(core.finishSave().raft.log.durable).to.equal(2);
+      .startWrite();
+    core.receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['x'])])).startWrite();
+    core.receive('n2', append(3, 0, 0, [entryBatch(1, 1, ['a', 'b'])])).startWrite();
+    expect(core.finishWrite().raft.log.durable, 'the first write').to.equal(1);
+    expect(core.finishWrite().raft.log.durable, 'the second write, which was also truncated').to.equal(1);
+    expect(core.finishWrite().raft.log.durable).to.equal(2);
     expect(core.take('append_reply', 'n2').at(-1)).to.deep.equal(ack(3, 2));
   });
 
   it('omits truncated entries from the next write', () => {
     const core = follower('n2').receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b']), entryBatch(1, 3, ['c'])]));
-    core.receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['x'])])).startSave();
-    const [save] = core.saving;
+    core.receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['x'])])).startWrite();
+    const [save] = core.pendingWrites;
     expect(save?.batches.map(({ first, count, term }) => [first, count, term])).to.deep.equal([
       [1, 1, 1],
       [2, 1, 2],

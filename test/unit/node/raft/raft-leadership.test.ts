@@ -3,12 +3,12 @@ import { expect } from 'chai';
 import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 import { ack, append, follower, GROUP, newLeader, settledLeader } from '../../../support/raft/raft-harness.js';
 
-const ELECTION_MS = 1000;
-const timeoutNow = (term: number) => ({ kind: 'timeout_now' as const, group: GROUP, term });
+const ELECTION_TIMEOUT_MS = 1000;
+const timeoutNowMessage = (term: number) => ({ kind: 'timeout_now' as const, group: GROUP, term });
 
 describe("Raft leader's quorum check (thesis 6.2)", () => {
   it('steps down and reports no leader after an election timeout without replies from a majority', () => {
-    const core = settledLeader().advance(1.5 * ELECTION_MS);
+    const core = settledLeader().advance(1.5 * ELECTION_TIMEOUT_MS);
     expect(core.raft.view()).to.include({ role: 'follower', leader: '', term: 1 });
     expect(core.raft.takeOutbox().stepDownReason).to.equal('');
   });
@@ -16,7 +16,7 @@ describe("Raft leader's quorum check (thesis 6.2)", () => {
   it('keeps leading while a majority replies to heartbeats', () => {
     const core = settledLeader();
     for (let i = 0; i < 50; i++) {
-      core.beat('n2');
+      core.startRound('n2');
       core.advance(100).replyToRound('n2');
     }
     expect(core.role).to.equal('leader');
@@ -24,16 +24,16 @@ describe("Raft leader's quorum check (thesis 6.2)", () => {
 
   it('measures contact from when a heartbeat was sent, not from when its reply arrived', () => {
     const core = settledLeader();
-    core.beat('n2');
+    core.startRound('n2');
     const sentAt = core.now;
-    core.advance(0.9 * ELECTION_MS).replyToRound('n2', { sentAt });
-    expect(core.advance(0.5 * ELECTION_MS).role).to.equal('follower');
+    core.advance(0.9 * ELECTION_TIMEOUT_MS).replyToRound('n2', { sentAt });
+    expect(core.advance(0.5 * ELECTION_TIMEOUT_MS).role).to.equal('follower');
   });
 
   it('ignores replies from learners, and from nodes that do not follow this leader', () => {
     const core = newLeader({ configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4'] } });
     for (let i = 0; i < 15; i++) {
-      core.beat('n2', 'n4');
+      core.startRound('n2', 'n4');
       core.advance(100).replyToRound('n2', { stray: 0 }).replyToRound('n4');
     }
     expect(core.role).to.equal('follower');
@@ -41,14 +41,14 @@ describe("Raft leader's quorum check (thesis 6.2)", () => {
 
   it('gives a new leader a full election timeout before the first check', () => {
     const core = newLeader({ seed: 7 });
-    expect(core.advance(0.95 * ELECTION_MS).role).to.equal('leader');
+    expect(core.advance(0.95 * ELECTION_TIMEOUT_MS).role).to.equal('leader');
   });
 });
 
 describe('Raft leader and slow disks', () => {
   const runHeartbeats = (core: ReturnType<typeof settledLeader>, ms: number, ...responders: string[]) => {
     for (let i = 0; i < ms / 100; i++) {
-      core.beat(...responders);
+      core.startRound(...responders);
       for (const id of responders) core.replyToRound(id);
       core.advance(100);
     }
@@ -58,10 +58,10 @@ describe('Raft leader and slow disks', () => {
   it('transfers leadership if only its own disk has not synced for an election timeout', () => {
     const core = settledLeader();
     core.propose('a');
-    core.startSave().receive('n2', ack(1, 2)).receive('n3', ack(1, 2));
-    runHeartbeats(core, 2 * ELECTION_MS, 'n2', 'n3');
+    core.startWrite().receive('n2', ack(1, 2)).receive('n3', ack(1, 2));
+    runHeartbeats(core, 2 * ELECTION_TIMEOUT_MS, 'n2', 'n3');
     expect(core.raft.commit).to.equal(2);
-    expect(core.take('timeout_now')).to.deep.equal([timeoutNow(1)]);
+    expect(core.take('timeout_now')).to.deep.equal([timeoutNowMessage(1)]);
   });
 
   it('does not transfer leadership while its disk keeps syncing', () => {
@@ -77,9 +77,9 @@ describe('Raft leader and slow disks', () => {
   it('does not transfer leadership if all disks are equally slow', () => {
     const core = settledLeader();
     core.propose('a');
-    runHeartbeats(core.startSave(), 3 * ELECTION_MS, 'n2', 'n3');
+    runHeartbeats(core.startWrite(), 3 * ELECTION_TIMEOUT_MS, 'n2', 'n3');
     core.receive('n2', ack(1, 2)).receive('n3', ack(1, 2));
-    runHeartbeats(core, 3 * ELECTION_MS, 'n2', 'n3');
+    runHeartbeats(core, 3 * ELECTION_TIMEOUT_MS, 'n2', 'n3');
     expect(core.propose('b')).to.equal(3);
     expect(core.take('timeout_now')).to.deep.equal([]);
   });
@@ -88,9 +88,9 @@ describe('Raft leader and slow disks', () => {
     const core = settledLeader();
     expect(core.raft.canTransferQuickly('n2', core.now)).to.equal(true);
     core.propose('a');
-    runHeartbeats(core.startSave().receive('n2', ack(1, 2)), ELECTION_MS / 2, 'n2', 'n3');
+    runHeartbeats(core.startWrite().receive('n2', ack(1, 2)), ELECTION_TIMEOUT_MS / 2, 'n2', 'n3');
     expect(core.raft.canTransferQuickly('n2', core.now), 'its own disk').to.equal(false);
-    core.finishSave();
+    core.finishWrite();
     expect([core.raft.canTransferQuickly('n2', core.now), core.raft.canTransferQuickly('n3', core.now)]).to.deep.equal([
       true,
       false,
@@ -100,7 +100,7 @@ describe('Raft leader and slow disks', () => {
   it('allows a quick leadership transfer to a formerly slow member after a period without writes', () => {
     const core = settledLeader();
     core.propose('a');
-    runHeartbeats(core.sync(), ELECTION_MS / 2, 'n2', 'n3')
+    runHeartbeats(core.sync(), ELECTION_TIMEOUT_MS / 2, 'n2', 'n3')
       .receive('n2', ack(1, 2))
       .receive('n3', ack(1, 2));
     expect(core.raft.canTransferQuickly('n2', core.now)).to.equal(false);
@@ -121,7 +121,7 @@ describe('Raft leader and slow disks', () => {
   });
 
   it('does not transfer leadership while idle', () => {
-    expect(runHeartbeats(settledLeader(), 10 * ELECTION_MS, 'n2', 'n3').propose('a')).to.equal(2);
+    expect(runHeartbeats(settledLeader(), 10 * ELECTION_TIMEOUT_MS, 'n2', 'n3').propose('a')).to.equal(2);
   });
 
   it('is replaced if its disk hangs, without losing the entries that it had sent', () => {
@@ -131,7 +131,7 @@ describe('Raft leader and slow disks', () => {
       const oldLeader = cluster.leader();
       cluster.setDiskLatency(oldLeader, Number.POSITIVE_INFINITY);
       const index = cluster.propose(oldLeader, 'a') as number;
-      cluster.until(() => cluster.leader() !== oldLeader && cluster.leader() !== '', 10 * ELECTION_MS);
+      cluster.until(() => cluster.leader() !== oldLeader && cluster.leader() !== '', 10 * ELECTION_TIMEOUT_MS);
       expect(cluster.checker.committed('g')).to.be.at.least(index);
       cluster.propose(cluster.leader(), 'b');
       cluster.until(() => cluster.checker.committed('g') > index + 1);
@@ -148,7 +148,7 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
     expect(core.transfer('n2')).to.equal(true);
     expect(core.take('timeout_now')).to.deep.equal([]);
     core.receive('n2', ack(1, 2));
-    expect(core.takeOne('timeout_now', 'n2')).to.deep.equal(timeoutNow(1));
+    expect(core.takeOne('timeout_now', 'n2')).to.deep.equal(timeoutNowMessage(1));
   });
 
   it('sends timeout_now immediately, and only once, if the target is already caught up', () => {
@@ -168,11 +168,11 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
     const core = settledLeader();
     core.transfer('n2');
     for (let i = 0; i < 10; i++) {
-      core.beat('n2');
+      core.startRound('n2');
       core.advance(100).replyToRound('n2');
     }
     expect(core.propose('a')).to.equal(2);
-    core.beat('n3');
+    core.startRound('n3');
     core.replyToRound('n3');
     expect(core.transfer('n3'), 'another transfer can start').to.equal(true);
   });
@@ -200,13 +200,13 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
     const oldLeader = cluster.leader();
     const [transferTarget = ''] = cluster.followers();
     cluster.block(oldLeader, transferTarget);
-    cluster.transfer(oldLeader, transferTarget);
+    cluster.transferLeadership(oldLeader, transferTarget);
     for (const id of cluster.ids) cluster.block(id, oldLeader);
     cluster.until(() => !cluster.group(oldLeader).isLeader);
     cluster.heal();
     cluster.until(() => cluster.hasConverged());
     if (cluster.leader() !== oldLeader) {
-      cluster.transfer(cluster.leader(), oldLeader);
+      cluster.transferLeadership(cluster.leader(), oldLeader);
       cluster.until(() => cluster.leader() === oldLeader && cluster.hasConverged());
     }
     expect(cluster.propose(oldLeader, 'a')).to.be.a('number');
@@ -216,7 +216,7 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
     const core = settledLeader();
     core.advance(400);
     expect([core.transfer('n2'), core.transfer('n3')]).to.deep.equal([false, false]);
-    core.beat('n3');
+    core.startRound('n3');
     core.replyToRound('n3');
     expect([core.transfer('n2'), core.transfer('n3')]).to.deep.equal([false, true]);
   });
@@ -233,7 +233,7 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
 
   it('makes the target skip the pre-vote and set the transfer flag in its vote requests', () => {
     const core = follower('n2', { log: [1] })
-      .receive('n2', timeoutNow(1))
+      .receive('n2', timeoutNowMessage(1))
       .sync();
     expect(core.raft.view()).to.include({ role: 'candidate', term: 2 });
     expect(core.take('vote_request', 'n3')[0]).to.include({ pre: false, transfer: true, term: 2 });
@@ -241,7 +241,7 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
 
   it("falls back to a normal pre-vote if the target's first election times out", () => {
     const core = follower('n2', { log: [1] })
-      .receive('n2', timeoutNow(1))
+      .receive('n2', timeoutNowMessage(1))
       .sync();
     core.sent = [];
     core.timeOut();
@@ -250,13 +250,13 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
 
   it('ignores timeout_now from an old term or from a node that is not the leader', () => {
     const core = follower('n2', { log: [1, 2] });
-    core.receive('n2', timeoutNow(1)).receive('n3', timeoutNow(2));
+    core.receive('n2', timeoutNowMessage(1)).receive('n3', timeoutNowMessage(2));
     expect(core.role).to.equal('follower');
   });
 
   it('ignores timeout_now on a learner', () => {
     const core = follower('n2', { log: [1], configuration: { voters: ['n2', 'n3'], outgoing: [], learners: ['n1'] } });
-    expect(core.receive('n2', timeoutNow(1)).role).to.equal('learner');
+    expect(core.receive('n2', timeoutNowMessage(1)).role).to.equal('learner');
   });
 
   it('completes within a few round trips, without losing earlier proposals', () => {
@@ -265,7 +265,7 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
       cluster.until(() => cluster.hasConverged());
       const index = cluster.propose(cluster.leader(), 'a') as number;
       const [transferTarget = ''] = cluster.followers();
-      cluster.transfer(cluster.leader(), transferTarget);
+      cluster.transferLeadership(cluster.leader(), transferTarget);
       expect(cluster.until(() => cluster.leader() === transferTarget)).to.be.below(20);
       cluster.until(() => cluster.hasConverged());
       expect(cluster.group(transferTarget).commit).to.be.greaterThan(index);
@@ -283,7 +283,7 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
   it('never chooses a connected voter that has stopped replying to heartbeats', () => {
     const core = newLeader().receive('n3', ack(1, 1));
     const runRound = (...ids: string[]) => {
-      core.beat('n2', 'n3');
+      core.startRound('n2', 'n3');
       for (const id of ids) core.replyToRound(id);
       return core.advance(100);
     };

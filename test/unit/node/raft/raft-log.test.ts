@@ -15,7 +15,7 @@ import { anyLogCommand, decodePayloads, type LogCommand, LogWithModel } from '..
 /**
  * Regression example: an entry batch spans the log's start, and truncation removes all of its entries after the start.
  */
-const TRUNCATE_TO_START: LogCommand[] = [
+const TRUNCATE_TO_START_COMMANDS: LogCommand[] = [
   { do: 'append', term: 0, sizes: [0, 0] },
   { do: 'save' },
   { do: 'begin', at: 0, agrees: true },
@@ -33,7 +33,7 @@ describe('RaftLog', () => {
           for (const item of commands) subject.do(item);
         },
       ),
-      { numRuns: 500, examples: [[TRUNCATE_TO_START, 0]] },
+      { numRuns: 500, examples: [[TRUNCATE_TO_START_COMMANDS, 0]] },
     );
   });
 

@@ -31,7 +31,7 @@ function replicateTo(core: RaftHarness, ...peers: NodeId[]): RaftHarness {
 
 /** Sends a heartbeat round, and delivers the replies of `peers`. */
 function exchangeHeartbeat(core: RaftHarness, ...peers: NodeId[]): RaftHarness {
-  core.advance(1).beat(...peers);
+  core.advance(1).startRound(...peers);
   for (const peer of peers) core.replyToRound(peer);
   return core;
 }
@@ -46,7 +46,7 @@ function leaderInJointConsensus(): RaftHarness {
   return exchangeHeartbeat(replicateTo(leaderWithLearner(), 'n4'), 'n2', 'n3', 'n4');
 }
 
-const JOINT: Configuration = { voters: ['n1', 'n2', 'n4'], outgoing: ['n1', 'n2', 'n3'], learners: [] };
+const JOINT_CONFIGURATION: Configuration = { voters: ['n1', 'n2', 'n4'], outgoing: ['n1', 'n2', 'n3'], learners: [] };
 
 describe('Raft leader with a target membership', () => {
   it('first adds all new nodes as learners, in one entry (thesis 4.2.1)', () => {
@@ -135,7 +135,7 @@ describe('promotion of Raft learners (thesis 4.2.1)', () => {
   it('promotes a learner once it has caught up and replies to a heartbeat', () => {
     const core = replicateTo(leaderWithLearner(), 'n4');
     expect(configuration(core).outgoing, 'no heartbeat reply yet').to.deep.equal([]);
-    expect(configuration(exchangeHeartbeat(core, 'n2', 'n4'))).to.deep.equal(JOINT);
+    expect(configuration(exchangeHeartbeat(core, 'n2', 'n4'))).to.deep.equal(JOINT_CONFIGURATION);
   });
 
   it('requires another catch-up round if a round took an election timeout or longer', () => {
@@ -189,14 +189,14 @@ describe('Raft joint consensus (thesis 4.3)', () => {
 
   it('switches to the new voters alone as soon as the joint configuration is committed', () => {
     const core = leaderInJointConsensus();
-    expect(configuration(core)).to.deep.equal(JOINT);
+    expect(configuration(core)).to.deep.equal(JOINT_CONFIGURATION);
     expect(configuration(replicateTo(core, 'n2'))).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n4']));
     expect(core.raft.view(), 'the final configuration is appended').to.include({ commit: 3, last: 4 });
     expect(replicateTo(core, 'n4').raft.view()).to.include({ commit: 4, last: 4, aim: null });
   });
 
   it('is completed by any leader, even one without a target membership', () => {
-    const core = newLeader({ configuration: { ...JOINT, learners: ['n5'] } });
+    const core = newLeader({ configuration: { ...JOINT_CONFIGURATION, learners: ['n5'] } });
     expect(configuration(core).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
     core.receive('n2', ack(1, 1));
     expect(configuration(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n4'], ['n5']));
@@ -209,7 +209,7 @@ describe('Raft joint consensus (thesis 4.3)', () => {
   });
 
   it("counts votes by the candidate's configuration, because a new voter may not know of its promotion", () => {
-    const core = new RaftHarness({ configuration: JOINT }).link('n2', 'n3', 'n4').timeOut();
+    const core = new RaftHarness({ configuration: JOINT_CONFIGURATION }).link('n2', 'n3', 'n4').timeOut();
     core.receive('n3', grantVote(1, true));
     expect(core.role).to.equal('precandidate');
     expect(core.receive('n4', grantVote(1, true)).sync().role).to.equal('candidate');
@@ -246,7 +246,7 @@ describe('removal of the Raft leader (thesis 4.2.2)', () => {
   });
 
   it('never transfers leadership to a voter that is also leaving', () => {
-    const core = newLeader({ configuration: JOINT }).advance(400);
+    const core = newLeader({ configuration: JOINT_CONFIGURATION }).advance(400);
     expect(exchangeHeartbeat(core, 'n3').transferTarget).to.equal('');
     expect(exchangeHeartbeat(core, 'n2').transferTarget).to.equal('n2');
   });

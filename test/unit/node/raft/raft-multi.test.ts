@@ -7,9 +7,9 @@ import { seededRandom } from '../../../simulation/time.js';
 import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 import { ack, lastIndexIn } from '../../../support/raft/raft-harness.js';
 
-const GROUPS = ['a', 'b', 'c'];
+const GROUP_IDS = ['a', 'b', 'c'];
 const IN_FLIGHT_BYTES_MAX = 100_000;
-const SETTINGS = {
+const RAFT_SETTINGS = {
   ...DEFAULT_RAFT_SETTINGS,
   append_bytes_in_flight_max: IN_FLIGHT_BYTES_MAX,
   append_bytes_max: 10_000,
@@ -18,19 +18,19 @@ const SETTINGS = {
 
 /** A node that leads all its Raft groups. The test supplies its peers' messages. */
 class LeaderNode {
-  readonly multi = new MultiRaft('n1', SETTINGS);
+  readonly multiRaft = new MultiRaft('n1', RAFT_SETTINGS);
   now = 0;
 
   constructor(...peers: string[]) {
     const random = seededRandom(1);
-    for (const group of GROUPS)
-      this.multi.add(
+    for (const group of GROUP_IDS)
+      this.multiRaft.add(
         new RaftGroup({
           group,
           self: 'n1',
           configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] },
-          settings: SETTINGS,
-          bytesInFlightTo: (to) => this.multi.bytesInFlightTo(to, this.multi.groups.get(group)),
+          settings: RAFT_SETTINGS,
+          bytesInFlightTo: (to) => this.multiRaft.bytesInFlightTo(to, this.multiRaft.groups.get(group)),
           random,
           hardState: { term: 0, vote: '' },
           batches: [],
@@ -38,29 +38,29 @@ class LeaderNode {
           now: 0,
         }),
       );
-    for (const peer of peers) this.multi.onConnected(peer, 0);
+    for (const peer of peers) this.multiRaft.onConnected(peer, 0);
     this.advance(300);
-    for (const group of GROUPS) {
+    for (const group of GROUP_IDS) {
       this.receive('n2', { kind: 'vote_reply', group, term: 1, pre: true, granted: true });
-      this.sync();
+      this.completeWrites();
       this.receive('n2', { kind: 'vote_reply', group, term: 1, pre: false, granted: true });
-      this.sync();
+      this.completeWrites();
       this.receive('n2', { ...ack(1, 1), group });
     }
   }
 
   group(id: string): RaftGroup {
-    const found = this.multi.groups.get(id);
+    const found = this.multiRaft.groups.get(id);
     if (found === undefined) throw new Error(`no group ${id}`);
     return found;
   }
 
   receive(from: string, message: PeerMessage): void {
-    this.multi.receive(from, message, this.now);
+    this.multiRaft.receive(from, message, this.now);
   }
 
-  sync(): void {
-    for (const group of this.multi.groups.values())
+  completeWrites(): void {
+    for (const group of this.multiRaft.groups.values())
       for (let save = group.takeWrite(this.now); save !== null; save = group.takeWrite(this.now))
         group.onWriteDurable(save.sequence, this.now);
   }
@@ -68,13 +68,13 @@ class LeaderNode {
   /** Advances the clock and fires timers, without sending heartbeats. */
   advance(ms: number): void {
     this.now += ms;
-    this.multi.tick(this.now);
+    this.multiRaft.tick(this.now);
   }
 
   /** Ends a loop iteration, and returns the heartbeats that the node sends. */
-  beat(): { to: string; message: Heartbeat }[] {
-    this.multi.sendHeartbeatsIfDue(this.now);
-    return this.multi.takeMessages().map(({ to, message }) => ({ to, message: message as Heartbeat }));
+  takeHeartbeats(): { to: string; message: Heartbeat }[] {
+    this.multiRaft.sendHeartbeatsIfDue(this.now);
+    return this.multiRaft.takeMessages().map(({ to, message }) => ({ to, message: message as Heartbeat }));
   }
 
   replyToRound(from: string, round: number, strays: [string, number][] = []): void {
@@ -84,51 +84,51 @@ class LeaderNode {
 
 describe('heartbeats shared by Raft groups', () => {
   it('sends one message per peer and round for all groups that the node leads', () => {
-    const sent = new LeaderNode('n2', 'n3').beat();
+    const sent = new LeaderNode('n2', 'n3').takeHeartbeats();
     expect(sent.map(({ to, message }) => [to, message.round, message.groups.map(([id]) => id)])).to.deep.equal([
-      ['n2', 1, GROUPS],
-      ['n3', 1, GROUPS],
+      ['n2', 1, GROUP_IDS],
+      ['n3', 1, GROUP_IDS],
     ]);
   });
 
   it('sends a round only when it is due, not in every loop iteration', () => {
     const node = new LeaderNode('n2', 'n3');
-    node.beat();
-    expect(node.beat()).to.deep.equal([]);
+    node.takeHeartbeats();
+    expect(node.takeHeartbeats()).to.deep.equal([]);
     node.advance(99);
-    expect(node.beat()).to.deep.equal([]);
-    expect(Math.min(node.multi.nextHeartbeatAt, node.multi.nextTickAt) - node.now).to.equal(1);
+    expect(node.takeHeartbeats()).to.deep.equal([]);
+    expect(Math.min(node.multiRaft.nextHeartbeatAt, node.multiRaft.nextTickAt) - node.now).to.equal(1);
     node.advance(1);
-    expect(node.beat()).to.have.length(2);
+    expect(node.takeHeartbeats()).to.have.length(2);
   });
 
   it('shortens the interval for a peer with a shorter election timeout', () => {
     const node = new LeaderNode('n2');
-    node.multi.onConnected('n3', node.now, 200);
-    node.beat();
+    node.multiRaft.onConnected('n3', node.now, 200);
+    node.takeHeartbeats();
     node.advance(50);
-    expect(node.beat()).to.have.length(2);
-    node.multi.onDisconnected('n3', node.now);
+    expect(node.takeHeartbeats()).to.have.length(2);
+    node.multiRaft.onDisconnected('n3', node.now);
     node.advance(50);
-    expect(node.beat()).to.have.length(1);
+    expect(node.takeHeartbeats()).to.have.length(1);
     node.advance(50);
-    expect(node.beat()).to.deep.equal([]);
+    expect(node.takeHeartbeats()).to.deep.equal([]);
   });
 
   it('sends one round for all groups immediately if reads are waiting', () => {
     const node = new LeaderNode('n2', 'n3');
-    node.beat();
-    for (const group of GROUPS) node.group(group).requestReadIndex(7, node.multi.nextRound, node.now);
-    expect(node.beat().map(({ message }) => message.round)).to.deep.equal([2, 2]);
-    expect(node.beat()).to.deep.equal([]);
+    node.takeHeartbeats();
+    for (const group of GROUP_IDS) node.group(group).requestReadIndex(7, node.multiRaft.nextRound, node.now);
+    expect(node.takeHeartbeats().map(({ message }) => message.round)).to.deep.equal([2, 2]);
+    expect(node.takeHeartbeats()).to.deep.equal([]);
     node.replyToRound('n2', 2);
-    for (const group of GROUPS) expect(node.group(group).takeOutbox().reads).to.have.length(1);
+    for (const group of GROUP_IDS) expect(node.group(group).takeOutbox().reads).to.have.length(1);
   });
 
   it("limits each group's commit index to the peer's match index", () => {
     const node = new LeaderNode('n2', 'n3');
     expect(node.group('a').commit).to.equal(1);
-    const commits = node.beat().map(({ to, message }) => [to, message.groups.map(([, , commit]) => commit)]);
+    const commits = node.takeHeartbeats().map(({ to, message }) => [to, message.groups.map(([, , commit]) => commit)]);
     expect(commits).to.deep.equal([
       ['n2', [1, 1, 1]],
       ['n3', [0, 0, 0]],
@@ -137,11 +137,11 @@ describe('heartbeats shared by Raft groups', () => {
 
   it('sends nothing to disconnected peers, or if the node leads no group', () => {
     const node = new LeaderNode('n2', 'n3');
-    node.multi.onDisconnected('n3', node.now);
-    expect(node.beat().map(({ to }) => to)).to.deep.equal(['n2']);
-    for (const group of GROUPS) node.group(group).resign('', node.now);
+    node.multiRaft.onDisconnected('n3', node.now);
+    expect(node.takeHeartbeats().map(({ to }) => to)).to.deep.equal(['n2']);
+    for (const group of GROUP_IDS) node.group(group).resign('', node.now);
     node.advance(500);
-    expect(node.beat()).to.deep.equal([]);
+    expect(node.takeHeartbeats()).to.deep.equal([]);
   });
 });
 
@@ -149,18 +149,18 @@ describe('replication of many Raft groups to one peer', () => {
   it('shares one in-flight byte limit, and eventually replicates all entries', () => {
     const node = new LeaderNode('n2', 'n3');
     const entries = Array.from({ length: 30 }, () => ({ kind: 16, payload: Buffer.alloc(9000) }));
-    for (const group of GROUPS) node.group(group).takeOutbox();
-    for (const group of GROUPS) node.group(group).propose(entries, node.now);
-    node.sync();
-    const matches = () => GROUPS.map((group) => node.group(group).matchIndexes()['n2']);
+    for (const group of GROUP_IDS) node.group(group).takeOutbox();
+    for (const group of GROUP_IDS) node.group(group).propose(entries, node.now);
+    node.completeWrites();
+    const matches = () => GROUP_IDS.map((group) => node.group(group).matchIndexes()['n2']);
     for (let rounds = 0; matches().some((match) => match !== 31); rounds++) {
       expect(rounds).to.be.below(100);
-      expect(node.multi.bytesInFlightTo('n2')).to.be.within(9000, IN_FLIGHT_BYTES_MAX + GROUPS.length * 10_000);
-      for (const group of GROUPS)
+      expect(node.multiRaft.bytesInFlightTo('n2')).to.be.within(9000, IN_FLIGHT_BYTES_MAX + GROUP_IDS.length * 10_000);
+      for (const group of GROUP_IDS)
         for (const { to, message } of node.group(group).takeOutbox().messages)
           if (to === 'n2' && message.kind === 'append') node.receive('n2', { ...ack(1, lastIndexIn(message)), group });
     }
-    expect(node.multi.bytesInFlightTo('n2')).to.equal(0);
+    expect(node.multiRaft.bytesInFlightTo('n2')).to.equal(0);
   });
 });
 
@@ -176,7 +176,7 @@ describe('reply to a shared Raft heartbeat', () => {
         ['unknown', 3, 0, 0],
       ],
     });
-    expect(node.multi.takeMessages()).to.deep.equal([
+    expect(node.multiRaft.takeMessages()).to.deep.equal([
       {
         to: 'n3',
         message: {
@@ -195,18 +195,18 @@ describe('reply to a shared Raft heartbeat', () => {
 
   it('confirms reads only for the groups that the peer follows', () => {
     const node = new LeaderNode('n2', 'n3');
-    node.beat();
-    for (const group of GROUPS) node.group(group).requestReadIndex(7, node.multi.nextRound, node.now);
-    node.beat();
+    node.takeHeartbeats();
+    for (const group of GROUP_IDS) node.group(group).requestReadIndex(7, node.multiRaft.nextRound, node.now);
+    node.takeHeartbeats();
     node.replyToRound('n2', 2, [['b', 0]]);
-    expect(GROUPS.map((group) => node.group(group).takeOutbox().reads.length)).to.deep.equal([1, 0, 1]);
+    expect(GROUP_IDS.map((group) => node.group(group).takeOutbox().reads.length)).to.deep.equal([1, 0, 1]);
   });
 
   it('deposes the leader only in the group for which it reports a higher term', () => {
     const node = new LeaderNode('n2', 'n3');
-    node.beat();
+    node.takeHeartbeats();
     node.replyToRound('n2', 1, [['b', 5]]);
-    expect(GROUPS.map((group) => [node.group(group).isLeader, node.group(group).term])).to.deep.equal([
+    expect(GROUP_IDS.map((group) => [node.group(group).isLeader, node.group(group).term])).to.deep.equal([
       [true, 1],
       [false, 5],
       [true, 1],
@@ -216,39 +216,40 @@ describe('reply to a shared Raft heartbeat', () => {
   it("counts towards the leader's quorum check only in the groups in which the peer follows that leader", () => {
     const node = new LeaderNode('n2', 'n3');
     for (let i = 0; i < 20; i++) {
-      for (const { to, message } of node.beat()) if (to === 'n2') node.replyToRound('n2', message.round, [['b', 0]]);
+      for (const { to, message } of node.takeHeartbeats())
+        if (to === 'n2') node.replyToRound('n2', message.round, [['b', 0]]);
       node.advance(100);
     }
-    expect(GROUPS.map((group) => node.group(group).isLeader)).to.deep.equal([true, false, true]);
+    expect(GROUP_IDS.map((group) => node.group(group).isLeader)).to.deep.equal([true, false, true]);
   });
 
   it('lets an idle leader sleep until its next heartbeat round', () => {
     const node = new LeaderNode('n2', 'n3');
     for (let i = 0; i < 20; i++) {
-      const sent = node.beat();
-      expect(node.multi.nextTickAt, `round ${i}`).to.be.above(node.multi.nextHeartbeatAt);
+      const sent = node.takeHeartbeats();
+      expect(node.multiRaft.nextTickAt, `round ${i}`).to.be.above(node.multiRaft.nextHeartbeatAt);
       for (const { to, message } of sent) node.replyToRound(to, message.round);
       // Real timers fire slightly late.
-      node.advance(node.multi.nextHeartbeatAt + 2 - node.now);
+      node.advance(node.multiRaft.nextHeartbeatAt + 2 - node.now);
     }
   });
 
   it("does not satisfy the leader's quorum check if it is a reply to an old heartbeat round", () => {
     const node = new LeaderNode('n2', 'n3');
     for (let i = 0; i < 12; i++) {
-      node.beat();
+      node.takeHeartbeats();
       node.replyToRound('n2', 1);
       node.advance(100);
     }
-    expect(GROUPS.map((group) => node.group(group).isLeader)).to.deep.equal([false, false, false]);
+    expect(GROUP_IDS.map((group) => node.group(group).isLeader)).to.deep.equal([false, false, false]);
   });
 
   it('is accepted even if hundreds of rounds were sent since, so heavy reads do not depose a leader', () => {
     const node = new LeaderNode('n2', 'n3');
     const sentRounds: number[] = [];
     for (let iteration = 0; iteration < 6000; iteration++) {
-      node.group('a').requestReadIndex(iteration, node.multi.nextRound, node.now);
-      sentRounds.push(node.beat()[0]?.message.round ?? 0);
+      node.group('a').requestReadIndex(iteration, node.multiRaft.nextRound, node.now);
+      sentRounds.push(node.takeHeartbeats()[0]?.message.round ?? 0);
       node.advance(0.5);
       // Each reply arrives 500 loop iterations after its round.
       if (iteration >= 500) node.replyToRound('n2', sentRounds[iteration - 500] ?? 0);
@@ -264,8 +265,8 @@ describe('reply to a shared Raft heartbeat', () => {
 
   it('is ignored if its round was never sent', () => {
     const node = new LeaderNode('n2', 'n3');
-    node.beat();
-    node.group('a').requestReadIndex(7, node.multi.nextRound, node.now);
+    node.takeHeartbeats();
+    node.group('a').requestReadIndex(7, node.multiRaft.nextRound, node.now);
     node.replyToRound('n2', 99);
     expect(node.group('a').takeOutbox().reads).to.deep.equal([]);
   });
@@ -274,11 +275,11 @@ describe('reply to a shared Raft heartbeat', () => {
 describe('many Raft groups on three nodes', () => {
   it('elects a new leader for each group independently after a crash', () => {
     for (let seed = 1; seed <= 10; seed++) {
-      const groups = ['g', ...GROUPS];
+      const groups = ['g', ...GROUP_IDS];
       const cluster = new RaftCluster({ seed, groups }).start();
       const allConverged = () => groups.every((group) => cluster.hasConverged(group));
       cluster.until(allConverged);
-      cluster.crash(cluster.ids[cluster.pick(3)] ?? '');
+      cluster.crash(cluster.ids[cluster.randomBelow(3)] ?? '');
       cluster.until(allConverged);
       for (const group of groups) cluster.propose(cluster.leader(group), 'a', group);
       cluster.start();

@@ -84,7 +84,7 @@ describe('Raft member that is being removed', () => {
   /** Creates leader n1, which has appended a configuration without n3. No other node has that entry yet. */
   const leaderRemovingN3 = () => {
     const core = settledLeader().setTarget(['n1', 'n2']).advance(1);
-    core.beat('n2', 'n3');
+    core.startRound('n2', 'n3');
     core.replyToRound('n2').replyToRound('n3').sync().receive('n2', ack(1, 2)).receive('n3', ack(1, 2)).sync();
     expect(core.raft.view()).to.deep.include({ commit: 2, last: 3, configuration: simpleConfiguration(['n1', 'n2']) });
     return core;
@@ -95,7 +95,7 @@ describe('Raft member that is being removed', () => {
     const removalAppends = () => core.take('append', 'n3').filter((message) => lastIndexIn(message) >= 3);
     core.propose('a');
     expect(removalAppends()).to.deep.equal([]);
-    expect(core.beat('n3').rows[0], 'it still receives heartbeats').to.not.equal(null);
+    expect(core.startRound('n3').rows[0], 'it still receives heartbeats').to.not.equal(null);
     core.receive('n2', ack(1, 3));
     expect(removalAppends().map(({ commit }) => commit)).to.deep.equal([3]);
   });
@@ -106,12 +106,12 @@ describe('Raft member that is being removed', () => {
     core.receive('n3', ack(1, 3)).take('append');
     core.propose('a');
     expect(core.take('append', 'n3')).to.deep.equal([]);
-    expect(core.beat('n3').rows).to.deep.equal([null]);
+    expect(core.startRound('n3').rows).to.deep.equal([null]);
   });
 
   it('is dropped by the leader if it disconnects or would need a snapshot', () => {
     const dropped = leaderRemovingN3().unlink('n3').link('n3').receive('n2', ack(1, 3));
-    expect(dropped.beat('n3').rows).to.deep.equal([null]);
+    expect(dropped.startRound('n3').rows).to.deep.equal([null]);
     const compacted = newLeader({ configuration: simpleConfiguration(['n1', 'n2']) })
       .receive('n2', ack(1, 1))
       .apply()
@@ -119,7 +119,7 @@ describe('Raft member that is being removed', () => {
     compacted.compact(1);
     compacted.receive('n3', voteRequest(2, 0, 0, { pre: true })).receive('n3', reject(1, 1, 0, 0));
     expect(compacted.snapshots).to.deep.equal([]);
-    expect(compacted.beat('n3').rows).to.deep.equal([null]);
+    expect(compacted.startRound('n3').rows).to.deep.equal([null]);
   });
 
   it('has its reads rejected, because it may never receive the entries up to the read index', () => {
@@ -135,7 +135,7 @@ describe('Raft member that is being removed', () => {
       configuration: simpleConfiguration(['n1', 'n4', 'n5'], ['n2', 'n3']),
     }).start();
     cluster.until(() => cluster.hasConverged());
-    if (cluster.leader() !== 'n1') cluster.transfer(cluster.leader(), 'n1');
+    if (cluster.leader() !== 'n1') cluster.transferLeadership(cluster.leader(), 'n1');
     cluster.until(() => cluster.leader() === 'n1' && cluster.hasConverged());
     const outgoing = (id: string) => cluster.group(id).view().configuration.outgoing.length;
     cluster.setTarget({ voters: ['n1', 'n2', 'n3'], learners: [] });

@@ -29,43 +29,43 @@ describe('Raft paper figure 2, persistent state: "updated on stable storage befo
   });
 
   it('currentTerm, votedFor: sends a vote only after both are on disk', () => {
-    const core = new RaftHarness().receive('n2', voteRequest(3, 0, 0)).startSave();
+    const core = new RaftHarness().receive('n2', voteRequest(3, 0, 0)).startWrite();
     expect(core.take('vote_reply')).to.deep.equal([]);
-    expect(core.saving[0]?.hardState).to.deep.equal({ term: 3, vote: 'n2' });
-    expect(core.finishSave().takeOne('vote_reply', 'n2')).to.deep.equal(grantVote(3));
+    expect(core.pendingWrites[0]?.hardState).to.deep.equal({ term: 3, vote: 'n2' });
+    expect(core.finishWrite().takeOne('vote_reply', 'n2')).to.deep.equal(grantVote(3));
   });
 
   it('votedFor: persists a vote before sending it, even if the term is already on disk', () => {
-    const core = new RaftHarness({ hardState: { term: 3, vote: '' } }).receive('n2', voteRequest(3, 0, 0)).startSave();
+    const core = new RaftHarness({ hardState: { term: 3, vote: '' } }).receive('n2', voteRequest(3, 0, 0)).startWrite();
     expect(core.take('vote_reply')).to.deep.equal([]);
-    expect(core.saving[0]?.hardState).to.deep.equal({ term: 3, vote: 'n2' });
-    expect(core.finishSave().takeOne('vote_reply', 'n2')).to.deep.equal(grantVote(3));
+    expect(core.pendingWrites[0]?.hardState).to.deep.equal({ term: 3, vote: 'n2' });
+    expect(core.finishWrite().takeOne('vote_reply', 'n2')).to.deep.equal(grantVote(3));
   });
 
   it("currentTerm, votedFor: requests votes only after the candidate's term and own vote are on disk", () => {
     const core = new RaftHarness().link('n2', 'n3').timeOut();
     core.take('vote_request');
-    core.receive('n2', grantVote(1, true)).startSave();
+    core.receive('n2', grantVote(1, true)).startWrite();
     expect(core.take('vote_request')).to.deep.equal([]);
-    expect(core.saving[0]?.hardState).to.deep.equal({ term: 1, vote: 'n1' });
-    expect(core.finishSave().take('vote_request')).to.have.length(2);
+    expect(core.pendingWrites[0]?.hardState).to.deep.equal({ term: 1, vote: 'n1' });
+    expect(core.finishWrite().take('vote_request')).to.have.length(2);
   });
 
   it('votedFor "candidateId that received vote in current term (or null if none)": is cleared in a new term', () => {
     const core = new RaftHarness({ hardState: { term: 3, vote: 'n2' } });
     expect(core.receive('n3', voteRequest(3, 0, 0)).takeOne('vote_reply')).to.deep.equal(refuseVote(3));
-    core.receive('n2', append(4, 0, 0)).startSave();
-    expect(core.saving[0]?.hardState).to.deep.equal({ term: 4, vote: '' });
+    core.receive('n2', append(4, 0, 0)).startWrite();
+    expect(core.pendingWrites[0]?.hardState).to.deep.equal({ term: 4, vote: '' });
   });
 
   it('log[]: acknowledges entries only after they are on disk', () => {
     const core = follower('n2')
       .receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b'])]))
-      .startSave();
+      .startWrite();
     expect(core.take('append_reply')).to.deep.equal([]);
-    expect(core.saving[0]?.batches.map(({ first, count }) => [first, count])).to.deep.equal([[1, 2]]);
+    expect(core.pendingWrites[0]?.batches.map(({ first, count }) => [first, count])).to.deep.equal([[1, 2]]);
     core.receive('n2', append(1, 2, 1, [entryBatch(1, 3, ['c'])]));
-    expect(core.finishSave().takeOne('append_reply', 'n2'), 'only the durable entries are acknowledged').to.deep.equal(
+    expect(core.finishWrite().takeOne('append_reply', 'n2'), 'only the durable entries are acknowledged').to.deep.equal(
       ack(1, 2),
     );
     expect(core.sync().takeOne('append_reply', 'n2')).to.deep.equal(ack(1, 3));
@@ -170,9 +170,9 @@ describe('Raft paper figure 2, AppendEntries RPC', () => {
 
   it('receiver 4: "append any new entries not already in the log"', () => {
     const core = follower('n2', { log: [1, 1] });
-    core.receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b', 'c', 'd'])])).startSave();
+    core.receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b', 'c', 'd'])])).startWrite();
     expect(core.terms).to.deep.equal([1, 1, 1, 1]);
-    expect(core.saving[0]?.batches.map(({ first, count }) => [first, count])).to.deep.equal([[3, 2]]);
+    expect(core.pendingWrites[0]?.batches.map(({ first, count }) => [first, count])).to.deep.equal([[3, 2]]);
   });
 
   for (const [label, commit, expected] of [

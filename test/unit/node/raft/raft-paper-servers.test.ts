@@ -19,10 +19,10 @@ import {
   voteRequest,
 } from '../../../support/raft/raft-harness.js';
 
-const ELECTION_MS = DEFAULT_RAFT_SETTINGS.election_ms;
+const ELECTION_TIMEOUT_MS = DEFAULT_RAFT_SETTINGS.election_ms;
 
 /** Creates a candidate for the next term (term 1 by default). Its sent messages are cleared. */
-function candidate(options: RaftHarnessOptions = {}): RaftHarness {
+function newCandidate(options: RaftHarnessOptions = {}): RaftHarness {
   const core = new RaftHarness(options).link('n2', 'n3').timeOut();
   const term = core.raft.term + 1;
   core.receive('n2', grantVote(term, true)).receive('n3', grantVote(term, true)).sync();
@@ -54,26 +54,26 @@ describe('Raft paper figure 2, all servers', () => {
         return core;
       },
     ],
-    ['a heartbeat reply', (core) => core.replyToRound('n2', { round: core.beat('n2').round, stray: 9 })],
+    ['a heartbeat reply', (core) => core.replyToRound('n2', { round: core.startRound('n2').round, stray: 9 })],
     ['a vote request', (core) => core.receive('n2', voteRequest(9, 9, 8, { transfer: true }))],
   ];
   for (const [label, deliver] of higherTermMessages)
     it(`"if RPC request or response contains term T > currentTerm: set currentTerm = T, convert to follower" (5.1): ${label}`, () => {
-      for (const core of [newLeader(), candidate(), follower('n3')])
+      for (const core of [newLeader(), newCandidate(), follower('n3')])
         expect(deliver(core).raft.view()).to.include({ role: 'follower', term: 9 });
     });
 
   it('adopts the higher term of a vote request, unless it is in contact with a leader (5.1; 6: "disregard")', () => {
     expect(new RaftHarness().receive('n2', voteRequest(9, 0, 0)).raft.term).to.equal(9);
     expect(
-      candidate()
+      newCandidate()
         .receive('n3', voteRequest(9, 0, 0))
         .raft.view(),
     ).to.include({ role: 'follower', term: 9 });
     expect(follower('n3').receive('n2', voteRequest(9, 0, 0)).raft.term).to.equal(1);
     expect(
       follower('n3')
-        .advance(ELECTION_MS)
+        .advance(ELECTION_TIMEOUT_MS)
         .receive('n2', voteRequest(9, 0, 0)).raft.term,
     ).to.equal(9);
   });
@@ -102,13 +102,13 @@ describe('Raft paper figure 2, followers (5.2)', () => {
   it('"from current leader": resets the election timer on appends and heartbeats, except those of an earlier term', () => {
     const core = follower('n2', { hardState: { term: 2, vote: '' } });
     for (let i = 0; i < 10; i++) {
-      core.advance(0.9 * ELECTION_MS).receive('n2', append(2, 0, 0));
-      core.advance(0.9 * ELECTION_MS).heartbeat('n2', 2);
+      core.advance(0.9 * ELECTION_TIMEOUT_MS).receive('n2', append(2, 0, 0));
+      core.advance(0.9 * ELECTION_TIMEOUT_MS).heartbeat('n2', 2);
     }
     expect(core.role).to.equal('follower');
     const deadline = core.raft.deadline();
     core
-      .advance(0.5 * ELECTION_MS)
+      .advance(0.5 * ELECTION_TIMEOUT_MS)
       .receive('n3', append(1, 0, 0))
       .heartbeat('n3', 1);
     expect(core.raft.deadline()).to.equal(deadline);
@@ -117,10 +117,10 @@ describe('Raft paper figure 2, followers (5.2)', () => {
   it('"or granting vote to candidate": resets the election timer on a granted vote, but not on a refused one', () => {
     const core = new RaftHarness({ log: [1] });
     const before = core.raft.deadline();
-    core.advance(0.9 * ELECTION_MS).receive('n2', voteRequest(1, 0, 0));
+    core.advance(0.9 * ELECTION_TIMEOUT_MS).receive('n2', voteRequest(1, 0, 0));
     expect(core.raft.deadline(), 'refused').to.equal(before);
     core.receive('n2', voteRequest(1, 1, 1));
-    expect(core.raft.deadline(), 'granted').to.be.at.least(core.now + ELECTION_MS);
+    expect(core.raft.deadline(), 'granted').to.be.at.least(core.now + ELECTION_TIMEOUT_MS);
   });
 
   it('"randomized election timeouts": waits 1 to 2 times the minimum, differently per node and reset (5.2)', () => {
@@ -130,9 +130,9 @@ describe('Raft paper figure 2, followers (5.2)', () => {
       core.receive('n2', append(1, 0, 0));
       return [first, core.raft.deadline() - core.now];
     }).flat();
-    for (const wait of waits) expect(wait).to.be.within(ELECTION_MS, 2 * ELECTION_MS);
+    for (const wait of waits) expect(wait).to.be.within(ELECTION_TIMEOUT_MS, 2 * ELECTION_TIMEOUT_MS);
     expect(new Set(waits.map((wait) => Math.floor(wait))).size).to.be.above(80);
-    expect(Math.max(...waits) - Math.min(...waits)).to.be.above(0.8 * ELECTION_MS);
+    expect(Math.max(...waits) - Math.min(...waits)).to.be.above(0.8 * ELECTION_TIMEOUT_MS);
   });
 });
 
@@ -141,10 +141,10 @@ describe('Raft paper figure 2, candidates (5.2)', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const core = new RaftHarness({ hardState: { term: 4, vote: 'n3' }, seed }).link('n2', 'n3').timeOut();
       core.take('vote_request');
-      core.advance(0.9 * ELECTION_MS).receive('n2', grantVote(5, true));
+      core.advance(0.9 * ELECTION_TIMEOUT_MS).receive('n2', grantVote(5, true));
       expect(core.raft.view()).to.include({ role: 'candidate', term: 5 });
       expect(core.raft.vote).to.equal('n1');
-      expect(core.raft.deadline() - core.now).to.be.within(ELECTION_MS, 2 * ELECTION_MS);
+      expect(core.raft.deadline() - core.now).to.be.within(ELECTION_TIMEOUT_MS, 2 * ELECTION_TIMEOUT_MS);
       core.sync();
       for (const to of ['n2', 'n3']) expect(core.takeOne('vote_request', to)).to.deep.equal(voteRequest(5, 0, 0));
     }
@@ -152,7 +152,7 @@ describe('Raft paper figure 2, candidates (5.2)', () => {
 
   it('"if votes received from majority of servers: become leader", and not with fewer votes', () => {
     const members = ['n1', 'n2', 'n3', 'n4', 'n5'];
-    const core = candidate({ members });
+    const core = newCandidate({ members });
     expect(core.receive('n2', grantVote(1)).role, 'two of five').to.equal('candidate');
     expect(core.receive('n2', grantVote(1)).role, 'a duplicate vote').to.equal('candidate');
     expect(core.receive('n3', refuseVote(1)).role).to.equal('candidate');
@@ -160,20 +160,20 @@ describe('Raft paper figure 2, candidates (5.2)', () => {
   });
 
   it('"if AppendEntries RPC received from new leader: convert to follower", unless its term is earlier', () => {
-    expect(candidate({ log: [1] }).receive('n3', append(1, 0, 0)).role).to.equal('candidate');
+    expect(newCandidate({ log: [1] }).receive('n3', append(1, 0, 0)).role).to.equal('candidate');
     expect(
-      candidate({ log: [1] })
+      newCandidate({ log: [1] })
         .receive('n3', append(2, 0, 0))
         .raft.view(),
     ).to.include({ role: 'follower', leader: 'n3' });
-    const core = candidate();
+    const core = newCandidate();
     core.heartbeat('n3', 1);
     expect(core.raft.view()).to.include({ role: 'follower', term: 1, leader: 'n3' });
     expect(core.raft.vote, 'it keeps its vote for that term').to.equal('n1');
   });
 
   it('"if election timeout elapses: start new election", in the next term', () => {
-    const core = candidate().timeOut();
+    const core = newCandidate().timeOut();
     core.take('vote_request');
     core.receive('n3', grantVote(2, true)).sync();
     expect(core.raft.view()).to.include({ role: 'candidate', term: 2 });
@@ -184,7 +184,7 @@ describe('Raft paper figure 2, candidates (5.2)', () => {
 
 describe('Raft paper figure 2, leaders', () => {
   it('"upon election: send initial empty AppendEntries RPCs": sends the no-op entry of the new term (5.2, 8)', () => {
-    const core = candidate({ log: [1] }).receive('n3', grantVote(2));
+    const core = newCandidate({ log: [1] }).receive('n3', grantVote(2));
     for (const to of ['n2', 'n3']) {
       const message = core.takeOne('append', to);
       expect(message).to.include({ term: 2, previousIndex: 1, previousTerm: 1 });
@@ -199,7 +199,7 @@ describe('Raft paper figure 2, leaders', () => {
     cluster.until(() => cluster.hasConverged());
     const { term } = cluster.group(cluster.leader());
     const leaderId = cluster.leader();
-    cluster.advance(20 * ELECTION_MS);
+    cluster.advance(20 * ELECTION_TIMEOUT_MS);
     expect([cluster.leader(), cluster.group(leaderId).term]).to.deep.equal([leaderId, term]);
   });
 

@@ -3,16 +3,16 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { FollowerProgress } from '../../../../node/raft/progress.js';
 
-const probing = (next = 1) => new FollowerProgress(next, 0, true);
-const replicating = (match: number) => {
-  const progress = probing(match + 1);
+const probingProgress = (next = 1) => new FollowerProgress(next, 0, true);
+const replicatingProgress = (match: number) => {
+  const progress = probingProgress(match + 1);
   progress.onAcknowledged(match, 0);
   return progress;
 };
 
 describe('Raft replication progress of a follower', () => {
   it('allows one append at a time while probing for the match index', () => {
-    const progress = probing(5);
+    const progress = probingProgress(5);
     expect(progress.canSend(8, 1000)).to.equal(true);
     progress.onSent(7, 10, 0);
     expect(progress.canSend(8, 1000)).to.equal(false);
@@ -20,7 +20,7 @@ describe('Raft replication progress of a follower', () => {
   });
 
   it('pipelines appends once the logs match, up to a count and byte limit', () => {
-    const progress = replicating(4);
+    const progress = replicatingProgress(4);
     for (let i = 0; i < 3; i++) {
       expect(progress.canSend(3, 1000)).to.equal(true);
       progress.onSent(5 + i, 10, 0);
@@ -34,7 +34,7 @@ describe('Raft replication progress of a follower', () => {
   });
 
   it('sends nothing while the follower is disconnected or its entries are being loaded from disk', () => {
-    const progress = replicating(4);
+    const progress = replicatingProgress(4);
     progress.isConnected = false;
     expect(progress.canSend(8, 1000)).to.equal(false);
     progress.isConnected = true;
@@ -43,7 +43,7 @@ describe('Raft replication progress of a follower', () => {
   });
 
   it('ignores stale and duplicate acknowledgements', () => {
-    const progress = replicating(4);
+    const progress = replicatingProgress(4);
     progress.onSent(6, 10, 0);
     expect(progress.onAcknowledged(6, 0)).to.equal(true);
     expect(progress.onAcknowledged(5, 0)).to.equal(false);
@@ -52,7 +52,7 @@ describe('Raft replication progress of a follower', () => {
   });
 
   it('never probes below the match index', () => {
-    const progress = replicating(4);
+    const progress = replicatingProgress(4);
     progress.onSent(9, 10, 0);
     progress.becomeProbe(2);
     expect(progress.next).to.equal(5);
@@ -61,10 +61,10 @@ describe('Raft replication progress of a follower', () => {
   });
 
   it('distinguishes a stale rejection from a rejection of the current append', () => {
-    const probe = probing(9);
+    const probe = probingProgress(9);
     expect(probe.isStaleRejection(8)).to.equal(false);
     expect(probe.isStaleRejection(7)).to.equal(true);
-    const replicate = replicating(4);
+    const replicate = replicatingProgress(4);
     replicate.onSent(9, 10, 0);
     expect(replicate.isStaleRejection(4)).to.equal(true);
     expect(replicate.isStaleRejection(9)).to.equal(false);
@@ -80,7 +80,7 @@ describe('Raft replication progress of a follower', () => {
     );
     fc.assert(
       fc.property(fc.array(event), (events) => {
-        const progress = probing(3);
+        const progress = probingProgress(3);
         let highestAcked = 0;
         for (const step of events) {
           if (step.do === 'send' && progress.canSend(3, 1000)) progress.onSent(progress.next + step.count, 10, 0);

@@ -4,8 +4,8 @@ import fc from 'fast-check';
 import { allMembers, isQuorum, isVoter, quorumValue, tallyVotes } from '../../../../node/raft/quorum.js';
 import type { Configuration } from '../../../../node/raft/types.js';
 
-const ids = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7'];
-const anyNodeIds = (minLength: number) => fc.subarray(ids, { minLength });
+const NODE_IDS = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7'];
+const anyNodeIds = (minLength: number) => fc.subarray(NODE_IDS, { minLength });
 const anyConfiguration: fc.Arbitrary<Configuration> = fc.record({
   voters: anyNodeIds(1),
   outgoing: anyNodeIds(0),
@@ -60,7 +60,7 @@ describe('Raft quorum', () => {
 
 describe('Raft vote tally', () => {
   it('is won if a quorum grants, lost if no quorum can still grant, and otherwise open', () => {
-    const votes = fc.dictionary(fc.constantFrom(...ids), fc.boolean());
+    const votes = fc.dictionary(fc.constantFrom(...NODE_IDS), fc.boolean());
     fc.assert(
       fc.property(anyConfiguration, votes, (configuration, cast) => {
         const has = (id: string, open: boolean) => cast[id] ?? open;
@@ -74,10 +74,10 @@ describe('Raft vote tally', () => {
 
 describe('Raft quorum index', () => {
   it('is the highest index that a quorum has reached', () => {
-    const values = fc.array(fc.nat(9), { minLength: ids.length, maxLength: ids.length });
+    const values = fc.array(fc.nat(9), { minLength: NODE_IDS.length, maxLength: NODE_IDS.length });
     fc.assert(
       fc.property(anyConfiguration, values, (configuration, matchIndexes) => {
-        const indexOf = (id: string) => matchIndexes[ids.indexOf(id)] ?? 0;
+        const indexOf = (id: string) => matchIndexes[NODE_IDS.indexOf(id)] ?? 0;
         let expected = 0;
         for (let value = 0; value <= 9; value++)
           if (isQuorum(configuration, (id) => indexOf(id) >= value)) expected = value;
@@ -87,10 +87,10 @@ describe('Raft quorum index', () => {
   });
 
   it('is the same for a simple configuration and a joint one with two equal voter sets', () => {
-    const values = fc.array(fc.nat(9), { minLength: ids.length, maxLength: ids.length });
+    const values = fc.array(fc.nat(9), { minLength: NODE_IDS.length, maxLength: NODE_IDS.length });
     fc.assert(
       fc.property(anyNodeIds(1), values, (voters, matchIndexes) => {
-        const indexOf = (id: string) => matchIndexes[ids.indexOf(id)] ?? 0;
+        const indexOf = (id: string) => matchIndexes[NODE_IDS.indexOf(id)] ?? 0;
         const simple = quorumValue({ voters, outgoing: [], learners: [] }, indexOf);
         expect(quorumValue({ voters, outgoing: voters, learners: [] }, indexOf)).to.equal(simple);
         expect(simple).to.be.at.most(9);
@@ -103,6 +103,6 @@ describe('members of a Raft configuration', () => {
   it('lists voters, outgoing voters and learners once each, and does not count learners as voters', () => {
     const configuration: Configuration = { voters: ['n1', 'n2'], outgoing: ['n2', 'n3'], learners: ['n4'] };
     expect(allMembers(configuration)).to.deep.equal(['n1', 'n2', 'n3', 'n4']);
-    expect(ids.filter((id) => isVoter(configuration, id))).to.deep.equal(['n1', 'n2', 'n3']);
+    expect(NODE_IDS.filter((id) => isVoter(configuration, id))).to.deep.equal(['n1', 'n2', 'n3']);
   });
 });

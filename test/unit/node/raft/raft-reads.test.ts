@@ -29,7 +29,7 @@ describe('read index request on the Raft leader', () => {
   it('succeeds once a majority replies to a heartbeat round sent after the read arrived', () => {
     const core = settledLeader().read(7);
     expect(core.reads).to.deep.equal([]);
-    core.beat('n2', 'n3');
+    core.startRound('n2', 'n3');
     expect(core.reads).to.deep.equal([]);
     core.replyToRound('n3');
     expect(core.reads).to.deep.equal([{ context: 7, index: 1, refused: false }]);
@@ -37,7 +37,7 @@ describe('read index request on the Raft leader', () => {
 
   it('is not confirmed by a heartbeat round sent before the read arrived', () => {
     const core = settledLeader();
-    core.beat('n2', 'n3');
+    core.startRound('n2', 'n3');
     core.read(7).replyToRound('n2').replyToRound('n3');
     expect(core.reads).to.deep.equal([]);
     expect(core.raft.needsHeartbeatRound(2), 'it requests the next round').to.equal(true);
@@ -47,13 +47,13 @@ describe('read index request on the Raft leader', () => {
     const core = settledLeader();
     core.raft.requestReadIndex(7, 1, core.now, false);
     expect(core.raft.needsHeartbeatRound(1)).to.equal(false);
-    core.beat('n2', 'n3');
+    core.startRound('n2', 'n3');
     expect(core.replyToRound('n2').reads).to.deep.equal([{ context: 7, index: 1, refused: false }]);
   });
 
   it('is not confirmed by a node that does not follow the leader', () => {
     const core = settledLeader().read(7);
-    core.beat('n2', 'n3');
+    core.startRound('n2', 'n3');
     core.replyToRound('n2', { stray: 0 });
     expect(core.reads).to.deep.equal([]);
     expect(core.role).to.equal('leader');
@@ -61,7 +61,7 @@ describe('read index request on the Raft leader', () => {
 
   it('counts repeated replies from one voter only once', () => {
     const core = settledLeader({ members: ['n1', 'n2', 'n3', 'n4', 'n5'] }).read(7);
-    core.beat('n2', 'n3');
+    core.startRound('n2', 'n3');
     core.replyToRound('n2').replyToRound('n2');
     expect(core.reads).to.deep.equal([]);
     expect(core.replyToRound('n3').reads).to.have.length(1);
@@ -71,7 +71,7 @@ describe('read index request on the Raft leader', () => {
     const core = newLeader({ log: [1] })
       .receive('n2', ack(2, 1))
       .read(7);
-    core.beat('n2');
+    core.startRound('n2');
     core.replyToRound('n2');
     expect(core.reads).to.deep.equal([]);
     core.receive('n2', ack(2, 2));
@@ -81,20 +81,20 @@ describe('read index request on the Raft leader', () => {
   it('returns at least the commit index at the time of the request', () => {
     const core = settledLeader();
     core.propose('a');
-    core.sync().receive('n2', ack(1, 2)).read(7).beat('n2');
+    core.sync().receive('n2', ack(1, 2)).read(7).startRound('n2');
     expect(core.replyToRound('n2').reads[0]?.index).to.equal(2);
   });
 
   it("is not confirmed by a reply from a peer that was not sent this group's heartbeat", () => {
     const core = settledLeader().read(7);
-    core.beat('n2');
+    core.startRound('n2');
     expect(core.replyToRound('n3').reads).to.deep.equal([]);
   });
 
   it('is not confirmed by replies to heartbeat rounds of an earlier term', () => {
     const core = settledLeader();
-    core.beat('n2', 'n3');
-    core.beat('n2', 'n3');
+    core.startRound('n2', 'n3');
+    core.startRound('n2', 'n3');
     // The node loses and regains leadership before the replies arrive.
     core
       .receive('n2', voteRequest(2, 9, 9, { transfer: true }))
@@ -105,7 +105,7 @@ describe('read index request on the Raft leader', () => {
     core.receive('n2', ack(3, core.raft.log.last)).read(7);
     core.replyToRound('n2', { round: 1 }).replyToRound('n2', { round: 2 });
     expect(core.reads).to.deep.equal([]);
-    core.beat('n2');
+    core.startRound('n2');
     expect(core.replyToRound('n2').reads).to.have.length(1);
   });
 
@@ -198,7 +198,7 @@ describe('read index request forwarded by a follower', () => {
   it('gets a reply once a majority confirms the leader', () => {
     const core = settledLeader().receive('n2', readIndexRequest(7));
     expect(core.take('read_index_reply')).to.deep.equal([]);
-    core.beat('n3');
+    core.startRound('n3');
     expect(core.replyToRound('n3').takeOne('read_index_reply', 'n2')).to.deep.equal(readIndexReply(7, 1));
   });
 
@@ -216,7 +216,7 @@ describe('read index request forwarded by a follower', () => {
     const core = settledLeader().receive('n2', readIndexRequest(1)).unlink('n2');
     core.propose('a');
     core.link('n2').sync().receive('n2', ack(1, 2)).receive('n2', readIndexRequest(1));
-    core.beat('n2', 'n3');
+    core.startRound('n2', 'n3');
     core.replyToRound('n2').replyToRound('n3');
     expect(core.takeOne('read_index_reply', 'n2'), 'not the old index').to.include({ index: 2, refused: false });
   });
@@ -257,7 +257,7 @@ describe('read index request in a simulated Raft group of three', () => {
       cluster.advance(1.5);
       cluster.crash(restarted);
       cluster.start(restarted);
-      cluster.advance(cluster.pick(4));
+      cluster.advance(cluster.randomBelow(4));
       cluster.propose(leaderId, 'written');
       const before = cluster.checker.committed('g');
       cluster.until(() => cluster.checker.committed('g') > before);

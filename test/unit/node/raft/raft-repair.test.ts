@@ -21,7 +21,7 @@ const replicaWithDataLoss = (options: RaftHarnessOptions = {}) =>
 
 /** Creates a replica under repair that has entered term 5 and follows n2. The term is not yet durable. */
 function resyncingReplica(options: RaftHarnessOptions = {}): RaftHarness {
-  const core = replicaWithDataLoss(options).repairTerm(5);
+  const core = replicaWithDataLoss(options).enterRepairTerm(5);
   core.heartbeat('n2', 5);
   core.sent = [];
   return core;
@@ -45,7 +45,7 @@ describe('Raft replica that lost data, before it learns the current term', () =>
       .receive('n2', { kind: 'timeout_now', group: GROUP, term: 2 });
     expect(core.sent).to.deep.equal([]);
     expect(core.raft.view()).to.deep.equal(before);
-    expect(core.startSave().saving).to.deep.equal([]);
+    expect(core.startWrite().pendingWrites).to.deep.equal([]);
   });
 
   it('reports that it does not follow the leader, so that no read or quorum check counts it', () => {
@@ -62,9 +62,9 @@ describe('Raft replica that lost data, before it learns the current term', () =>
 
   it('persists the highest term of its peers with a vote for itself, so that it cannot vote twice', () => {
     const core = replicaWithDataLoss({ log: [1, 2], hardState: { term: 0, vote: '' } })
-      .repairTerm(5)
-      .startSave();
-    expect(core.saving[0]?.hardState).to.deep.equal({ term: 5, vote: 'n1' });
+      .enterRepairTerm(5)
+      .startWrite();
+    expect(core.pendingWrites[0]?.hardState).to.deep.equal({ term: 5, vote: 'n1' });
     expect(
       core
         .sync()
@@ -76,19 +76,21 @@ describe('Raft replica that lost data, before it learns the current term', () =>
   it("records a vote for itself in its own term if no peer's term is higher, because a vote may have been lost", () => {
     for (const vote of ['', 'n2']) {
       const core = replicaWithDataLoss({ hardState: { term: 7, vote } })
-        .repairTerm(5)
-        .startSave();
-      expect(core.saving[0]?.hardState).to.deep.equal({ term: 7, vote: 'n1' });
+        .enterRepairTerm(5)
+        .startWrite();
+      expect(core.pendingWrites[0]?.hardState).to.deep.equal({ term: 7, vote: 'n1' });
     }
   });
 
   it("adopts its peers' highest term only once, and ignores a second report", () => {
-    const core = replicaWithDataLoss().repairTerm(5).repairTerm(9);
+    const core = replicaWithDataLoss().enterRepairTerm(5).enterRepairTerm(9);
     expect(core.raft.term).to.equal(5);
   });
 
   it('uses the term of its last entry if its hard state is lost', () => {
-    expect(replicaWithDataLoss({ log: [1, 4], hardState: { term: 0, vote: '' } }).repairTerm(2).raft.term).to.equal(4);
+    expect(
+      replicaWithDataLoss({ log: [1, 4], hardState: { term: 0, vote: '' } }).enterRepairTerm(2).raft.term,
+    ).to.equal(4);
   });
 });
 
@@ -150,9 +152,9 @@ describe("completion of a Raft replica's repair", () => {
       .sync();
     replyWithRepairTarget(core, 5);
     expect(core.repaired).to.equal(0);
-    core.receive('n2', append(5, 3, 5, logOf([5, 5], 4))).startSave();
+    core.receive('n2', append(5, 3, 5, logOf([5, 5], 4))).startWrite();
     expect(core.repaired, 'not durable').to.equal(0);
-    expect(core.finishSave().repaired).to.equal(1);
+    expect(core.finishWrite().repaired).to.equal(1);
     expect(core.heartbeat('n2', 5)).to.equal(null);
     expect(core.repaired, 'reported only once').to.equal(1);
   });
@@ -169,7 +171,7 @@ describe("completion of a Raft replica's repair", () => {
         .sync()
         .takeOne('vote_reply').granted,
     ).to.equal(false);
-    core.repairDone();
+    core.endRepair();
     expect(core.raft.view().repairing).to.equal(false);
     expect(
       core
@@ -193,22 +195,22 @@ describe("completion of a Raft replica's repair", () => {
       replyWithRepairTarget(core, 2).take('append_reply');
       return core;
     };
-    expect(caughtUp().repairDone().takeOne('append_reply', 'n2')).to.include({ match: 2, repairing: false });
+    expect(caughtUp().endRepair().takeOne('append_reply', 'n2')).to.include({ match: 2, repairing: false });
     const core = caughtUp();
     core.heartbeat('n3', 6);
-    expect(core.sync().repairDone().take('append_reply'), 'nothing is verified in this term').to.deep.equal([]);
+    expect(core.sync().endRepair().take('append_reply'), 'nothing is verified in this term').to.deep.equal([]);
   });
 
   it('throws if repairDone is called before the replica has caught up', () => {
-    expect(() => resyncingReplica().repairDone()).to.throw(InvariantError);
-    expect(() => new RaftHarness().repairDone()).to.throw(InvariantError);
+    expect(() => resyncingReplica().endRepair()).to.throw(InvariantError);
+    expect(() => new RaftHarness().endRepair()).to.throw(InvariantError);
   });
 
   it('does not allow a vote in the term in which the repair began', () => {
     const core = resyncingReplica()
       .receive('n2', append(5, 0, 0, logOf([1, 5])))
       .sync();
-    replyWithRepairTarget(core, 2).repairDone();
+    replyWithRepairTarget(core, 2).endRepair();
     expect(core.receive('n3', voteRequest(5, 9, 9)).takeOne('vote_reply').granted).to.equal(false);
   });
 

@@ -23,7 +23,7 @@ function batchRanges(core: RaftHarness): string[] {
   return runs;
 }
 
-const rangeOf = (message: AppendRequest) => `${message.previousIndex + 1}-${lastIndexIn(message)}`;
+const indexRangeOf = (message: AppendRequest) => `${message.previousIndex + 1}-${lastIndexIn(message)}`;
 
 describe('newly elected Raft leader', () => {
   it('appends a no-op entry of its own term', () => {
@@ -39,7 +39,7 @@ describe('newly elected Raft leader', () => {
       .receive('n2', grantVote(1, true))
       .sync()
       .receive('n2', grantVote(1));
-    expect(core.take('append').map(rangeOf)).to.deep.equal(['1-1', '1-1']);
+    expect(core.take('append').map(indexRangeOf)).to.deep.equal(['1-1', '1-1']);
     expect(core.raft.log.durable).to.equal(0);
   });
 
@@ -65,15 +65,15 @@ describe('Raft leader', () => {
   it('counts itself towards a majority only after its own sync', () => {
     const core = settledLeader();
     core.propose('a');
-    core.receive('n3', ack(1, 2)).startSave();
+    core.receive('n3', ack(1, 2)).startWrite();
     expect(core.raft.commit).to.equal(1);
-    expect(core.finishSave().raft.commit).to.equal(2);
+    expect(core.finishWrite().raft.commit).to.equal(2);
   });
 
   it('commits with its followers alone while its own disk is slow', () => {
     const core = settledLeader();
     core.propose('a');
-    core.startSave().receive('n2', ack(1, 2)).receive('n3', ack(1, 2));
+    core.startWrite().receive('n2', ack(1, 2)).receive('n3', ack(1, 2));
     expect(core.raft.commit).to.equal(2);
     expect(core.raft.log.durable).to.equal(1);
   });
@@ -103,8 +103,8 @@ describe('Raft leader', () => {
 
   it('rejects proposals above uncommitted_bytes_max, and accepts them again after a commit', () => {
     const core = settledLeader({ settings: { uncommitted_bytes_max: 100 } });
-    const long = 'x'.repeat(101);
-    expect(core.propose(long)).to.equal(2);
+    const leaderWithLongLog = 'x'.repeat(101);
+    expect(core.propose(leaderWithLongLog)).to.equal(2);
     expect(core.propose('b')).to.equal('too much uncommitted');
     core.sync().receive('n2', ack(1, 2));
     expect(core.propose('b')).to.equal(3);
@@ -140,9 +140,9 @@ describe('Raft appends to a follower', () => {
   it('pipelines appends once the logs match, up to the in-flight limit', () => {
     const core = settledLeader({ settings: { appends_in_flight_max: 3 } });
     for (let i = 0; i < 5; i++) core.propose(`${i}`);
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['2-2', '3-3', '4-4']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-2', '3-3', '4-4']);
     core.receive('n2', ack(1, 3));
-    expect(core.take('append', 'n2').map(rangeOf), 'queued entries are sent in one append').to.deep.equal(['5-6']);
+    expect(core.take('append', 'n2').map(indexRangeOf), 'queued entries are sent in one append').to.deep.equal(['5-6']);
   });
 
   it('limits the bytes per append and the total bytes in flight', () => {
@@ -151,9 +151,9 @@ describe('Raft appends to a follower', () => {
       settings: { append_bytes_max: 2 * size, append_bytes_in_flight_max: 3 * size, run_bytes_max: 1 },
     });
     core.propose(...Array.from({ length: 9 }, () => '0123456789'));
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['2-3', '4-5']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-3', '4-5']);
     core.receive('n2', ack(1, 3));
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['6-7']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['6-7']);
   });
 
   it('limits the number of entry batches per append', () => {
@@ -161,7 +161,7 @@ describe('Raft appends to a follower', () => {
     core.unlink('n2');
     for (let i = 0; i < 10; i++) core.propose(`${i}`);
     core.link('n2').receive('n2', ack(1, 5));
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['2-5', '6-9', '10-11']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-5', '6-9', '10-11']);
   });
 
   it("includes the leader's commit index in each append", () => {
@@ -173,7 +173,7 @@ describe('Raft appends to a follower', () => {
   it("starts an append in the middle of an entry batch if the follower already has the batch's first entries", () => {
     const core = newLeader({ runs: [entryBatch(1, 1, ['a', 'b', 'c'])] });
     core.receive('n2', reject(2, 3, 2, 1)).load();
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['3-4']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['3-4']);
   });
 });
 
@@ -231,7 +231,7 @@ describe('replication to a Raft follower with a divergent log', () => {
     for (const text of ['a', 'b', 'c']) core.propose(text);
     core.sent = [];
     for (const previous of [2, 3, 4]) core.receive('n2', reject(1, previous, 1, 1));
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['2-4']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-4']);
   });
 });
 
@@ -240,16 +240,16 @@ describe('lost Raft appends', () => {
     const core = settledLeader({ settings: { resend_ms: 500 } });
     core.propose('a');
     core.sent = [];
-    core.beat('n2');
+    core.startRound('n2');
     core.advance(400).replyToRound('n2');
     expect(core.take('append', 'n2')).to.deep.equal([]);
     core.advance(200).replyToRound('n2');
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['2-2']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-2']);
   });
 
   it('does not resend because of a late reply to a heartbeat sent before the append', () => {
     const core = settledLeader({ settings: { resend_ms: 500 } });
-    core.beat('n2');
+    core.startRound('n2');
     const sentAt = core.now;
     core.propose('a');
     core.sent = [];
@@ -261,17 +261,17 @@ describe('lost Raft appends', () => {
     const core = settledLeader({ settings: { appends_in_flight_max: 2, resend_ms: 500 } });
     for (let i = 0; i < 9; i++) core.propose(`${i}`);
     core.sent = [];
-    core.beat('n2');
+    core.startRound('n2');
     core.advance(600).replyToRound('n2');
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['2-10']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-10']);
   });
 
   it('probes with an empty append after a reconnection if there are no new entries', () => {
     const core = newLeader({ log: [1, 1], hardState: { term: 1, vote: '' } }).receive('n2', ack(2, 2));
     core.unlink('n2').link('n2');
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['3-3']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['3-3']);
     core.receive('n2', ack(2, 3)).unlink('n2').link('n2');
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['4-3']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['4-3']);
   });
 
   it('resends from the match index after a reconnection', () => {
@@ -282,16 +282,16 @@ describe('lost Raft appends', () => {
     core.unlink('n2').propose('c');
     core.sent = [];
     core.link('n2');
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['3-4']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['3-4']);
   });
 });
 
 describe('replication to a Raft follower that lags far behind', () => {
-  const long = (options = {}) =>
+  const leaderWithLongLog = (options = {}) =>
     newLeader({ log: Array.from({ length: 3000 }, () => 1), settings: { log_cache_bytes_max: 0, ...options } });
 
   it('loads evicted entries from disk before sending them', () => {
-    const core = long().receive('n2', reject(2, 3000, 0, 0));
+    const core = leaderWithLongLog().receive('n2', reject(2, 3000, 0, 0));
     expect(core.take('append', 'n2')).to.deep.equal([]);
     expect(core.loads[0]?.first).to.equal(1);
     core.load();
@@ -299,7 +299,7 @@ describe('replication to a Raft follower that lags far behind', () => {
   });
 
   it('shares disk reads between lagging followers, and never loads a batch twice concurrently', () => {
-    const core = long({ append_bytes_max: 300 })
+    const core = leaderWithLongLog({ append_bytes_max: 300 })
       .receive('n2', reject(2, 3000, 0, 0))
       .receive('n3', reject(2, 3000, 6, 1));
     for (let round = 0; round < 100; round++) {
@@ -314,21 +314,21 @@ describe('replication to a Raft follower that lags far behind', () => {
   });
 
   it('sends prefetched entries as they load, and coalesces those loaded while the in-flight limit was reached', () => {
-    const core = long({ appends_in_flight_max: 2 }).receive('n2', reject(2, 3000, 0, 0));
+    const core = leaderWithLongLog({ appends_in_flight_max: 2 }).receive('n2', reject(2, 3000, 0, 0));
     expect(core.loads.map(({ first }) => first)).to.deep.equal(Array.from({ length: 64 }, (_, i) => 1 + i));
     core.load(64);
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['1-1']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['1-1']);
     core.receive('n2', ack(2, 1));
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['2-64']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-64']);
     expect(core.loads[0]?.first, 'the next entries are prefetched').to.equal(65);
     core.load(64);
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['65-65']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['65-65']);
     core.receive('n2', ack(2, 64));
-    expect(core.take('append', 'n2').map(rangeOf)).to.deep.equal(['66-128']);
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['66-128']);
   });
 
   it('does not repeat pending disk reads after a reconnection', () => {
-    const core = long().receive('n2', reject(2, 3000, 0, 0));
+    const core = leaderWithLongLog().receive('n2', reject(2, 3000, 0, 0));
     const requested = core.loads.length;
     core.unlink('n2').link('n2');
     expect(core.loads).to.have.length(requested);
@@ -337,7 +337,7 @@ describe('replication to a Raft follower that lags far behind', () => {
   });
 
   it('does not send loaded entries after the leader has stepped down', () => {
-    const core = long().receive('n2', reject(2, 3000, 0, 0));
+    const core = leaderWithLongLog().receive('n2', reject(2, 3000, 0, 0));
     core.heartbeat('n3', 9);
     core.sent = [];
     core.load();
@@ -365,11 +365,11 @@ describe('replication to a Raft follower that lags far behind', () => {
   });
 
   it('does not trigger a leadership transfer while commits wait for the follower to catch up', () => {
-    const core = long()
+    const core = leaderWithLongLog()
       .receive('n2', reject(2, 3000, 0, 0))
       .unlink('n3');
     for (let step = 0; step < 30; step++) {
-      core.beat('n2');
+      core.startRound('n2');
       core.replyToRound('n2').load(64);
       for (const message of core.take('append', 'n2').slice(0, 1)) core.receive('n2', ack(2, lastIndexIn(message)));
       core.advance(100);

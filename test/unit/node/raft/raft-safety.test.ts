@@ -10,32 +10,32 @@ import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 import { DATA_LOSS_KINDS } from '../../../support/raft/raft-disk.js';
 import { GROUP } from '../../../support/raft/raft-harness.js';
 
-const SEEDS = 200;
-const STEPS = 200;
+const SEED_COUNT = 200;
+const STEPS_PER_SEED = 200;
 
-interface Coverage {
+interface CoverageCounts {
   proposed: number;
   committed: number;
   reads: number;
   snapshots: number;
   repairs: number;
   /** Number of committed configuration entries. */
-  changes: number;
+  configurationChanges: number;
 }
 
-const THREE = ['n1', 'n2', 'n3'];
-const FIVE = [...THREE, 'n4', 'n5'];
-const SIX = [...FIVE, 'n6'];
+const THREE_NODES = ['n1', 'n2', 'n3'];
+const FIVE_NODES = [...THREE_NODES, 'n4', 'n5'];
+const SIX_NODES = [...FIVE_NODES, 'n6'];
 
-function runSeed(seed: number): Coverage {
+function runSeed(seed: number): CoverageCounts {
   // Half of the seeds send one entry at a time and disrupt most new leaders, to provoke figure 8 of the Raft paper.
   const targetsFigure8 = seed % 2 === 0;
   // Two in seven seeds change the membership continually.
   const changesMembers = seed % 7 < 2;
-  const initialVoters = seed % 5 === 0 ? FIVE : THREE;
+  const initialVoters = seed % 5 === 0 ? FIVE_NODES : THREE_NODES;
   const cluster = new RaftCluster({
     seed,
-    ids: changesMembers ? SIX : initialVoters,
+    ids: changesMembers ? SIX_NODES : initialVoters,
     configuration: { voters: initialVoters, outgoing: [], learners: [] },
     // The limits are small enough to force disk reads, split entry batches and fill the in-flight window.
     settings: {
@@ -50,12 +50,19 @@ function runSeed(seed: number): Coverage {
       log_cache_bytes_max: seed % 3 === 0 ? 1 << 20 : 300,
     },
   });
-  const latency_ms = cluster.pick(2) === 0 ? 1 : 1 + cluster.pick(25);
-  const pace = [4, 12, 40, 100][cluster.pick(4)] ?? 40;
-  const coverage: Coverage = { proposed: 0, committed: 0, reads: 0, snapshots: 0, repairs: 0, changes: 0 };
+  const latency_ms = cluster.randomBelow(2) === 0 ? 1 : 1 + cluster.randomBelow(25);
+  const pace = [4, 12, 40, 100][cluster.randomBelow(4)] ?? 40;
+  const coverage: CoverageCounts = {
+    proposed: 0,
+    committed: 0,
+    reads: 0,
+    snapshots: 0,
+    repairs: 0,
+    configurationChanges: 0,
+  };
   // A third of the seeds never compact. The others compact the whole log, or keep six entries for lagging followers.
   const tail = [-1, 0, 6][seed % 3] ?? 0;
-  const randomNode = () => cluster.ids[cluster.pick(cluster.ids.length)] ?? 'n1';
+  const randomNode = () => cluster.ids[cluster.randomBelow(cluster.ids.length)] ?? 'n1';
   const propose = (id: string) => {
     if (cluster.isUp(id) && typeof cluster.propose(id, `word ${coverage.proposed}`) === 'number') coverage.proposed++;
   };
@@ -63,28 +70,28 @@ function runSeed(seed: number): Coverage {
   let lastLeader = '';
   cluster.start();
   cluster.network.latency_ms = latency_ms;
-  for (let step = 0; step < STEPS; step++) {
-    cluster.advance(cluster.pick(pace));
-    for (let i = cluster.pick(4); i > 0; i--) {
-      const id = cluster.pick(3) === 0 ? randomNode() : cluster.leader() || randomNode();
-      if (cluster.pick(2) === 0) propose(id);
+  for (let step = 0; step < STEPS_PER_SEED; step++) {
+    cluster.advance(cluster.randomBelow(pace));
+    for (let i = cluster.randomBelow(4); i > 0; i--) {
+      const id = cluster.randomBelow(3) === 0 ? randomNode() : cluster.leader() || randomNode();
+      if (cluster.randomBelow(2) === 0) propose(id);
       else if (cluster.isUp(id)) cluster.read(id);
     }
     const leader = cluster.leader();
-    if (leader !== '' && leader !== lastLeader && cluster.pick(4) < (targetsFigure8 ? 3 : 1))
+    if (leader !== '' && leader !== lastLeader && cluster.randomBelow(4) < (targetsFigure8 ? 3 : 1))
       disruptNewLeader(cluster, leader, propose);
     lastLeader = leader;
     injectRandomFault(cluster, randomNode);
-    if (changesMembers && cluster.pick(12) === 0) target = randomMembership(cluster);
+    if (changesMembers && cluster.randomBelow(12) === 0) target = randomMembership(cluster);
     cluster.setTarget(target);
     if (tail >= 0) {
       compactAndLoseData(cluster, tail);
-      if (leader !== '' && cluster.isUp(leader) && cluster.pick(12) === 0)
+      if (leader !== '' && cluster.isUp(leader) && cluster.randomBelow(12) === 0)
         loseDataAfterCommit(cluster, leader, propose);
     }
     cluster.network.latency_ms = Math.max(latency_ms, cluster.network.latency_ms);
-    for (const id of cluster.ids) if (cluster.pick(8) === 0) cluster.start(id);
-    for (const id of cluster.ids) if (cluster.pick(4) === 0) cluster.resume(id);
+    for (const id of cluster.ids) if (cluster.randomBelow(8) === 0) cluster.start(id);
+    for (const id of cluster.ids) if (cluster.randomBelow(4) === 0) cluster.resume(id);
   }
   cluster.heal();
   // The simulation can crash a node directly after a snapshot or a repair, so restart any stopped node.
@@ -106,7 +113,7 @@ function runSeed(seed: number): Coverage {
   coverage.reads = cluster.reads;
   const states = members.map((id) => cluster.machine(id).appliedEntries(GROUP));
   expect(new Set(states.map((state) => state.join())).size, 'all members have the same state').to.equal(1);
-  coverage.changes = states[0]?.filter(isConfiguration).length ?? 0;
+  coverage.configurationChanges = states[0]?.filter(isConfigurationEntry).length ?? 0;
   coverage.snapshots = cluster.installed;
   coverage.repairs = cluster.repairs;
   return coverage;
@@ -120,35 +127,36 @@ function randomMembership(cluster: RaftCluster): Members {
     cluster,
     cluster.ids.filter((id) => !present.includes(id)),
   );
-  const keptCount = [present.length - 1, 1, cluster.pick(cluster.ids.length)][cluster.pick(3)] ?? 1;
+  const keptCount = [present.length - 1, 1, cluster.randomBelow(cluster.ids.length)][cluster.randomBelow(3)] ?? 1;
   const order = [...present.slice(0, keptCount), ...absent, ...present.slice(keptCount)];
-  const voters = order.slice(0, 3 + cluster.pick(3));
-  return { voters, learners: cluster.pick(3) === 0 ? order.slice(voters.length, voters.length + 1) : [] };
+  const voters = order.slice(0, 3 + cluster.randomBelow(3));
+  return { voters, learners: cluster.randomBelow(3) === 0 ? order.slice(voters.length, voters.length + 1) : [] };
 }
 
 function shuffled(cluster: RaftCluster, ids: readonly string[]): string[] {
   const remaining = [...ids];
-  return ids.flatMap(() => remaining.splice(cluster.pick(remaining.length), 1));
+  return ids.flatMap(() => remaining.splice(cluster.randomBelow(remaining.length), 1));
 }
 
-function isConfiguration(entry: string): boolean {
+function isConfigurationEntry(entry: string): boolean {
   return Buffer.from(entry.slice(entry.indexOf(':') + 1), 'base64')[0] === CONFIGURATION_ENTRY;
 }
 
 // Randomly starts slow checkpoints on running nodes, and destroys data on stopped nodes.
 function compactAndLoseData(cluster: RaftCluster, tail: number): void {
-  for (const id of cluster.up) if (cluster.pick(6) === 0) cluster.checkpoint(id, tail, 1 + cluster.pick(20));
-  for (const id of cluster.ids) if (!cluster.isUp(id) && cluster.pick(12) === 0) loseRandomData(cluster, id);
+  for (const id of cluster.runningIds)
+    if (cluster.randomBelow(6) === 0) cluster.checkpoint(id, tail, 1 + cluster.randomBelow(20));
+  for (const id of cluster.ids) if (!cluster.isUp(id) && cluster.randomBelow(12) === 0) loseRandomData(cluster, id);
 }
 
 function loseRandomData(cluster: RaftCluster, id: string): void {
-  const { runs } = cluster.machine(id).diskOf(GROUP);
-  const first = runs[0]?.first ?? 1;
-  const last = runs.at(-1)?.first ?? 1;
+  const { entryBatches } = cluster.machine(id).diskOf(GROUP);
+  const first = entryBatches[0]?.first ?? 1;
+  const last = entryBatches.at(-1)?.first ?? 1;
   cluster.loseData(
     id,
-    DATA_LOSS_KINDS[cluster.pick(DATA_LOSS_KINDS.length)] ?? 'all',
-    first + cluster.pick(last - first + 1),
+    DATA_LOSS_KINDS[cluster.randomBelow(DATA_LOSS_KINDS.length)] ?? 'all',
+    first + cluster.randomBelow(last - first + 1),
   );
 }
 
@@ -156,37 +164,37 @@ function loseRandomData(cluster: RaftCluster, id: string): void {
 // leader fails before that member is resynced.
 function loseDataAfterCommit(cluster: RaftCluster, leader: string, propose: (id: string) => void): void {
   const { voters } = cluster.group(leader).view().configuration;
-  const others = cluster.up.filter((id) => id !== leader && voters.includes(id));
-  const chosen = others[cluster.pick(others.length)];
+  const others = cluster.runningIds.filter((id) => id !== leader && voters.includes(id));
+  const chosen = others[cluster.randomBelow(others.length)];
   if (chosen === undefined) return;
   const majority = [leader, chosen, ...others.filter((id) => id !== chosen)].slice(0, (voters.length >> 1) + 1);
   for (const id of cluster.ids) if (!majority.includes(id)) cluster.isolate(id);
-  for (let i = 1 + cluster.pick(4); i > 0; i--) propose(leader);
-  if (cluster.pick(3) === 0) cluster.setDiskLatency(leader, 60);
-  cluster.advance(1 + cluster.pick(40));
+  for (let i = 1 + cluster.randomBelow(4); i > 0; i--) propose(leader);
+  if (cluster.randomBelow(3) === 0) cluster.setDiskLatency(leader, 60);
+  cluster.advance(1 + cluster.randomBelow(40));
   cluster.crash(chosen);
   loseRandomData(cluster, chosen);
   cluster.heal();
   for (const id of cluster.ids) if (!majority.includes(id)) cluster.block(leader, id);
   cluster.start(chosen);
-  cluster.advance(cluster.pick(30));
-  if (cluster.pick(2) === 0) cluster.isolate(leader);
+  cluster.advance(cluster.randomBelow(30));
+  if (cluster.randomBelow(2) === 0) cluster.isolate(leader);
   else cluster.crash(leader);
-  cluster.advance(cluster.pick(300));
+  cluster.advance(cluster.randomBelow(300));
 }
 
 // Partitions a newly elected leader, proposes entries to it, and crashes it half of the time.
 function disruptNewLeader(cluster: RaftCluster, leader: string, propose: (id: string) => void): void {
-  if (cluster.pick(2) === 0) cluster.isolate(leader);
-  else for (const id of cluster.ids) if (cluster.pick(3) > 0) cluster.block(leader, id);
-  for (let i = cluster.pick(4); i > 0; i--) propose(leader);
-  cluster.advance(cluster.pick(6));
-  if (cluster.pick(2) === 0) cluster.crash(leader);
+  if (cluster.randomBelow(2) === 0) cluster.isolate(leader);
+  else for (const id of cluster.ids) if (cluster.randomBelow(3) > 0) cluster.block(leader, id);
+  for (let i = cluster.randomBelow(4); i > 0; i--) propose(leader);
+  cluster.advance(cluster.randomBelow(6));
+  if (cluster.randomBelow(2) === 0) cluster.crash(leader);
 }
 
 function injectRandomFault(cluster: RaftCluster, randomNode: () => string): void {
   const id = randomNode();
-  switch (cluster.pick(16)) {
+  switch (cluster.randomBelow(16)) {
     case 0:
       cluster.crash(id);
       break;
@@ -203,16 +211,16 @@ function injectRandomFault(cluster: RaftCluster, randomNode: () => string): void
       cluster.isolate(cluster.leader() || id);
       break;
     case 7:
-      cluster.setDiskLatency(id, [1, 5, 60, Number.POSITIVE_INFINITY][cluster.pick(4)] ?? 1);
+      cluster.setDiskLatency(id, [1, 5, 60, Number.POSITIVE_INFINITY][cluster.randomBelow(4)] ?? 1);
       break;
     case 8:
-      if (cluster.leader() !== '') cluster.transfer(cluster.leader(), id);
+      if (cluster.leader() !== '') cluster.transferLeadership(cluster.leader(), id);
       break;
     case 9:
       Object.assign(cluster.network, {
-        lose: cluster.pick(30),
-        double: cluster.pick(30),
-        latency_ms: 1 + cluster.pick(30),
+        lose: cluster.randomBelow(30),
+        double: cluster.randomBelow(30),
+        latency_ms: 1 + cluster.randomBelow(30),
       });
       break;
     case 2:
@@ -233,9 +241,16 @@ function injectRandomFault(cluster: RaftCluster, randomNode: () => string): void
 }
 
 describe('Raft group under random faults', () => {
-  const total: Coverage = { proposed: 0, committed: 0, reads: 0, snapshots: 0, repairs: 0, changes: 0 };
+  const total: CoverageCounts = {
+    proposed: 0,
+    committed: 0,
+    reads: 0,
+    snapshots: 0,
+    repairs: 0,
+    configurationChanges: 0,
+  };
 
-  for (let first = 1; first <= SEEDS; first += 50)
+  for (let first = 1; first <= SEED_COUNT; first += 50)
     it(`preserves Election Safety, Log Matching, Leader Completeness and State Machine Safety for 50 seeds from ${first}`, () => {
       for (let seed = first; seed < first + 50; seed++) {
         try {
@@ -245,7 +260,7 @@ describe('Raft group under random faults', () => {
           total.reads += coverage.reads;
           total.snapshots += coverage.snapshots;
           total.repairs += coverage.repairs;
-          total.changes += coverage.changes;
+          total.configurationChanges += coverage.configurationChanges;
         } catch (error) {
           throw new Error(`seed ${seed}: ${(error as Error).message}`, { cause: error });
         }
@@ -253,11 +268,11 @@ describe('Raft group under random faults', () => {
     });
 
   it('covers enough proposals, commits, reads, snapshots, repairs and membership changes across all seeds', () => {
-    expect(total.proposed).to.be.greaterThan(5 * SEEDS);
-    expect(total.committed).to.be.greaterThan(5 * SEEDS);
-    expect(total.reads).to.be.greaterThan(SEEDS);
-    expect(total.snapshots).to.be.greaterThan(SEEDS / 2);
-    expect(total.repairs).to.be.greaterThan(SEEDS / 4);
-    expect(total.changes).to.be.greaterThan(SEEDS);
+    expect(total.proposed).to.be.greaterThan(5 * SEED_COUNT);
+    expect(total.committed).to.be.greaterThan(5 * SEED_COUNT);
+    expect(total.reads).to.be.greaterThan(SEED_COUNT);
+    expect(total.snapshots).to.be.greaterThan(SEED_COUNT / 2);
+    expect(total.repairs).to.be.greaterThan(SEED_COUNT / 4);
+    expect(total.configurationChanges).to.be.greaterThan(SEED_COUNT);
   });
 });

@@ -5,7 +5,7 @@ import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 import {
   compactedLeader,
   configurationBatch,
-  JOINT,
+  JOINT_CONFIGURATION,
   SINGLE_VOTER,
 } from '../../../support/raft/raft-compaction-helpers.js';
 import {
@@ -84,7 +84,7 @@ describe('Raft leader whose follower needs compacted entries', () => {
       .receive('n3', reject(2, 5, 2, 1))
       .snapshotFailed('n3');
     core.propose('a');
-    core.beat('n3');
+    core.startRound('n3');
     core.advance(200).replyToRound('n3');
     expect(core.take('append', 'n3')).to.deep.equal([]);
     core.advance(400).replyToRound('n3').load();
@@ -96,7 +96,7 @@ describe('Raft leader whose follower needs compacted entries', () => {
   it('does not treat a long snapshot transfer as lost', () => {
     const core = compactedLeader(4).receive('n3', reject(2, 5, 2, 1));
     for (let i = 0; i < 20; i++) {
-      core.beat('n2', 'n3');
+      core.startRound('n2', 'n3');
       core.advance(100).replyToRound('n2').replyToRound('n3');
     }
     expect([core.take('append', 'n3'), core.snapshots]).to.deep.equal([[], ['n3']]);
@@ -176,14 +176,14 @@ describe('Raft leader whose follower needs compacted entries', () => {
 describe('Raft follower that receives a snapshot', () => {
   it('treats the snapshot as committed and applied, and adopts its configuration', () => {
     const core = follower('n2', { log: [1, 1] });
-    expect(core.install(9, 1, { time: 700, configuration: JOINT })).to.equal(true);
+    expect(core.install(9, 1, { time: 700, configuration: JOINT_CONFIGURATION })).to.equal(true);
     expect(core.raft.view()).to.deep.include({
       commit: 9,
       snapshot: 9,
       first: 10,
       last: 9,
       durable: 9,
-      configuration: JOINT,
+      configuration: JOINT_CONFIGURATION,
     });
     expect(core.time).to.equal(700);
     core.receive('n2', append(1, 9, 1, [entryBatch(1, 10, ['x'])], 10)).sync();
@@ -197,7 +197,7 @@ describe('Raft follower that receives a snapshot', () => {
     expect([1, 2, 3].map((index) => core.raft.canInstall(index, 1))).to.deep.equal([false, false, true]);
     core.apply();
     expect([core.install(1, 1), core.install(2, 1)]).to.deep.equal([false, false]);
-    expect(core.startSave().saving).to.deep.equal([]);
+    expect(core.startWrite().pendingWrites).to.deep.equal([]);
     expect(core.raft.view()).to.include({ first: 1, snapshot: 0, commit: 2 });
   });
 
@@ -220,11 +220,21 @@ describe('Raft follower that receives a snapshot', () => {
   it('keeps the entries and configurations after the snapshot if its log matches', () => {
     const core = follower('n2').receive(
       'n2',
-      append(1, 0, 0, [entryBatch(1, 1, ['a', 'b']), entryBatch(1, 3, ['c']), configurationBatch(1, 4, JOINT)]),
+      append(1, 0, 0, [
+        entryBatch(1, 1, ['a', 'b']),
+        entryBatch(1, 3, ['c']),
+        configurationBatch(1, 4, JOINT_CONFIGURATION),
+      ]),
     );
     core.sync();
     expect(core.install(2, 1, { configuration: SINGLE_VOTER })).to.equal(true);
-    expect(core.raft.view()).to.deep.include({ first: 3, last: 4, durable: 4, commit: 2, configuration: JOINT });
+    expect(core.raft.view()).to.deep.include({
+      first: 3,
+      last: 4,
+      durable: 4,
+      commit: 2,
+      configuration: JOINT_CONFIGURATION,
+    });
     expect(core.raft.configurationAt(2)).to.deep.equal(SINGLE_VOTER);
     core.receive('n3', append(2, 3, 1, [entryBatch(2, 4, ['x'])]));
     expect(core.raft.view().configuration, 'uncommitted entries can still be truncated').to.deep.equal(SINGLE_VOTER);
@@ -237,7 +247,7 @@ describe('Raft follower that receives a snapshot', () => {
       append(2, 0, 0, [
         entryBatch(1, 1, ['a', 'b']),
         entryBatch(2, 3, ['c', 'd']),
-        configurationBatch(2, 5, JOINT),
+        configurationBatch(2, 5, JOINT_CONFIGURATION),
         entryBatch(2, 6, ['e']),
       ]),
     );
@@ -260,7 +270,7 @@ describe('Raft follower that receives a snapshot', () => {
       append(1, 0, 0, [entryBatch(1, 1, ['a', 'b']), entryBatch(1, 3, ['c', 'd', 'e']), entryBatch(1, 6, ['f'])]),
     );
     expect(core.install(4, 1)).to.equal(true);
-    const [save] = core.startSave().saving;
+    const [save] = core.startWrite().pendingWrites;
     expect(save?.start).to.deep.equal({ index: 4, term: 1 });
     expect(
       save?.batches.map(({ first, count }) => [first, count]),
@@ -269,19 +279,19 @@ describe('Raft follower that receives a snapshot', () => {
       [5, 1],
       [6, 1],
     ]);
-    core.finishSave();
+    core.finishWrite();
     expect(core.raft.log.durable).to.equal(6);
     expect(core.raft.log.batchAt(5)?.location).not.to.equal(null);
   });
 
   it('does not mark new entries as durable when a write of the discarded log completes (ABA)', () => {
     const core = follower('n2', { log: [1, 1], hardState: { term: 3, vote: '' } });
-    core.receive('n2', append(3, 2, 1, [entryBatch(2, 3, ['c', 'd', 'e', 'f'])])).startSave();
+    core.receive('n2', append(3, 2, 1, [entryBatch(2, 3, ['c', 'd', 'e', 'f'])])).startWrite();
     // The new leader has entry 4 of term 3, and the entries verified in the previous term no longer count.
     core.heartbeat('n3', 4);
-    core.startSave();
+    core.startWrite();
     expect(core.install(4, 3)).to.equal(true);
-    core.receive('n3', append(4, 4, 3, [entryBatch(4, 5, ['x', 'y'])])).finishSave();
+    core.receive('n3', append(4, 4, 3, [entryBatch(4, 5, ['x', 'y'])])).finishWrite();
     expect(core.raft.log.durable, 'entries 5 and 6 on disk are the discarded ones').to.equal(4);
     expect(core.sync().raft.log.durable).to.equal(6);
     expect(core.take('append_reply', 'n3').at(-1)).to.deep.equal(ack(4, 6));
@@ -291,7 +301,7 @@ describe('Raft follower that receives a snapshot', () => {
     const core = follower('n2', { log: [1, 1], hardState: { term: 3, vote: '' } });
     core.receive('n2', append(3, 2, 1, [entryBatch(2, 3, ['c', 'd', 'e', 'f'])])).heartbeat('n3', 4);
     expect(core.install(4, 3)).to.equal(true);
-    expect(core.startSave().saving[0]).to.deep.include({ start: { index: 4, term: 3 }, batches: [] });
+    expect(core.startWrite().pendingWrites[0]).to.deep.include({ start: { index: 4, term: 3 }, batches: [] });
   });
 
   it("rejects a snapshot until the leader's term is durable", () => {
@@ -312,12 +322,18 @@ describe('Raft follower that receives a snapshot', () => {
     const core = follower('n2', { log: [1, 1] });
     core.install(5, 1);
     core.receive('n2', append(1, 5, 1, [entryBatch(1, 6, ['x'])]));
-    expect(core.install(9, 1, { configuration: JOINT })).to.equal(true);
-    const [save] = core.startSave().saving;
+    expect(core.install(9, 1, { configuration: JOINT_CONFIGURATION })).to.equal(true);
+    const [save] = core.startWrite().pendingWrites;
     expect(save).to.deep.include({ start: { index: 9, term: 1 }, batches: [] });
-    core.finishSave();
-    expect(core.startSave().saving, 'once').to.deep.equal([]);
-    expect(core.raft.view()).to.deep.include({ first: 10, last: 9, durable: 9, commit: 9, configuration: JOINT });
+    core.finishWrite();
+    expect(core.startWrite().pendingWrites, 'once').to.deep.equal([]);
+    expect(core.raft.view()).to.deep.include({
+      first: 10,
+      last: 9,
+      durable: 9,
+      commit: 9,
+      configuration: JOINT_CONFIGURATION,
+    });
   });
 
   it("uses the snapshot's index and term when voting and campaigning", () => {
@@ -345,7 +361,7 @@ describe('simulated Raft group with log compaction', () => {
     for (let i = 0; i < 100; i++) {
       cluster.propose(cluster.leader(), `${i}`);
       cluster.advance(3);
-      if (i % 30 === 29) for (const id of cluster.up) cluster.checkpoint(id, 5);
+      if (i % 30 === 29) for (const id of cluster.runningIds) cluster.checkpoint(id, 5);
     }
     cluster.start(stopped);
     cluster.until(() => cluster.hasConverged());
@@ -364,7 +380,7 @@ describe('simulated Raft group with log compaction', () => {
     cluster.crash(stopped);
     for (let i = 0; i < 20; i++) cluster.propose(cluster.leader(), `${i}`);
     cluster.advance(50);
-    for (const id of cluster.up) cluster.checkpoint(id, 25);
+    for (const id of cluster.runningIds) cluster.checkpoint(id, 25);
     cluster.advance(50);
     cluster.start(stopped);
     cluster.until(() => cluster.hasConverged());
@@ -376,7 +392,7 @@ describe('simulated Raft group with log compaction', () => {
     cluster.until(() => cluster.hasConverged());
     for (let i = 0; i < 20; i++) cluster.propose(cluster.leader(), `${i}`);
     cluster.until(() => cluster.hasConverged());
-    for (const id of cluster.up) cluster.checkpoint(id);
+    for (const id of cluster.runningIds) cluster.checkpoint(id);
     cluster.advance(50);
     cluster.propose(cluster.leader(), 'behind it');
     cluster.until(() => cluster.hasConverged());

@@ -32,13 +32,13 @@ function takeAppends(core: RaftHarness): Record<string, number[]> {
  */
 function replicateOne(core: RaftHarness, latency_ms: Readonly<Record<string, number>> = {}): string[] {
   core.propose('x');
-  core.startSave();
+  core.startWrite();
   const lastIndexes = takeAppends(core);
   const start = core.now;
   const latencyOf = (id: string) => latency_ms[id] ?? STEP_MS;
   for (const id of ['n1', ...Object.keys(lastIndexes)].sort((a, b) => latencyOf(a) - latencyOf(b))) {
     core.advance(start + latencyOf(id) - core.now);
-    if (id === 'n1') core.finishSave();
+    if (id === 'n1') core.finishWrite();
     else core.receive(id, ack(core.raft.term, lastIndexes[id]?.at(-1) ?? 0));
   }
   return Object.keys(lastIndexes);
@@ -140,7 +140,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
     const core = busyLeader();
     expect(replicateOne(core)).to.deep.equal(['n2']);
     core.setTarget(['n1', 'n2']).advance(STEP_MS);
-    core.beat('n2');
+    core.startRound('n2');
     core.replyToRound('n2');
     core.sync().receive('n2', ack(core.raft.term, core.raft.log.last));
     expect(core.raft.configuration).to.deep.equal({ voters: ['n1', 'n2'], outgoing: [], learners: [] });
@@ -182,14 +182,14 @@ describe('flag that a Raft group has output to send', () => {
   it('is set only by the disk write or acknowledgement that commits an entry', () => {
     const core = settledLeader();
     const index = core.propose('x') as number;
-    const { raft } = core.startSave();
+    const { raft } = core.startWrite();
     const flagsOutput = (event: () => void) => {
       event();
       const { isDirty } = raft;
       core.apply().raft.takeOutbox();
       return isDirty;
     };
-    const saved = () => raft.onWriteDurable(core.saving[0]?.sequence ?? 0, core.now);
+    const saved = () => raft.onWriteDurable(core.pendingWrites[0]?.sequence ?? 0, core.now);
     const acknowledge = (from: string) => () => raft.receive(from, ack(raft.term, index), 1, core.now);
     expect([saved, acknowledge('n2'), acknowledge('n3')].map(flagsOutput)).to.deep.equal([false, true, false]);
   });

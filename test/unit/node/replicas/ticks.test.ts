@@ -6,7 +6,7 @@ import { decode } from '../../../../protocol/encoding/codec.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 import { commandEnvelope } from '../../../support/services/test-replica.js';
 
-const WAIT_MS = 500;
+const DEQUEUE_WAIT_MS = 500;
 
 describe('a waiting dequeue in an idle shard', () => {
   let fixture: GroupsFixture;
@@ -20,7 +20,7 @@ describe('a waiting dequeue in an idle shard', () => {
     fixture.makeLeader('n1', 'c');
     client = new RecordingClient();
     const session = fixture.openSession('n1', 100_000);
-    const envelope = commandEnvelope('s0', session, 1, 'queue.dequeue', [WAIT_MS]);
+    const envelope = commandEnvelope('s0', session, 1, 'queue.dequeue', [DEQUEUE_WAIT_MS]);
     sendDequeue = (from) => {
       const waiter = fixture.createWaiter(from, 1, session);
       fixture.replica('n1', 's0').propose(toProposal(encodeFirstCommandEntry(session, envelope)), waiter);
@@ -35,7 +35,7 @@ describe('a waiting dequeue in an idle shard', () => {
 
   it('times out automatically with a single log entry', () => {
     const { last } = fixture.replica('n1', 's0').raft.log;
-    fixture.advance(WAIT_MS - 200);
+    fixture.advance(DEQUEUE_WAIT_MS - 200);
     expect(outcomes()).to.deep.equal([]);
     fixture.advance(400);
     expect(outcomes()).to.deep.equal([[1, null]]);
@@ -48,16 +48,16 @@ describe('a waiting dequeue in an idle shard', () => {
       replica: fixture.replica('n1', 's0'),
       deadline: fixture.replica('n1', 's0').deadline(),
     };
-    expect(deadline - fixture.now).to.be.within(WAIT_MS - 100, WAIT_MS);
-    fixture.stalled.add('n2/s0').add('n3/s0');
-    fixture.advance(WAIT_MS + 200);
+    expect(deadline - fixture.now).to.be.within(DEQUEUE_WAIT_MS - 100, DEQUEUE_WAIT_MS);
+    fixture.stalledReplicas.add('n2/s0').add('n3/s0');
+    fixture.advance(DEQUEUE_WAIT_MS + 200);
     expect(replica.deadline(), 'no deadline remains after the tick is proposed').to.equal(Number.POSITIVE_INFINITY);
   });
 
   it('times out even if a leadership transfer blocked proposals when it was due', () => {
     const { raft } = fixture.replica('n1', 's0');
-    fixture.advance(WAIT_MS - 200);
-    fixture.unreachable.add('n2/s0');
+    fixture.advance(DEQUEUE_WAIT_MS - 200);
+    fixture.unreachableReplicas.add('n2/s0');
     expect(raft.transferLeadership('n2', fixture.now)).to.equal(true);
     fixture.advance(600);
     expect(outcomes(), 'the leader proposes nothing during the transfer').to.deep.equal([]);
@@ -70,7 +70,7 @@ describe('a waiting dequeue in an idle shard', () => {
     sendDequeue(next);
     sendDequeue(client);
     fixture.replica('n1', 's0').detach(client);
-    fixture.advance(WAIT_MS + 200);
+    fixture.advance(DEQUEUE_WAIT_MS + 200);
     expect([outcomes(next), outcomes()]).to.deep.equal([[[1, null]], []]);
   });
 });

@@ -4,7 +4,7 @@ import { decodeEntry } from '../../../../node/engine/log-entries.js';
 import { RULES_V3, RULES_V4 } from '../../../../node/engine/rules.js';
 import { TimestampProposer } from '../../../../node/replicas/timestamp-proposer.js';
 
-const NOON = 1_700_000_000_000;
+const NOON_MS = 1_700_000_000_000;
 
 describe('timestamp proposer', () => {
   let proposer: TimestampProposer;
@@ -15,40 +15,40 @@ describe('timestamp proposer', () => {
   });
 
   it('detects a clock step if the clocks jump forward by a second', () => {
-    observe(NOON);
-    observe(NOON + 1000);
+    observe(NOON_MS);
+    observe(NOON_MS + 1000);
     expect(proposer.hasJumped).to.equal(true);
   });
 
   it('detects no clock step if the time moves within the uncertainty range', () => {
-    observe(NOON - 50_000, 50_000);
-    observe(NOON);
+    observe(NOON_MS - 50_000, 50_000);
+    observe(NOON_MS);
     expect(proposer.hasJumped).to.equal(false);
   });
 
   it('requests an entry before the next batch if only the clock uncertainty has changed', () => {
-    proposer.onProposed(observe(NOON));
-    expect([proposer.isEntryNeeded(observe(NOON)), proposer.isEntryNeeded(observe(NOON, 2000))]).to.deep.equal([
+    proposer.onProposed(observe(NOON_MS));
+    expect([proposer.isEntryNeeded(observe(NOON_MS)), proposer.isEntryNeeded(observe(NOON_MS, 2000))]).to.deep.equal([
       false,
       true,
     ]);
   });
 
   it('requests an immediate entry only if the clock uncertainty is smaller than the logged uncertainty', () => {
-    observe(NOON, 5000);
+    observe(NOON_MS, 5000);
     expect([0, 5000, 50_000].map((logged) => proposer.isUrgent(logged))).to.deep.equal([false, false, true]);
   });
 
   it('keeps the last clock uncertainty while the clocks disagree', () => {
-    observe(NOON, 5000);
-    expect(observe(0)).to.deep.equal({ wall: NOON, spread: 5000, time: 0 });
+    observe(NOON_MS, 5000);
+    expect(observe(0)).to.deep.equal({ wall: NOON_MS, spread: 5000, time: 0 });
   });
 
   it('logs an uncertain wall-clock time as unknown until all members support log entry version 4', () => {
-    const reading = observe(NOON, 5000);
+    const reading = observe(NOON_MS, 5000);
     expect([RULES_V3, RULES_V4].map((version) => decodeEntry(proposer.encodeEntry(reading, version)))).to.deep.equal([
       { kind: 'date', wall: 0, isClockReset: false },
-      { kind: 'date', wall: NOON, isClockReset: false, spread: 5000 },
+      { kind: 'date', wall: NOON_MS, isClockReset: false, spread: 5000 },
     ]);
   });
 });

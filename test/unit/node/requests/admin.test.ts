@@ -7,7 +7,7 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 import { commandEnvelope } from '../../../support/services/test-replica.js';
 
-interface LogRow {
+interface ListedLogEntry {
   readonly index: number;
   readonly term: number;
   readonly kind: string;
@@ -18,9 +18,9 @@ interface LogRow {
 }
 
 describe('admin requests', () => {
-  let env: GroupsFixture;
+  let fixture: GroupsFixture;
   let client: RecordingClient;
-  let admins: Map<string, AdminHandler>;
+  let adminByNode: Map<string, AdminHandler>;
   let diskReads: number;
   /** First indexes of the entry batches that the Raft log compacts before they can be read. */
   let compactedIndexes: Set<number>;
@@ -28,18 +28,18 @@ describe('admin requests', () => {
   let correlation: number;
 
   function startCluster(ids: readonly string[], log_cache_bytes_max?: number): void {
-    env = new GroupsFixture(ids, log_cache_bytes_max === undefined ? {} : { log_cache_bytes_max });
-    admins = new Map(ids.map((self) => [self, createAdmin(self)]));
-    env.onIteration = () => {
-      for (const handler of admins.values()) handler.checkTransfers(env.now);
+    fixture = new GroupsFixture(ids, log_cache_bytes_max === undefined ? {} : { log_cache_bytes_max });
+    adminByNode = new Map(ids.map((self) => [self, createAdmin(self)]));
+    fixture.onIteration = () => {
+      for (const handler of adminByNode.values()) handler.checkTransfers(fixture.now);
     };
     client = new RecordingClient();
     diskReads = 0;
     compactedIndexes = new Set();
     checkpoint = 0;
     correlation = 0;
-    env.makeLeader('n1', 's0');
-    env.makeLeader('n1', 'c');
+    fixture.makeLeader('n1', 's0');
+    fixture.makeLeader('n1', 'c');
   }
 
   function createAdmin(self: string): AdminHandler {
@@ -53,9 +53,9 @@ describe('admin requests', () => {
         throw error;
       },
       self,
-      now: () => env.now,
-      replica: (group) => env.node(self).replica(group),
-      notLeaderError: (replica) => env.notLeaderError(replica),
+      now: () => fixture.now,
+      replica: (group) => fixture.node(self).replica(group),
+      notLeaderError: (replica) => fixture.notLeaderError(replica),
       loadBatch: (run, done) => {
         diskReads++;
         done(compactedIndexes.has(run.first) ? null : (run.location as Buffer));
@@ -81,10 +81,10 @@ describe('admin requests', () => {
     options: { node?: string; deadline_ms?: number } = {},
   ): number {
     const { node = 'n1', deadline_ms = 1000 } = options;
-    admins
+    adminByNode
       .get(node)
       ?.handle(client, { kind: 'admin', correlation: ++correlation, deadline_ms, word: requestName, argument });
-    env.runUntilIdle();
+    fixture.runUntilIdle();
     return correlation;
   }
 
@@ -135,19 +135,19 @@ describe('admin requests', () => {
     let noopIndex: number;
 
     function appendEntries(): void {
-      noopIndex = env.replica('n1', 's0').raft.log.last;
-      session = env.openSession('n1');
+      noopIndex = fixture.replica('n1', 's0').raft.log.last;
+      session = fixture.openSession('n1');
       for (let lane = 1; lane <= 5; lane++) {
         const body = encode('x'.repeat(100 * lane));
         const entry = encodeFirstCommandEntry(session, commandEnvelope('s0', session, lane, 'queue.enqueue', [body]));
-        env.replica('n1', 's0').propose(toProposal(entry), null);
-        env.runUntilIdle();
+        fixture.replica('n1', 's0').propose(toProposal(entry), null);
+        fixture.runUntilIdle();
       }
-      env.advance(200);
+      fixture.advance(200);
     }
 
     const readLog = (argument: object, node = 'n1') =>
-      responseTo(sendRequest('log', { group: 's0', ...argument }, { node })) as LogRow[];
+      responseTo(sendRequest('log', { group: 's0', ...argument }, { node })) as ListedLogEntry[];
     /** Returns the indexes of the listed log entries, relative to the term's no-op entry. */
     const listIndexes = (count: number, from?: number) =>
       readLog(from === undefined ? { count } : { count, from: noopIndex + from }).map(({ index }) => index - noopIndex);
@@ -167,7 +167,7 @@ describe('admin requests', () => {
     it('describes each entry and lists the nodes on which the leader knows it to be durable', () => {
       appendEntries();
       const [first, second] = readLog({ count: 6 });
-      const { term } = env.replica('n1', 's0').raft;
+      const { term } = fixture.replica('n1', 's0').raft;
       expect(first).to.deep.include({
         index: noopIndex,
         term,
@@ -178,9 +178,9 @@ describe('admin requests', () => {
       });
       expect(second).to.deep.include({ index: noopIndex + 1, term, kind: 'command', session });
       expect(second?.command).to.contain('enqueue');
-      env.stalled.add('n2/s0');
-      env.replica('n1', 's0').propose(toProposal(Buffer.from([20])), null);
-      env.runUntilIdle();
+      fixture.stalledReplicas.add('n2/s0');
+      fixture.replica('n1', 's0').propose(toProposal(Buffer.from([20])), null);
+      fixture.runUntilIdle();
       expect(readLog({ count: 1 })[0]?.on).to.deep.equal(['n1', 'n3']);
     });
 
@@ -197,14 +197,14 @@ describe('admin requests', () => {
       appendEntries();
       const fromDisk = readLog({ count: 100 });
       expect(diskReads).to.be.above(3);
-      const summarize = (rows: LogRow[]) =>
+      const summarize = (rows: ListedLogEntry[]) =>
         rows.map(({ index, kind, command, bytes }) => ({ index, kind, command, bytes }));
       expect(summarize(fromDisk)).to.deep.equal(summarize(fromMemory));
     });
 
     it('reports the compacted entries and the checkpoint that replaces them', () => {
       appendEntries();
-      const { raft } = env.replica('n1', 's0');
+      const { raft } = fixture.replica('n1', 's0');
       checkpoint = noopIndex + 3;
       raft.compact(noopIndex + 2, checkpoint);
       const [compactedRow, ...remainingRows] = readLog({ count: 1000 });
@@ -227,7 +227,7 @@ describe('admin requests', () => {
     it('responds even if entries are compacted while they are being read', () => {
       startCluster(['n1', 'n2', 'n3'], 0);
       appendEntries();
-      const { raft } = env.replica('n1', 's0');
+      const { raft } = fixture.replica('n1', 's0');
       for (let index = noopIndex; index <= noopIndex + 2; index++) compactedIndexes.add(index);
       expect(readLog({ count: 6 }).map(({ index, kind }) => [index - noopIndex, kind])).to.deep.equal(
         [3, 4, 5].map((index) => [index, 'command']),
@@ -243,10 +243,10 @@ describe('admin requests', () => {
     });
 
     it('returns at most 500 entries per response', () => {
-      for (let i = 0; i < 600; i++) env.replica('n1', 's0').propose(toProposal(Buffer.from([20])), null);
-      env.runUntilIdle();
+      for (let i = 0; i < 600; i++) fixture.replica('n1', 's0').propose(toProposal(Buffer.from([20])), null);
+      fixture.runUntilIdle();
       const rows = readLog({ count: 2 ** 40 });
-      expect([rows.length, rows.at(-1)?.index]).to.deep.equal([500, env.replica('n1', 's0').raft.log.last]);
+      expect([rows.length, rows.at(-1)?.index]).to.deep.equal([500, fixture.replica('n1', 's0').raft.log.last]);
     });
   });
 
@@ -255,11 +255,11 @@ describe('admin requests', () => {
       sendRequest('transfer', { group: options.group ?? 's0', to }, options);
 
     it('responds once the target is leader, and transfers leadership of only the named Raft group', () => {
-      const term = env.replica('n1', 's0').raft.term;
+      const term = fixture.replica('n1', 's0').raft.term;
       const requestId = transfer('n2');
       expect(responseTo(requestId)).to.deep.equal({ group: 's0', from: 'n1', to: 'n2', term: term + 1 });
-      expect(env.replica('n2', 's0').raft.isLeader).to.equal(true);
-      expect(env.replica('n1', 'c').raft.isLeader).to.equal(true);
+      expect(fixture.replica('n2', 's0').raft.isLeader).to.equal(true);
+      expect(fixture.replica('n1', 'c').raft.isLeader).to.equal(true);
     });
 
     it('rejects a request to a follower, a target that is the leader or unknown, and a concurrent transfer', () => {
@@ -267,29 +267,29 @@ describe('admin requests', () => {
       expect(errorTextOf(transfer('n1'))).to.match(/^ALREADY: n1/);
       expect(errorTextOf(transfer('n9'))).to.match(/^TRANSFER_FAILED: n9 cannot lead s0 now/);
       expect(errorTextOf(transfer('n2', { group: 's9' }))).to.match(/^NO_SUCH_GROUP/);
-      env.unreachable.add('n2/s0');
+      fixture.unreachableReplicas.add('n2/s0');
       const first = transfer('n2');
       expect(errorTextOf(transfer('n3'))).to.match(/^TRANSFER_FAILED/);
       expect(responseTo(first)).to.equal(undefined);
     });
 
     it('fails if the target does not become leader in time, and the old leader keeps leading', () => {
-      env.unreachable.add('n2/s0');
+      fixture.unreachableReplicas.add('n2/s0');
       const requestId = transfer('n2', { deadline_ms: 300 });
-      expect(admins.get('n1')?.deadline()).to.equal(env.now + 300);
-      env.advance(290);
+      expect(adminByNode.get('n1')?.deadline()).to.equal(fixture.now + 300);
+      fixture.advance(290);
       expect(responseTo(requestId)).to.equal(undefined);
-      env.advance(20);
+      fixture.advance(20);
       expect(errorTextOf(requestId)).to.match(/^TRANSFER_FAILED: n2 did not become leader of s0 in time/);
-      expect(admins.get('n1')?.deadline()).to.equal(Number.POSITIVE_INFINITY);
-      env.advance(1000);
-      expect(env.replica('n1', 's0').raft.isLeader).to.equal(true);
+      expect(adminByNode.get('n1')?.deadline()).to.equal(Number.POSITIVE_INFINITY);
+      fixture.advance(1000);
+      expect(fixture.replica('n1', 's0').raft.isLeader).to.equal(true);
     });
 
     it('fails after the maximum duration of a leadership transfer, even if the client deadline is longer', () => {
-      env.unreachable.add('n2/s0');
+      fixture.unreachableReplicas.add('n2/s0');
       const requestId = transfer('n2', { deadline_ms: 4_000_000_000 });
-      env.advance(10_000);
+      fixture.advance(10_000);
       expect(responseTo(requestId)).to.equal('TRANSFER_FAILED');
     });
   });

@@ -11,12 +11,12 @@ import { type Envelope, encodeEnvelope } from '../../../../protocol/wire/envelop
 import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 
-const ADDRESS = '127.0.0.1:5000';
+const CLIENT_ADDRESS = '127.0.0.1:5000';
 const SECRET_RANDOM_PART = 'R'.repeat(43);
-const SECRET = `bob@concord/${SECRET_RANDOM_PART}`;
-const CLIENT = { number: 1, user: 'ann', address: ADDRESS, respond() {} } as unknown as Client;
+const USER_SECRET = `bob@concord/${SECRET_RANDOM_PART}`;
+const AUDITED_CLIENT = { number: 1, user: 'ann', address: CLIENT_ADDRESS, respond() {} } as unknown as Client;
 const SUCCESS_RESPONSE: WireMessage = { kind: 'answer', correlation: 1, value: null };
-const FORBIDDEN = new ConcordError('FORBIDDEN');
+const FORBIDDEN_ERROR = new ConcordError('FORBIDDEN');
 
 function createEnvelope(name: OperationName, argument: unknown, resourceName = ''): Envelope {
   const header = { group: 'c', session: 7, lane: 1, confirmed: 0, deadline_ms: 1, fence: '', principal: 'ann' };
@@ -66,13 +66,14 @@ describe('the audit log', () => {
     expect(privileged).to.include.members(['user.set', 'user.page', 'member.leave', 'lock.revoke', 'session.open']);
     for (const name of privileged)
       audit.logRejection(
-        CLIENT,
+        AUDITED_CLIENT,
         { kind: 'command', correlation: 1, envelope: encodeEnvelope(createEnvelope(name, [])) },
-        FORBIDDEN,
+        FORBIDDEN_ERROR,
       );
     expect(lines.map(({ action }) => action)).to.deep.equal(privileged);
     lines.length = 0;
-    for (const name of privileged) audit.watchCommand(CLIENT, createEnvelope(name, [])).respond(SUCCESS_RESPONSE);
+    for (const name of privileged)
+      audit.watchCommand(AUDITED_CLIENT, createEnvelope(name, [])).respond(SUCCESS_RESPONSE);
     const routine = privileged.filter((name) => !lines.some(({ action }) => action === name));
     expect(routine).to.have.members(['session.open', 'file.holds']);
   });
@@ -86,40 +87,48 @@ describe('the audit log', () => {
       'invited',
     ];
     for (const requestName of [...requestNames, 'status', 'metrics', 'faults', 'cache'])
-      audit.watch(CLIENT, createAdminRequest(requestName)).respond(SUCCESS_RESPONSE);
+      audit.watch(AUDITED_CLIENT, createAdminRequest(requestName)).respond(SUCCESS_RESPONSE);
     expect(lines.map(({ action }) => action)).to.deep.equal(requestNames);
   });
 
   it('logs the start of a backup, but not the requests that read its data', () => {
     for (const argument of [{ group: 's0' }, { reading: 1 }])
-      audit.watch(CLIENT, createAdminRequest('backup', argument)).respond(SUCCESS_RESPONSE);
+      audit.watch(AUDITED_CLIENT, createAdminRequest('backup', argument)).respond(SUCCESS_RESPONSE);
     expect(lines.map(({ action, target }) => [action, target])).to.deep.equal([['backup', 's0']]);
   });
 
   it('does not audit ordinary commands, or a client that closes its own session', () => {
-    expect(audit.watchCommand(CLIENT, createEnvelope('queue.enqueue', [Buffer.from('1')]))).to.equal(CLIENT);
-    expect(audit.watchCommand(CLIENT, createEnvelope('session.close', [7]))).to.equal(CLIENT);
-    expect(audit.watchCommand(CLIENT, createEnvelope('session.close', [8]))).not.to.equal(CLIENT);
+    expect(audit.watchCommand(AUDITED_CLIENT, createEnvelope('queue.enqueue', [Buffer.from('1')]))).to.equal(
+      AUDITED_CLIENT,
+    );
+    expect(audit.watchCommand(AUDITED_CLIENT, createEnvelope('session.close', [7]))).to.equal(AUDITED_CLIENT);
+    expect(audit.watchCommand(AUDITED_CLIENT, createEnvelope('session.close', [8]))).not.to.equal(AUDITED_CLIENT);
   });
 
   it('logs a retried command once', () => {
     for (const response of [createFailure('NOT_LEADER', true), SUCCESS_RESPONSE, SUCCESS_RESPONSE])
-      audit.watchCommand(CLIENT, createEnvelope('queue.clear', ['dead', 0], 'jobs')).respond(response);
+      audit.watchCommand(AUDITED_CLIENT, createEnvelope('queue.clear', ['dead', 0], 'jobs')).respond(response);
     const expectedFields = { action: 'queue.clear', target: 'jobs', detail: 'jobs: purge dead', request: 'c/7/1' };
-    expect(lines).to.deep.equal([{ user: 'ann', address: ADDRESS, ...expectedFields, outcome: 'ok', suppressed: 0 }]);
+    expect(lines).to.deep.equal([
+      { user: 'ann', address: CLIENT_ADDRESS, ...expectedFields, outcome: 'ok', suppressed: 0 },
+    ]);
   });
 
   it('logs an indefinite error as an unknown outcome', () => {
-    audit.watchCommand(CLIENT, createEnvelope('lock.revoke', ['k', 0])).respond(createFailure('NOT_LEADER', false));
+    audit
+      .watchCommand(AUDITED_CLIENT, createEnvelope('lock.revoke', ['k', 0]))
+      .respond(createFailure('NOT_LEADER', false));
     expect(lines.map(({ outcome }) => outcome)).to.deep.equal(['unknown']);
   });
 
   it('never logs a secret, hash or private key', () => {
-    const hash = hashSecret(SECRET);
-    audit.watchCommand(CLIENT, createEnvelope('user.set', [SECRET, null, 1, hash, 0])).respond(SUCCESS_RESPONSE);
+    const hash = hashSecret(USER_SECRET);
+    audit
+      .watchCommand(AUDITED_CLIENT, createEnvelope('user.set', [USER_SECRET, null, 1, hash, 0]))
+      .respond(SUCCESS_RESPONSE);
     audit
       .watch(
-        CLIENT,
+        AUDITED_CLIENT,
         createAdminRequest('certificate', {
           cert: SECRET_RANDOM_PART,
           key: SECRET_RANDOM_PART,
@@ -127,8 +136,8 @@ describe('the audit log', () => {
         }),
       )
       .respond(SUCCESS_RESPONSE);
-    for (const credential of [SECRET, SECRET_RANDOM_PART])
-      audit.logFailedLogin(ADDRESS, Buffer.from(credential), new ConcordError('LOGIN_FAILED'));
+    for (const credential of [USER_SECRET, SECRET_RANDOM_PART])
+      audit.logFailedLogin(CLIENT_ADDRESS, Buffer.from(credential), new ConcordError('LOGIN_FAILED'));
     expect(lines.map(({ user }) => user)).to.deep.equal(['ann', 'ann', 'bob', null]);
     for (const sensitive of [SECRET_RANDOM_PART, hash.toString('hex'), hash.toString('base64'), String([...hash])])
       expect(JSON.stringify(lines)).not.to.include(sensitive);
@@ -136,19 +145,19 @@ describe('the audit log', () => {
 
   it('limits login failures per host, and logs how many it suppressed', async () => {
     const fail = (address: string) =>
-      audit.logFailedLogin(address, Buffer.from(SECRET), new ConcordError('LOGIN_FAILED'));
+      audit.logFailedLogin(address, Buffer.from(USER_SECRET), new ConcordError('LOGIN_FAILED'));
     for (let port = 1; port <= 100; port++) fail(`127.0.0.1:${port}`);
     fail('127.0.0.2:1');
     expect(lines).to.have.length(11);
     await env.pass(11_000);
     expect(lines.at(-1)).to.include({ action: 'login', outcome: 'suppressed', suppressed: 90 });
-    fail(ADDRESS);
+    fail(CLIENT_ADDRESS);
     expect(lines).to.have.length(13);
   });
 
   it('rate-limits log lines for forbidden actions, but never for successful actions', () => {
-    for (let i = 0; i < 150; i++) audit.logRejection(CLIENT, createAdminRequest('fill'), FORBIDDEN);
-    audit.watch(CLIENT, createAdminRequest('heal')).respond(SUCCESS_RESPONSE);
+    for (let i = 0; i < 150; i++) audit.logRejection(AUDITED_CLIENT, createAdminRequest('fill'), FORBIDDEN_ERROR);
+    audit.watch(AUDITED_CLIENT, createAdminRequest('heal')).respond(SUCCESS_RESPONSE);
     audit.close();
     expect(lines.slice(100).map(({ outcome, suppressed }) => [outcome, suppressed])).to.deep.equal([
       ['ok', 0],

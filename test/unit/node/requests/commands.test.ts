@@ -12,10 +12,10 @@ import { encodeEnvelope } from '../../../../protocol/wire/envelope.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 import { commandEnvelope, encodeArgument, responseOf } from '../../../support/services/test-replica.js';
 
-const BODY = Buffer.from([1]);
+const MESSAGE_BODY = Buffer.from([1]);
 
 describe('command submission', () => {
-  let env: GroupsFixture;
+  let fixture: GroupsFixture;
   let commands: CommandHandler;
   let client: RecordingClient;
   let isDiskFull: boolean;
@@ -23,20 +23,20 @@ describe('command submission', () => {
 
   // n1 leads shard s0. Group `c` is led by n2, or by n1 in a single-node cluster.
   function startCluster(ids: readonly string[]): void {
-    env = new GroupsFixture(ids);
-    env.makeLeader('n1', 's0');
-    env.makeLeader(ids[1] ?? 'n1', 'c');
-    const groups = env.node('n1');
+    fixture = new GroupsFixture(ids);
+    fixture.makeLeader('n1', 's0');
+    fixture.makeLeader(ids[1] ?? 'n1', 'c');
+    const groups = fixture.node('n1');
     commands = new CommandHandler(
       {
-        now: () => env.now,
-        notLeader: (replica) => env.notLeaderError(replica),
+        now: () => fixture.now,
+        notLeader: (replica) => fixture.notLeaderError(replica),
         lacksSpace: () => isDiskFull,
         verify: () => false,
       },
       groups,
     );
-    env.onIteration = () => commands.retry();
+    fixture.onIteration = () => commands.retry();
   }
 
   beforeEach(() => {
@@ -62,22 +62,22 @@ describe('command submission', () => {
       body: encodeArgument(name, argument),
     });
     commands.submit(client, { kind: 'command', correlation: ++correlation, envelope });
-    env.runUntilIdle();
+    fixture.runUntilIdle();
     return correlation;
   }
 
   const enqueue = (session: number, lane: number, options: { group?: string; deadline_ms?: number } = {}) =>
-    send(session, lane, 'queue.enqueue', [BODY], options);
+    send(session, lane, 'queue.enqueue', [MESSAGE_BODY], options);
 
   /** Opens a session that n1 does not know, because n1's replica of `c` is partitioned until `catchUp`. */
   function openUnknownSession(): number {
-    env.unreachable.add('n1/c');
-    return env.openSession('n2');
+    fixture.unreachableReplicas.add('n1/c');
+    return fixture.openSession('n2');
   }
 
   function catchUp(): void {
-    env.unreachable.delete('n1/c');
-    env.runUntil(() => commands.parkedCount === 0);
+    fixture.unreachableReplicas.delete('n1/c');
+    fixture.runUntil(() => commands.parkedCount === 0);
   }
 
   function responseTo(correlationId: number): unknown {
@@ -90,39 +90,39 @@ describe('command submission', () => {
   }
 
   it('rejects a command with an out-of-range argument but consumes its sequence number, so that later commands run', () => {
-    const session = env.openSession('n2');
-    env.advance(200);
+    const session = fixture.openSession('n2');
+    fixture.advance(200);
     const schedule = (lane: number, priority: number, cron: string) =>
-      send(session, lane, 'queue.schedule', ['a', BODY, priority, cron, '', cron === '' ? 1000 : 0, false]);
+      send(session, lane, 'queue.schedule', ['a', MESSAGE_BODY, priority, cron, '', cron === '' ? 1000 : 0, false]);
     const sent = [enqueue(session, 1), schedule(2, 10, ''), schedule(3, 4, '0 0 30 2 *'), enqueue(session, 4)];
     const retries = [schedule(2, 10, ''), schedule(1, 10, '')];
-    env.advance(200);
+    fixture.advance(200);
     expect(sent.map(responseTo)).to.deep.equal([1, 'INVALID', 'INVALID', 2]);
     expect(retries.map(responseTo), 'a command that has run keeps its response').to.deep.equal(['INVALID', 1]);
     const schedules = OPERATIONS['queue.schedules'].number;
-    expect(responseOf(env.replica('n1', 's0').machine.read(schedules, encode(['', 10])))).to.deep.equal([]);
+    expect(responseOf(fixture.replica('n1', 's0').machine.read(schedules, encode(['', 10])))).to.deep.equal([]);
   });
 
   it('executes commands and responds with their results', () => {
-    const session = env.openSession('n2');
-    env.advance(200);
+    const session = fixture.openSession('n2');
+    fixture.advance(200);
     expect(responseTo(enqueue(session, 1))).to.equal(1);
     expect(responseTo(enqueue(session, 2))).to.equal(2);
   });
 
   it('delays lane.confirm to batch it with the next command, and proposes it alone after 10 ms', () => {
-    const session = env.openSession('n2');
-    env.advance(200);
+    const session = fixture.openSession('n2');
+    fixture.advance(200);
     enqueue(session, 1);
-    const { log } = (env.node('n1').replica('s0') as Replica).raft;
+    const { log } = (fixture.node('n1').replica('s0') as Replica).raft;
     const before = log.last;
     const held = send(session, 2, 'lane.confirm', [[]]);
     expect([log.last, responseTo(held)]).to.deep.equal([before, undefined]);
     enqueue(session, 3);
     expect(log.batchAt(log.last)).to.include({ first: before + 1, count: 2 });
     const alone = send(session, 4, 'lane.confirm', [[]]);
-    expect(commands.deadline() - env.now).to.be.within(0, 10);
-    env.advance(20);
+    expect(commands.deadline() - fixture.now).to.be.within(0, 10);
+    fixture.advance(20);
     expect([held, alone].map(responseTo)).to.deep.equal([null, null]);
   });
 
@@ -139,19 +139,19 @@ describe('command submission', () => {
   });
 
   it('proposes a request for a cache line only once the session of the named backup replica is known', () => {
-    const [cache, backup] = [env.openSession('n2'), env.openSession('n2')];
-    env.advance(200);
+    const [cache, backup] = [fixture.openSession('n2'), fixture.openSession('n2')];
+    fixture.advance(200);
     const withUnknownBackup = send(cache, 1, 'line.take', [TAKE_MODE.X, 1_000_000], { name: 'city', deadline_ms: 50 });
-    env.advance(60);
+    fixture.advance(60);
     expectDefiniteError(withUnknownBackup, 'DEADLINE');
     const taken = responseTo(send(cache, 1, 'line.take', [TAKE_MODE.X, backup], { name: 'city' }));
     expect((taken as unknown[])[3]).to.equal(backup);
   });
 
   it('rejects a command of an expired session with an indefinite SESSION_EXPIRED error', () => {
-    const session = env.openSession('n2');
-    env.advance(30_000);
-    expect(env.node('n1').sessions.isOpen(session)).to.equal(false);
+    const session = fixture.openSession('n2');
+    fixture.advance(30_000);
+    expect(fixture.node('n1').sessions.isOpen(session)).to.equal(false);
     expect(client.failure(enqueue(session, 1))).to.include({ code: 'SESSION_EXPIRED', definite: false });
   });
 
@@ -175,7 +175,7 @@ describe('command submission', () => {
       catchUp();
       expect(sent.map(responseTo)).to.deep.equal([1, 2]);
       // Without this pause, the next command would be delayed briefly to be batched with another.
-      env.advance(10);
+      fixture.advance(10);
       const taken = [3, 4].map((lane) => responseTo(send(session, lane, 'queue.dequeue', [0])));
       expect(taken).to.deep.equal([
         [1, Buffer.from([1])],
@@ -186,10 +186,10 @@ describe('command submission', () => {
     it('rejects a parked command with DEADLINE if the session is still unknown at the deadline', () => {
       const session = openUnknownSession();
       const [short, long] = [enqueue(session, 1, { deadline_ms: 50 }), enqueue(session, 2, { deadline_ms: 100_000 })];
-      expect(commands.deadline()).to.equal(env.now + 50);
-      env.advance(40);
+      expect(commands.deadline()).to.equal(fixture.now + 50);
+      fixture.advance(40);
       expect(client.outcomes).to.deep.equal({});
-      env.advance(20);
+      fixture.advance(20);
       expectDefiniteError(short, 'DEADLINE');
       expect([client.outcomes[long], commands.parkedCount]).to.deep.equal([undefined, 1]);
     });
@@ -197,28 +197,28 @@ describe('command submission', () => {
     it('rejects a parked command with DEADLINE if the session becomes known only after the deadline', () => {
       const session = openUnknownSession();
       const late = enqueue(session, 1, { deadline_ms: 50 });
-      env.onIteration = () => {};
-      env.unreachable.delete('n1/c');
-      env.runUntil(() => env.node('n1').sessions.isOpen(session));
-      env.advance(100);
-      env.onIteration = () => commands.retry();
-      env.runUntilIdle();
+      fixture.onIteration = () => {};
+      fixture.unreachableReplicas.delete('n1/c');
+      fixture.runUntil(() => fixture.node('n1').sessions.isOpen(session));
+      fixture.advance(100);
+      fixture.onIteration = () => commands.retry();
+      fixture.runUntilIdle();
       expectDefiniteError(late, 'DEADLINE');
-      expect(env.replica('n1', 's0').machine.hasLane(session)).to.equal(false);
+      expect(fixture.replica('n1', 's0').machine.hasLane(session)).to.equal(false);
     });
 
     it('rejects parked commands immediately when the node loses leadership', () => {
       const session = openUnknownSession();
       const parked = enqueue(session, 1, { deadline_ms: 100_000 });
-      const { raft } = env.replica('n1', 's0');
-      raft.transferLeadership('n3', env.now);
-      env.runUntil(() => raft.leader === 'n3');
+      const { raft } = fixture.replica('n1', 's0');
+      raft.transferLeadership('n3', fixture.now);
+      fixture.runUntil(() => raft.leader === 'n3');
       expect(responseTo(parked)).to.be.oneOf(['NOT_LEADER', 'NO_LEADER']);
     });
 
     it('rejects commands with OVERLOADED once the parked commands exceed the count or byte limit', () => {
       const session = openUnknownSession();
-      env.onIteration = () => {};
+      fixture.onIteration = () => {};
       const sendUntilOverloaded = (body: Buffer) => {
         const envelope = encodeEnvelope({
           ...{ group: 's0', session, lane: 1, confirmed: 0, deadline_ms: 5000, name: '', fence: '', principal: '' },
@@ -231,9 +231,9 @@ describe('command submission', () => {
         expectDefiniteError(sent, 'OVERLOADED');
         return sent;
       };
-      expect(sendUntilOverloaded(BODY)).to.equal(16_385);
+      expect(sendUntilOverloaded(MESSAGE_BODY)).to.equal(16_385);
       expect(commands.parkedCount).to.equal(16_384);
-      env.advance(5000);
+      fixture.advance(5000);
       commands.retry();
       expect([commands.parkedCount, commands.parkedBytes]).to.deep.equal([0, 0]);
       client.responses.length = 0;
@@ -242,59 +242,59 @@ describe('command submission', () => {
   });
 
   it('fails in-flight commands immediately with an indefinite error when the node loses leadership', () => {
-    const session = env.openSession('n2');
-    env.advance(200);
+    const session = fixture.openSession('n2');
+    fixture.advance(200);
     enqueue(session, 1);
-    for (const id of ['n2', 'n3']) env.stalled.add(`${id}/s0`);
+    for (const id of ['n2', 'n3']) fixture.stalledReplicas.add(`${id}/s0`);
     const lost = enqueue(session, 2);
     expect(responseTo(lost)).to.equal(undefined);
-    env.replica('n1', 's0').raft.resign('for the test', env.now);
-    env.runUntilIdle();
+    fixture.replica('n1', 's0').raft.resign('for the test', fixture.now);
+    fixture.runUntilIdle();
     expect(client.failure(lost)).to.include({ code: 'NO_LEADER', definite: false });
     const after = enqueue(session, 3);
     expect(client.failure(after)).to.include({ code: 'NO_LEADER', definite: true });
   });
 
   it('rejects commands that need disk space with NO_SPACE on a full disk, and runs other commands', () => {
-    const session = env.openSession('n2');
-    env.advance(200);
+    const session = fixture.openSession('n2');
+    fixture.advance(200);
     enqueue(session, 1);
     isDiskFull = true;
     expectDefiniteError(enqueue(session, 2), 'NO_SPACE');
     expect((responseTo(send(session, 2, 'queue.dequeue', [0])) as unknown[])[0]).to.equal(1);
     const acknowledge = (lane: number, ...followUps: [string, Buffer, number, number][]) =>
       send(session, lane, 'queue.ack', [[[1, 1]], followUps]);
-    expectDefiniteError(acknowledge(3, ['', BODY, 0, 4]), 'NO_SPACE');
+    expectDefiniteError(acknowledge(3, ['', MESSAGE_BODY, 0, 4]), 'NO_SPACE');
     expect(responseTo(acknowledge(3)), 'a plain ack only frees space').to.deep.equal([[1, 1]]);
     isDiskFull = false;
     expect(responseTo(enqueue(session, 4))).to.equal(2);
   });
 
   it('lets the replica recall cache lines early for a proposed cache command, but not for a rejected one', () => {
-    const session = env.openSession('n2');
-    env.advance(200);
+    const session = fixture.openSession('n2');
+    fixture.advance(200);
     const announced: string[] = [];
-    const replica = env.node('n1').replica('s0');
+    const replica = fixture.node('n1').replica('s0');
     if (replica !== undefined) replica.recallLinesEarly = ({ name }) => void announced.push(name);
     send(session, 1, 'line.take', [TAKE_MODE.X, 0], { name: 'proposed' });
     isDiskFull = true;
-    expectDefiniteError(send(session, 2, 'line.write', [BODY, 0, null], { name: 'refused' }), 'NO_SPACE');
+    expectDefiniteError(send(session, 2, 'line.write', [MESSAGE_BODY, 0, null], { name: 'refused' }), 'NO_SPACE');
     expect(announced).to.deep.equal(['proposed']);
   });
 
   it("rejects a command with UNKNOWN_COMMAND while a member's release does not support it", () => {
-    const session = env.openSession('n2');
-    env.advance(200);
-    env.supportedVersion = 1;
+    const session = fixture.openSession('n2');
+    fixture.advance(200);
+    fixture.supportedVersion = 1;
     expect(responseTo(enqueue(session, 1)), 'a command that the old release supports runs').to.equal(1);
     const rejected = send(session, 2, 'queue.take', [0]);
     expectDefiniteError(rejected, 'UNKNOWN_COMMAND');
     expect(client.failure(rejected)?.message).to.equal(
       'n3 is not known to run a release that supports this command: upgrade that node first',
     );
-    env.supportedVersion = 2;
-    expect(responseTo(send(session, 2, 'queue.take', [0]))).to.deep.equal([1, BODY]);
-    env.supportedVersion = 1;
+    fixture.supportedVersion = 2;
+    expect(responseTo(send(session, 2, 'queue.take', [0]))).to.deep.equal([1, MESSAGE_BODY]);
+    fixture.supportedVersion = 1;
     const after = responseTo(send(session, 3, 'queue.take', [0]));
     expect(
       after,
@@ -304,14 +304,14 @@ describe('command submission', () => {
 
   it("delays closing a cache's session until its opening entry is applied, then lets that session expire by its TTL", () => {
     startCluster(['n1']);
-    const session = env.openSession('n1');
-    env.stalled.add('n1/c');
-    env.openSession('n1', 3000, 'cache:n2');
-    const cache = env.replica('n1', 'c').raft.log.last;
+    const session = fixture.openSession('n1');
+    fixture.stalledReplicas.add('n1/c');
+    fixture.openSession('n1', 3000, 'cache:n2');
+    const cache = fixture.replica('n1', 'c').raft.log.last;
     const closed = send(session, 1, 'session.close', [cache], { group: 'c' });
-    env.stalled.delete('n1/c');
-    env.runUntil(() => commands.parkedCount === 0);
-    const { sessions } = env.node('n1');
+    fixture.stalledReplicas.delete('n1/c');
+    fixture.runUntil(() => commands.parkedCount === 0);
+    const { sessions } = fixture.node('n1');
     expect([responseTo(closed), sessions.isOpen(cache), sessions.isExpiring(cache)]).to.deep.equal([true, true, true]);
     expect(responseTo(send(session, 2, 'session.close', [1_000_000], { group: 'c' })), 'unknown session').to.equal(
       false,
@@ -320,7 +320,7 @@ describe('command submission', () => {
 
   it('opens and closes sessions on a full disk, because a client needs a session to free space', () => {
     startCluster(['n1']);
-    const session = env.openSession('n1');
+    const session = fixture.openSession('n1');
     isDiskFull = true;
     expect(responseTo(send(0, 0, 'session.open', ['x', 1000], { group: 'c' }))).to.be.a('number');
     expect(responseTo(send(session, 1, 'session.close', [session], { group: 'c' }))).to.equal(true);

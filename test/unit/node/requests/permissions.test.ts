@@ -16,7 +16,7 @@ import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { encodeEnvelope } from '../../../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../../../protocol/wire/messages.js';
 
-const SECRET = hashSecret('a secret');
+const SECRET_HASH = hashSecret('a secret');
 
 /** Returns the error code that a user with `permissions` gets for `message`, or undefined if the request is allowed. */
 function errorCodeFor(permissions: string, message: WireMessage): string | undefined {
@@ -36,13 +36,14 @@ function errorCodeFor(permissions: string, message: WireMessage): string | undef
   run('session.open', ['operator', 10_000], '');
   run('session.open', ['own', 10_000], 'ann');
   run('session.open', ['of another', 10_000], 'ben');
-  run('user.set', ['ann', packPermissions(rights), 0, SECRET, 0], '');
+  run('user.set', ['ann', packPermissions(rights), 0, SECRET_HASH, 0], '');
   const state = { knownIndex: index, users, sessions };
-  return (checkLogin(state, { user: 'ann', hash: SECRET }) ?? checkPermissions(state, 'ann', requiredAccessOf(message)))
-    ?.code;
+  return (
+    checkLogin(state, { user: 'ann', hash: SECRET_HASH }) ?? checkPermissions(state, 'ann', requiredAccessOf(message))
+  )?.code;
 }
 
-function command<N extends OperationName>(
+function commandRequest<N extends OperationName>(
   name: N,
   argument: ArgumentOf<N>,
   { about: target = '', fence = '', principal = 'ann' } = {},
@@ -52,12 +53,12 @@ function command<N extends OperationName>(
   return { kind: 'command', correlation: 1, envelope };
 }
 
-function read<N extends OperationName>(name: N, argument: ArgumentOf<N>, target = ''): WireMessage {
+function readRequest<N extends OperationName>(name: N, argument: ArgumentOf<N>, target = ''): WireMessage {
   const header = { correlation: 1, deadline_ms: 1000, group: 'c', name: target, fence: '' };
   return { kind: 'read', ...header, operation: OPERATIONS[name].number, body: encode(argument) };
 }
 
-const admin = (word: string, argument: unknown = {}): WireMessage => ({
+const adminRequest = (word: string, argument: unknown = {}): WireMessage => ({
   kind: 'admin',
   correlation: 1,
   deadline_ms: 1000,
@@ -65,8 +66,8 @@ const admin = (word: string, argument: unknown = {}): WireMessage => ({
   argument,
 });
 
-const HASH = Buffer.alloc(32);
-const enqueueCommand = command('queue.enqueue', [Buffer.from('1')], { about: 'jobs-1' });
+const ZERO_HASH = Buffer.alloc(32);
+const enqueueCommand = commandRequest('queue.enqueue', [Buffer.from('1')], { about: 'jobs-1' });
 
 /** The columns of `REQUEST_MATRIX`, in order. In each row of the matrix, `x` means allowed and `.` means forbidden. */
 const PERMISSION_SETS = [
@@ -80,18 +81,18 @@ const PERMISSION_SETS = [
 ];
 const REQUEST_MATRIX: [label: string, message: WireMessage, row: string][] = [
   ['enqueuing to queue jobs-1', enqueueCommand, 'x . . . x x .'],
-  ['enqueuing to the default queue', command('queue.enqueue', [Buffer.from('1')]), '. . . . x x .'],
+  ['enqueuing to the default queue', commandRequest('queue.enqueue', [Buffer.from('1')]), '. . . . x x .'],
   [
     'an ack that produces to another queue',
-    command('queue.ack', [[], [['mail', Buffer.from('1'), 0, 4]]] as never, { about: 'jobs' }),
+    commandRequest('queue.ack', [[], [['mail', Buffer.from('1'), 0, 4]]] as never, { about: 'jobs' }),
     '. . . . x x .',
   ],
-  ['reading the size of queue jobs', read('queue.size', [], 'jobs'), 'x x . x x x .'],
-  ['listing all queues', read('queue.list', ['', '', 10]), '. . . x x x .'],
-  ['acquiring a lock', command('lock.acquire', [1, [['ab', 3]], 0, 0, 0, 0, '']), '. . x . x x .'],
+  ['reading the size of queue jobs', readRequest('queue.size', [], 'jobs'), 'x x . x x x .'],
+  ['listing all queues', readRequest('queue.list', ['', '', 10]), '. . . x x x .'],
+  ['acquiring a lock', commandRequest('lock.acquire', [1, [['ab', 3]], 0, 0, 0, 0, '']), '. . x . x x .'],
   [
     'acquiring two locks, one outside the permitted pattern',
-    command('lock.acquire', [
+    commandRequest('lock.acquire', [
       1,
       [
         ['ab', 3],
@@ -105,9 +106,9 @@ const REQUEST_MATRIX: [label: string, message: WireMessage, row: string][] = [
     ]),
     '. . . . x x .',
   ],
-  ['reading the holders of a lock', read('lock.find', ['ab']), '. . x x x x .'],
-  ['revoking a lock', command('lock.revoke', ['ab', 0]), '. . . . . x .'],
-  ['acquiring semaphore permits', command('sem.acquire', [1, 'pool', 1, 0]), '. . x . x x .'],
+  ['reading the holders of a lock', readRequest('lock.find', ['ab']), '. . x x x x .'],
+  ['revoking a lock', commandRequest('lock.revoke', ['ab', 0]), '. . . . . x .'],
+  ['acquiring semaphore permits', commandRequest('sem.acquire', [1, 'pool', 1, 0]), '. . x . x x .'],
   [
     'reading a cached key',
     { kind: 'cache_read', correlation: 1, deadline_ms: 1, key: 'img:1', flags: 0 },
@@ -118,47 +119,55 @@ const REQUEST_MATRIX: [label: string, message: WireMessage, row: string][] = [
     { kind: 'cache_read', correlation: 1, deadline_ms: 1, key: 'IMG:1', flags: 0 },
     '. . . x x x .',
   ],
-  ['taking a shared cache line for a near cache', command('line.take', [1, 0], { about: 'img:1' }), '. . x x x x .'],
-  ['taking a cache line that may be exclusive', command('line.take', [2, 0], { about: 'img:1' }), '. . x . x x .'],
-  ['taking a cache line for writing', command('line.take', [3, 0], { about: 'img:1' }), '. . x . x x .'],
+  [
+    'taking a shared cache line for a near cache',
+    commandRequest('line.take', [1, 0], { about: 'img:1' }),
+    '. . x x x x .',
+  ],
+  [
+    'taking a cache line that may be exclusive',
+    commandRequest('line.take', [2, 0], { about: 'img:1' }),
+    '. . x . x x .',
+  ],
+  ['taking a cache line for writing', commandRequest('line.take', [3, 0], { about: 'img:1' }), '. . x . x x .'],
   [
     "opening a session as a node's cache",
-    command('session.open', ['cache:n1', 10_000], { about: 'cache' }),
+    commandRequest('session.open', ['cache:n1', 10_000], { about: 'cache' }),
     '. . . . . x .',
   ],
-  ['writing a key', command('line.write', [null, 0, null], { about: 'img:1' }), '. . x . x x .'],
-  ['moving a file to another directory', command('file.move', ['img/a', 'etc/a', null]), '. . . . x x .'],
-  ['removing a file', command('file.remove', ['img/a', null]), '. . x . x x .'],
+  ['writing a key', commandRequest('line.write', [null, 0, null], { about: 'img:1' }), '. . x . x x .'],
+  ['moving a file to another directory', commandRequest('file.move', ['img/a', 'etc/a', null]), '. . . . x x .'],
+  ['removing a file', commandRequest('file.remove', ['img/a', null]), '. . x . x x .'],
   [
     'reading a file chunk',
-    { kind: 'chunk_read', correlation: 1, deadline_ms: 1, hash: HASH, fetch: true },
+    { kind: 'chunk_read', correlation: 1, deadline_ms: 1, hash: ZERO_HASH, fetch: true },
     '. . x x x x .',
   ],
   [
     'writing a file chunk',
-    { kind: 'chunk_write', correlation: 1, hash: HASH, data: HASH, spread: true },
+    { kind: 'chunk_write', correlation: 1, hash: ZERO_HASH, data: ZERO_HASH, spread: true },
     '. . x . x x .',
   ],
   [
     'raising the fencing token of a lock',
-    command('queue.enqueue', [Buffer.from('1')], { about: 'jobs', fence: 'deploy:99' }),
+    commandRequest('queue.enqueue', [Buffer.from('1')], { about: 'jobs', fence: 'deploy:99' }),
     '. . . . x x .',
   ],
-  ["reading a node's status", admin('status'), '. . . x x x .'],
-  ["flushing a node's cache", admin('cache', { flush: true }), '. . . . . x .'],
-  ['partitioning a node', admin('partition', { peers: null, way: 'both' }), '. . . . . x .'],
-  ['removing a member', command('member.leave', ['n1']), '. . . . . x .'],
-  ['creating a user', command('user.set', ['eve', [['operate', '', '']], 0, HASH, 0]), '. . . . . x .'],
+  ["reading a node's status", adminRequest('status'), '. . . x x x .'],
+  ["flushing a node's cache", adminRequest('cache', { flush: true }), '. . . . . x .'],
+  ['partitioning a node', adminRequest('partition', { peers: null, way: 'both' }), '. . . . . x .'],
+  ['removing a member', commandRequest('member.leave', ['n1']), '. . . . . x .'],
+  ['creating a user', commandRequest('user.set', ['eve', [['operate', '', '']], 0, ZERO_HASH, 0]), '. . . . . x .'],
   ["a keepalive for the user's own session", { kind: 'keepalive', correlation: 1, session: 2 }, 'x x x x x x x'],
   ["a keepalive for another user's session", { kind: 'keepalive', correlation: 1, session: 3 }, '. . . . . x .'],
-  ["closing another user's session", command('session.close', [3]), '. . . . . x .'],
-  ['the request that a joining node makes', admin('invited'), '. . . . . x x'],
+  ["closing another user's session", commandRequest('session.close', [3]), '. . . . . x .'],
+  ['the request that a joining node makes', adminRequest('invited'), '. . . . . x x'],
   [
     'an unknown operation',
-    { ...(read('queue.size', []) as Extract<WireMessage, { kind: 'read' }>), operation: 9999 },
+    { ...(readRequest('queue.size', []) as Extract<WireMessage, { kind: 'read' }>), operation: 9999 },
     '. . . . . x .',
   ],
-  ['a malformed command', { kind: 'command', correlation: 1, envelope: HASH }, '. . . . . x .'],
+  ['a malformed command', { kind: 'command', correlation: 1, envelope: ZERO_HASH }, '. . . . . x .'],
 ];
 
 describe('permissions', () => {
@@ -189,7 +198,7 @@ describe('permissions', () => {
   });
 
   it('forbids a command that names another user as its principal', () => {
-    const forged = command('queue.enqueue', [Buffer.from('1')], { about: 'jobs', principal: 'ben' });
+    const forged = commandRequest('queue.enqueue', [Buffer.from('1')], { about: 'jobs', principal: 'ben' });
     expect(errorCodeFor('write all', forged)).to.equal('FORBIDDEN');
   });
 
@@ -206,11 +215,11 @@ describe('the backup permission', () => {
 
   it('allows every request that a backup makes', () => {
     const requests = [
-      admin('cache', { flush: true }),
-      ...[{ probe: 's0' }, { group: 's0' }, { reading: 1 }, { chunk: HASH }].map((argument) =>
-        admin('backup', argument),
+      adminRequest('cache', { flush: true }),
+      ...[{ probe: 's0' }, { group: 's0' }, { reading: 1 }, { chunk: ZERO_HASH }].map((argument) =>
+        adminRequest('backup', argument),
       ),
-      command('backup.done', [0]),
+      commandRequest('backup.done', [0]),
     ];
     expect(requests.filter((request) => !isAllowed(request))).to.deep.equal([]);
   });
@@ -218,7 +227,7 @@ describe('the backup permission', () => {
   it('allows only a cache flush and its own keepalive among the other requests', () => {
     const allowed = REQUEST_MATRIX.filter(([, message]) => isAllowed(message)).map(([label]) => label);
     expect(allowed).to.deep.equal(["flushing a node's cache", "a keepalive for the user's own session"]);
-    expect(isAllowed(admin('cache', { flush: true, capacity: 1 }))).to.equal(false);
-    expect(isAllowed(admin('certificate'))).to.equal(false);
+    expect(isAllowed(adminRequest('cache', { flush: true, capacity: 1 }))).to.equal(false);
+    expect(isAllowed(adminRequest('certificate'))).to.equal(false);
   });
 });

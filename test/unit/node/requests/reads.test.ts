@@ -8,7 +8,7 @@ import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 import { encodeArgument } from '../../../support/services/test-replica.js';
 
-const READS_MAX = 65_536;
+const WAITING_READS_MAX = 65_536;
 
 describe('client reads on a node', () => {
   let fixture: GroupsFixture;
@@ -31,7 +31,7 @@ describe('client reads on a node', () => {
     const operation = group === 'c' ? 'member.list' : 'queue.size';
     const header = { group, deadline_ms, name: '', fence: '', operation: OPERATIONS[operation].number };
     const body = encodeArgument(operation, []);
-    fixture.reads(id).read(client, { kind: 'read', correlation: ++correlation, ...header, body });
+    fixture.readHandlerOf(id).read(client, { kind: 'read', correlation: ++correlation, ...header, body });
     return correlation;
   }
 
@@ -72,12 +72,12 @@ describe('client reads on a node', () => {
   });
 
   it('rejects a read with DEADLINE if no majority confirms it in time', () => {
-    for (const id of ['n2', 'n3']) fixture.unreachable.add(`${id}/s0`);
+    for (const id of ['n2', 'n3']) fixture.unreachableReplicas.add(`${id}/s0`);
     expectCode(submitRead('n1', { deadline_ms: 50 }), 'DEADLINE');
   });
 
   it("applies each read's own deadline, even if it arrives just as another read times out", () => {
-    for (const id of ['n2', 'n3']) fixture.unreachable.add(`${id}/s0`);
+    for (const id of ['n2', 'n3']) fixture.unreachableReplicas.add(`${id}/s0`);
     const first = submitRead('n1', { deadline_ms: 50 });
     fixture.runUntilIdle();
     fixture.now += 50;
@@ -118,23 +118,23 @@ describe('client reads on a node', () => {
 
   it('rejects a pending read with RETRY or NO_LEADER if the leader changes', () => {
     const { raft } = fixture.replica('n1', 's0');
-    for (const id of ['n2', 'n3']) fixture.unreachable.add(`${id}/s0`);
+    for (const id of ['n2', 'n3']) fixture.unreachableReplicas.add(`${id}/s0`);
     const submitted = submitRead();
     fixture.runUntilIdle();
-    fixture.unreachable.clear();
+    fixture.unreachableReplicas.clear();
     raft.transferLeadership('n2', fixture.now);
     fixture.runUntil(() => raft.leader === 'n2');
     expect(client.outcomes[submitted]).to.be.oneOf(['RETRY', 'NO_LEADER']);
   });
 
   it('rejects a read immediately with OVERLOADED if too many are waiting, and serves the others', () => {
-    for (let i = 0; i < READS_MAX; i++) submitRead();
+    for (let i = 0; i < WAITING_READS_MAX; i++) submitRead();
     expect(client.responses).to.have.length(0);
     const rejected = submitRead();
     expect(client.responses).to.have.length(1);
     expectCode(rejected, 'OVERLOADED');
     fixture.runUntilIdle();
-    expect(client.responses).to.have.length(READS_MAX + 1);
+    expect(client.responses).to.have.length(WAITING_READS_MAX + 1);
     const after = submitRead();
     fixture.runUntilIdle();
     expect(client.outcomes[after]).to.equal(0);
@@ -142,11 +142,11 @@ describe('client reads on a node', () => {
 
   it('rejects a keepalive with OVERLOADED if too many reads of group c are waiting, without ending the session', () => {
     const session = fixture.openSession('n1');
-    for (let i = 0; i < READS_MAX; i++) submitRead('n1', { group: 'c' });
-    fixture.reads('n1').keepalive(client, { kind: 'keepalive', correlation: ++correlation, session });
+    for (let i = 0; i < WAITING_READS_MAX; i++) submitRead('n1', { group: 'c' });
+    fixture.readHandlerOf('n1').keepalive(client, { kind: 'keepalive', correlation: ++correlation, session });
     expectCode(correlation, 'OVERLOADED');
     fixture.runUntilIdle();
-    fixture.reads('n1').keepalive(client, { kind: 'keepalive', correlation: ++correlation, session });
+    fixture.readHandlerOf('n1').keepalive(client, { kind: 'keepalive', correlation: ++correlation, session });
     fixture.runUntilIdle();
     expect(client.outcomes[correlation]).to.equal(true);
   });

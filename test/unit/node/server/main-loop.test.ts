@@ -9,7 +9,7 @@ import { VirtualTime } from '../../../support/virtual-time.js';
 
 /** A manually stepped event loop. A task that is deferred in one phase runs in the next phase. */
 class ManualEventLoop implements Scheduler {
-  #timers: (() => void)[] = [];
+  #runTimers: (() => void)[] = [];
   #deferred: (() => void)[] = [];
 
   time = 0;
@@ -18,18 +18,18 @@ class ManualEventLoop implements Scheduler {
     return this.time;
   }
   after(_delay_ms: number, task: () => void): { cancel(): void } {
-    this.#timers.push(task);
+    this.#runTimers.push(task);
     return {
       cancel: () => {
-        this.#timers = this.#timers.filter((timer) => timer !== task);
+        this.#runTimers = this.#runTimers.filter((timer) => timer !== task);
       },
     };
   }
   defer(task: () => void): void {
     this.#deferred.push(task);
   }
-  timers(): void {
-    for (const task of this.#timers.splice(0)) task();
+  runTimers(): void {
+    for (const task of this.#runTimers.splice(0)) task();
   }
   runDeferred(): void {
     for (const task of this.#deferred.splice(0)) task();
@@ -38,7 +38,7 @@ class ManualEventLoop implements Scheduler {
 
 describe('main loop', () => {
   let time: VirtualTime;
-  let iteration: MainLoop;
+  let mainLoop: MainLoop;
   let events: string[];
   /** `deadline` is returned at the end of an iteration. `nextDeadline` replaces it at the next tick. */
   let deadline: number;
@@ -51,7 +51,7 @@ describe('main loop', () => {
     deadline = Number.POSITIVE_INFINITY;
     nextDeadline = Number.POSITIVE_INFINITY;
     onEnd = () => {};
-    iteration = new MainLoop(time, {
+    mainLoop = new MainLoop(time, {
       tick: (now) => {
         events.push(`tick ${now}`);
         deadline = nextDeadline;
@@ -66,20 +66,20 @@ describe('main loop', () => {
   });
 
   it('runs one asynchronous iteration for all input that has arrived', () => {
-    for (let i = 0; i < 5; i++) iteration.wake();
+    for (let i = 0; i < 5; i++) mainLoop.wake();
     expect(events).to.deep.equal([]);
     time.settle();
     expect(events).to.deep.equal(['end 0']);
   });
 
   it('flags an iteration as responses-only if it was woken only to send responses', () => {
-    iteration.wakeForResponses();
+    mainLoop.wakeForResponses();
     time.settle();
-    iteration.wakeForResponses();
-    iteration.wake();
-    iteration.wakeForResponses();
+    mainLoop.wakeForResponses();
+    mainLoop.wake();
+    mainLoop.wakeForResponses();
     time.settle();
-    iteration.wakeForResponses();
+    mainLoop.wakeForResponses();
     time.settle();
     expect(events).to.deep.equal(['answers 0', 'end 0', 'answers 0']);
   });
@@ -87,16 +87,16 @@ describe('main loop', () => {
   it('runs another iteration if it is woken at the end of the current one', () => {
     onEnd = () => {
       onEnd = () => {};
-      iteration.wake();
+      mainLoop.wake();
     };
-    iteration.wake();
+    mainLoop.wake();
     time.settle();
     expect(events).to.deep.equal(['end 0', 'end 0']);
   });
 
   it('ticks at the deadline, and then waits for the next deadline', () => {
     deadline = 100;
-    iteration.wake();
+    mainLoop.wake();
     time.settle();
     nextDeadline = 250;
     time.pass(99);
@@ -109,22 +109,22 @@ describe('main loop', () => {
 
   it('reschedules its timer if an iteration returns an earlier deadline', () => {
     deadline = 1000;
-    iteration.wake();
+    mainLoop.wake();
     time.settle();
     deadline = 200;
-    iteration.wake();
+    mainLoop.wake();
     time.pass(200);
     expect(events).to.include('tick 200');
   });
 
   it('does not tick early if the deadline has moved later', () => {
     deadline = 100;
-    iteration.wake();
+    mainLoop.wake();
     time.settle();
     for (let at = 10; at <= 90; at += 10) {
       time.pass(10);
       deadline = at + 100;
-      iteration.wake();
+      mainLoop.wake();
       time.settle();
     }
     events = [];
@@ -137,7 +137,7 @@ describe('main loop', () => {
   it('ticks immediately if the deadline has already passed', () => {
     time.pass(50);
     deadline = 20;
-    iteration.wake();
+    mainLoop.wake();
     time.settle();
     time.pass(1);
     expect(events).to.deep.equal(['end 50', 'tick 50', 'end 50']);
@@ -152,13 +152,13 @@ describe('main loop', () => {
         events.push('end');
         return 100;
       };
-      iteration = new MainLoop(loop, { tick: () => events.push('tick'), endIteration });
-      iteration.wake();
+      mainLoop = new MainLoop(loop, { tick: () => events.push('tick'), endIteration });
+      mainLoop.wake();
       loop.runDeferred();
       events = [];
       // The timer is overdue, and a heartbeat is waiting in a socket.
       loop.time = 500;
-      loop.timers();
+      loop.runTimers();
     });
 
     it('reads pending input before it handles the timeout', () => {
@@ -178,7 +178,7 @@ describe('main loop', () => {
     });
 
     it('does nothing if it is stopped between the timer and the deadline check', () => {
-      iteration.stop();
+      mainLoop.stop();
       loop.runDeferred();
       loop.runDeferred();
       expect(events).to.deep.equal([]);
@@ -187,11 +187,11 @@ describe('main loop', () => {
 
   it('does nothing after it is stopped', () => {
     deadline = 100;
-    iteration.wake();
+    mainLoop.wake();
     time.settle();
-    iteration.wake();
-    iteration.stop();
-    iteration.wake();
+    mainLoop.wake();
+    mainLoop.stop();
+    mainLoop.wake();
     time.pass(1000);
     expect(events).to.deep.equal(['end 0']);
   });

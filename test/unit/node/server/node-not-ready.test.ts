@@ -8,14 +8,14 @@ import type { MessageOf } from '../../../../protocol/wire/messages.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 
 describe('a node that has just started', () => {
-  const READ: MessageOf<'chunk_read'> = {
+  const CHUNK_READ: MessageOf<'chunk_read'> = {
     kind: 'chunk_read',
     correlation: 1,
     deadline_ms: 1000,
     hash: Buffer.alloc(32),
     fetch: true,
   };
-  const WRITE: MessageOf<'chunk_write'> = {
+  const CHUNK_WRITE: MessageOf<'chunk_write'> = {
     kind: 'chunk_write',
     correlation: 1,
     hash: Buffer.alloc(32),
@@ -24,7 +24,7 @@ describe('a node that has just started', () => {
   };
 
   /** Returns the node's response to a chunk request. */
-  function respondTo(message: typeof READ | typeof WRITE, notReadyError: ConcordError | null): unknown {
+  function respondTo(message: typeof CHUNK_READ | typeof CHUNK_WRITE, notReadyError: ConcordError | null): unknown {
     const client = Object.assign(new RecordingClient(), { login: null, beginRequest() {}, tryStart: () => true });
     const files = { serve: () => client.respond({ kind: 'answer', correlation: 1, value: 'served' }) };
     serveRequest(
@@ -37,9 +37,12 @@ describe('a node that has just started', () => {
 
   it('rejects chunk requests until it has caught up, so that clients try another node', () => {
     const catchingUp = new ConcordError('NO_LEADER', 'n1 is catching up');
-    expect([respondTo(READ, catchingUp), respondTo(READ, null)]).to.deep.equal(['NO_LEADER', 'served']);
+    expect([respondTo(CHUNK_READ, catchingUp), respondTo(CHUNK_READ, null)]).to.deep.equal(['NO_LEADER', 'served']);
     // After NO_LEADER, a client would send the chunk to the same node again.
-    expect([respondTo(WRITE, catchingUp), respondTo(WRITE, null)]).to.deep.equal(['TOO_FEW_COPIES', 'served']);
+    expect([respondTo(CHUNK_WRITE, catchingUp), respondTo(CHUNK_WRITE, null)]).to.deep.equal([
+      'TOO_FEW_COPIES',
+      'served',
+    ]);
   });
 
   it('does not redirect a queue to another shard until its own state is loaded', () => {

@@ -15,7 +15,7 @@ import { renderUnit, type UnitOptions } from '../../../../node/setup/systemd-uni
 import { formatJoinInstructions } from '../../../../protocol/client/admin/invitation.js';
 import { SETTINGS } from '../../../../protocol/config/settings.js';
 
-const SYSTEMD_ANALYZE = '/usr/bin/systemd-analyze';
+const SYSTEMD_ANALYZE_PATH = '/usr/bin/systemd-analyze';
 
 describe('concord-node setup', () => {
   it("adds the cluster to the operator's list of clusters, and preserves existing entries and comments", () => {
@@ -59,9 +59,9 @@ describe('concord-node setup', () => {
   });
 
   describe('with a data directory', () => {
-    const IDENTITY = '{"incarnation": "1", "founders": []}';
+    const IDENTITY_JSON = '{"incarnation": "1", "founders": []}';
     let data: string;
-    const put = (path: string, text = '') => {
+    const writeDataFile = (path: string, text = '') => {
       mkdirSync(dirname(join(data, path)), { recursive: true });
       writeFileSync(join(data, path), text);
     };
@@ -73,33 +73,33 @@ describe('concord-node setup', () => {
 
     it('accepts the leftovers of a node that stored no data, and rejects other files', () => {
       mkdirSync(join(data, 'log'));
-      put('node.log');
+      writeDataFile('node.log');
       checkDirectoryUnused(data);
-      put('notes.txt');
+      writeDataFile('notes.txt');
       expect(() => checkDirectoryUnused(data)).to.throw(/already contains notes.txt/);
-      put('log/syslog');
+      writeDataFile('log/syslog');
       expect(() => checkDirectoryUnused(data)).to.throw(/already contains log/);
     });
 
     for (const markerFile of ['identity.json', 'identity.json.deleted', 'log/restore-in-progress'])
       it(`deletes only the node's files if the directory contains ${markerFile}`, () => {
-        for (const path of ['log/1', 'base.damaged-1/1', 'node.log', 'node.3.lock', 'notes.txt']) put(path);
-        put(markerFile, IDENTITY);
+        for (const path of ['log/1', 'base.damaged-1/1', 'node.log', 'node.3.lock', 'notes.txt']) writeDataFile(path);
+        writeDataFile(markerFile, IDENTITY_JSON);
         expect(isNodeDirectory(data, false)).to.equal(true);
         deleteNodeFiles(data);
         expect(readdirSync(data).sort()).to.deep.equal(['lost+found', 'notes.txt']);
       });
 
     it('deletes nothing if the directory never held a node', () => {
-      for (const path of ['log/syslog', 'files/photo', 'lib/state']) put(path);
-      put('identity.json', '{"user": "ann"}');
+      for (const path of ['log/syslog', 'files/photo', 'lib/state']) writeDataFile(path);
+      writeDataFile('identity.json', '{"user": "ann"}');
       deleteNodeFiles(data);
       expect(readdirSync(data).sort()).to.deep.equal(['files', 'identity.json', 'lib', 'log', 'lost+found']);
     });
 
     it('treats `log` and `files` without an identity file as node data only if setup claimed the directory', () => {
       expect(isNodeDirectory(data, false)).to.equal(true);
-      for (const path of ['log/1', 'files/1']) put(path);
+      for (const path of ['log/1', 'files/1']) writeDataFile(path);
       expect([isNodeDirectory(data, false), isNodeDirectory(data, true)]).to.deep.equal([false, true]);
     });
   });
@@ -111,10 +111,10 @@ describe('the systemd unit', () => {
     user: 'concord',
     writableDirectories: ['/data'],
   };
-  const linesOf = (options: Partial<UnitOptions>) => renderUnit({ ...baseOptions, ...options }).split('\n');
+  const unitLinesOf = (options: Partial<UnitOptions>) => renderUnit({ ...baseOptions, ...options }).split('\n');
 
   it("always restarts the node, except after a configuration error or the node's removal", () => {
-    expect(linesOf({})).to.include.members([
+    expect(unitLinesOf({})).to.include.members([
       'User=concord',
       'ExecStart=/usr/bin/node /opt/main.js --config /etc/concord/node.yaml',
       'ReadWritePaths=-/data',
@@ -126,7 +126,7 @@ describe('the systemd unit', () => {
 
   it('quotes paths with spaces', () => {
     expect(
-      linesOf({ program: ['/usr/bin/node', '/my tools/main.js'], writableDirectories: ['/my data'] }),
+      unitLinesOf({ program: ['/usr/bin/node', '/my tools/main.js'], writableDirectories: ['/my data'] }),
     ).to.include.members([
       'ExecStart=/usr/bin/node "/my tools/main.js" --config /etc/concord/node.yaml',
       'ReadWritePaths="-/my data"',
@@ -135,17 +135,17 @@ describe('the systemd unit', () => {
 
   it('rejects paths with characters that systemd interprets', () => {
     for (const character of '%$"\'\\\n')
-      expect(() => linesOf({ writableDirectories: [`/a${character}b`] })).to.throw(/special/);
+      expect(() => unitLinesOf({ writableDirectories: [`/a${character}b`] })).to.throw(/special/);
   });
 
   it('relaxes only those sandbox restrictions that would keep the node from running', () => {
-    expect(linesOf({})).to.include.members(['ProtectHome=yes', 'PrivateTmp=yes', 'AmbientCapabilities=']);
-    expect(linesOf({ program: ['/home/ann/.nvm/node', '/opt/main.js'] })).to.include('ProtectHome=read-only');
-    expect(linesOf({ writableDirectories: ['/var/tmp/data'] })).to.include('PrivateTmp=no');
-    expect(linesOf({ hasPrivilegedPort: true })).to.include('AmbientCapabilities=CAP_NET_BIND_SERVICE');
+    expect(unitLinesOf({})).to.include.members(['ProtectHome=yes', 'PrivateTmp=yes', 'AmbientCapabilities=']);
+    expect(unitLinesOf({ program: ['/home/ann/.nvm/node', '/opt/main.js'] })).to.include('ProtectHome=read-only');
+    expect(unitLinesOf({ writableDirectories: ['/var/tmp/data'] })).to.include('PrivateTmp=no');
+    expect(unitLinesOf({ hasPrivilegedPort: true })).to.include('AmbientCapabilities=CAP_NET_BIND_SERVICE');
   });
 
-  if (existsSync(SYSTEMD_ANALYZE))
+  if (existsSync(SYSTEMD_ANALYZE_PATH))
     it('passes systemd-analyze with an exposure score of at most 3, even with every restriction relaxed', function () {
       const directory = mkdtempSync(join(tmpdir(), 'concord-unit-'));
       const unit = join(directory, 'concord-node.service');
@@ -154,7 +154,7 @@ describe('the systemd unit', () => {
         unit,
         renderUnit({ ...baseOptions, program, writableDirectories: ['/tmp/my data'], hasPrivilegedPort: true }),
       );
-      const analyze = (...args: string[]) => spawnSync(SYSTEMD_ANALYZE, [...args, unit], { encoding: 'utf8' });
+      const analyze = (...args: string[]) => spawnSync(SYSTEMD_ANALYZE_PATH, [...args, unit], { encoding: 'utf8' });
       const [verified, scored] = [analyze('verify'), analyze('security', '--offline=true', '--threshold=30')];
       rmSync(directory, { recursive: true });
       expect({ status: verified.status, stderr: verified.stderr }).to.deep.equal({ status: 0, stderr: '' });

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { assignReplicas, type CandidateNode } from '../../../../node/shards/assignment.js';
 
-const nodes = ['a', 'b', 'c', 'd'];
+const NODE_IDS = ['a', 'b', 'c', 'd'];
 
 /** Returns every combination of `count` elements of `items`. */
 function combinations<T>(items: readonly T[], count: number): T[][] {
@@ -30,22 +30,22 @@ function costOf(assignment: readonly (readonly CandidateNode[])[], loadCosts: re
 }
 
 describe('assignment of shard replicas to nodes', () => {
-  const options = fc.uniqueArray(
-    fc.record({ node: fc.constantFrom(...nodes), cost: fc.integer({ min: -9, max: 9 }) }),
+  const anyNodeOptions = fc.uniqueArray(
+    fc.record({ node: fc.constantFrom(...NODE_IDS), cost: fc.integer({ min: -9, max: 9 }) }),
     {
       selector: ({ node }) => node,
       minLength: 2,
     },
   );
-  const cases = fc.record({
-    shards: fc.array(options, { minLength: 1, maxLength: 4 }),
+  const anyAssignmentCase = fc.record({
+    shards: fc.array(anyNodeOptions, { minLength: 1, maxLength: 4 }),
     copies: fc.constantFrom(1, 2),
     burdens: fc.array(fc.integer({ min: -9, max: 9 }), { minLength: 1, maxLength: 4 }),
   });
 
   it('finds the cheapest assignment, and throws if none exists', () => {
     fc.assert(
-      fc.property(cases, ({ shards, copies, burdens: unsortedCosts }) => {
+      fc.property(anyAssignmentCase, ({ shards, copies, burdens: unsortedCosts }) => {
         const loadCosts = unsortedCosts.toSorted((a, b) => a - b);
         let assignments: CandidateNode[][][] = [[]];
         for (const shard of shards)

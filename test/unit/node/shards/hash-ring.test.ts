@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { createHashRing, nodesAfter, ringPositionOf } from '../../../../node/shards/hash-ring.js';
 import { anyNodes, NINE_NODES } from '../../../support/node/placement-helpers.js';
 
-const keys = Array.from({ length: 2000 }, (_, i) => `key ${i}`);
+const SAMPLE_KEYS = Array.from({ length: 2000 }, (_, i) => `key ${i}`);
 
 describe('hash ring', () => {
   it('lists every node once for any key, regardless of the order in which the nodes were added', () => {
@@ -42,11 +42,11 @@ describe('hash ring', () => {
 
   it('assigns each of nine nodes an equal share of the keys, within 25 %', () => {
     const ring = createHashRing(NINE_NODES);
-    const first = keys.map((key) => nodesAfter(ring, key)[0]);
+    const first = SAMPLE_KEYS.map((key) => nodesAfter(ring, key)[0]);
     for (const node of NINE_NODES)
       expect(first.filter((other) => other === node).length).to.be.within(
-        (0.75 * keys.length) / 9,
-        (1.25 * keys.length) / 9,
+        (0.75 * SAMPLE_KEYS.length) / 9,
+        (1.25 * SAMPLE_KEYS.length) / 9,
       );
   });
 

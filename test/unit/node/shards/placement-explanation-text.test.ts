@@ -12,7 +12,7 @@ function parseDecisions(text: string): NodeVerdict[] {
   });
 }
 
-function explainPlacement(name: string, replicas: string, leader: string, hashed = name): string {
+function explanationText(name: string, replicas: string, leader: string, hashed = name): string {
   const explanation = {
     hashed,
     hash: 5,
@@ -25,16 +25,16 @@ function explainPlacement(name: string, replicas: string, leader: string, hashed
 
 describe("text that explains a queue's placement", () => {
   it('names only the hash and the hash ring if no node was skipped', () => {
-    expect(explainPlacement('jobs', 'n3 n1 n2', 'n3')).to.equal(
+    expect(explanationText('jobs', 'n3 n1 n2', 'n3')).to.equal(
       'its hash selects shard s7, which the hash ring places on n3 n1 n2',
     );
-    expect(explainPlacement('jobs{a}', 'n3', 'n3', 'a')).to.equal(
+    expect(explanationText('jobs{a}', 'n3', 'n3', 'a')).to.equal(
       'the hash of a selects shard s7, which the hash ring places on n3',
     );
   });
 
   it('names each skipped node and the reason', () => {
-    expect(explainPlacement('jobs', 'n3 n1/full n4 n5/room n2', 'n3/full n4')).to.equal(
+    expect(explanationText('jobs', 'n3 n1/full n4 n5/room n2', 'n3/full n4')).to.equal(
       'its hash selects shard s7, which the hash ring places on n3 n4 n2, skipping n1 (enough replicas already), skipping n5 (to avoid moving a replica); ' +
         'n4 is the preferred leader, because n3 leads enough shards',
     );

@@ -17,8 +17,8 @@ import {
   type ShardLayout,
 } from '../../../support/node/placement-helpers.js';
 
-const anyToggledNodes = fc.array(fc.constantFrom(...NINE_NODES), { maxLength: 12 });
-const runOptions = { numRuns: 30 };
+const anyJoinsAndLeaves = fc.array(fc.constantFrom(...NINE_NODES), { maxLength: 12 });
+const PROPERTY_OPTIONS = { numRuns: 30 };
 
 /** Returns the maximum share of `total` for one node: 1.25 times the mean, rounded up. */
 function maxPerNode(total: number, nodes: readonly string[]): number {
@@ -29,10 +29,10 @@ for (const shards of [1, 32, 64])
   describe(`placement plan for ${shards} shards`, () => {
     const forEachChange = (check: (change: MembershipChange) => void) =>
       fc.assert(
-        fc.property(anyNodes, anyToggledNodes, (initialMembers, otherNodes) =>
+        fc.property(anyNodes, anyJoinsAndLeaves, (initialMembers, otherNodes) =>
           membershipChanges(shards, initialMembers, otherNodes).forEach(check),
         ),
-        runOptions,
+        PROPERTY_OPTIONS,
       );
 
     it('gives each shard the requested replicas (at most one per node) and a leader among them, from any layout', () => {
@@ -46,7 +46,7 @@ for (const shards of [1, 32, 64])
             expect(replicas).to.include(leader);
           }
         }),
-        runOptions,
+        PROPERTY_OPTIONS,
       );
     });
 
@@ -57,7 +57,7 @@ for (const shards of [1, 32, 64])
           expect(Math.max(...held)).to.be.at.most(maxPerNode(shards * Math.min(REPLICA_COUNT, nodes.length), nodes));
           expect(Math.max(...led)).to.be.at.most(maxPerNode(shards, nodes));
         }),
-        runOptions,
+        PROPERTY_OPTIONS,
       );
     });
 
@@ -120,7 +120,7 @@ for (const shards of [1, 32, 64])
           });
           expect(plan(between, nodes)).to.deep.equal(planned);
         }),
-        runOptions,
+        PROPERTY_OPTIONS,
       );
     });
 
@@ -174,7 +174,7 @@ for (const shards of [1, 32, 64])
           const settled = plan(state, nodes);
           expect(planPlacements(settled, nodes, REPLICA_COUNT, down)).to.deep.equal(settled);
         }),
-        runOptions,
+        PROPERTY_OPTIONS,
       );
     });
 
@@ -183,7 +183,7 @@ for (const shards of [1, 32, 64])
         fc.property(anyLayout(shards), anyNodes, (state, nodes) => {
           expect(plan(state, nodes)).to.deep.equal(plan(state, nodes.toSorted()));
         }),
-        runOptions,
+        PROPERTY_OPTIONS,
       );
     });
   });

@@ -28,19 +28,19 @@ import {
   replicaMoves,
 } from '../../../support/node/placement-helpers.js';
 
-const RUNS = { numRuns: Number(process.env['ZONE_RUNS'] ?? 40) };
+const PROPERTY_OPTIONS = { numRuns: Number(process.env['ZONE_RUNS'] ?? 40) };
 
 /** Parses a zone layout: `aab-` puts n1 and n2 in zone a and n3 in zone b, and gives n4 no zone. */
-function parseLayout(zones: string): { nodes: string[]; zoneOf: ZoneLookup } {
+function parseZoneLayout(zones: string): { nodes: string[]; zoneOf: ZoneLookup } {
   return {
     nodes: NINE_NODES.slice(0, zones.length),
     zoneOf: (id) => zones.charAt(NINE_NODES.indexOf(id)).replace('-', ''),
   };
 }
 
-const layouts = (maxLength = 9) =>
+const anyZoneLayout = (maxLength = 9) =>
   fc.array(fc.constantFrom(...'aaabbcd-'), { minLength: 1, maxLength }).map((zones) => zones.join(''));
-const factors = fc.integer({ min: 1, max: 9 });
+const anyReplicationFactor = fc.integer({ min: 1, max: 9 });
 
 function subsets<T>(items: readonly T[], count: number): T[][] {
   if (count === 0) return [[]];
@@ -50,8 +50,8 @@ function subsets<T>(items: readonly T[], count: number): T[][] {
 describe('shard placement with zones', () => {
   it('spreads every shard as evenly as the zones allow, and keeps the plan stable while it is carried out', () => {
     fc.assert(
-      fc.property(layouts(), factors, anyLayout(6), fc.nat(6), (zones, replicas, state, done) => {
-        const { nodes, zoneOf } = parseLayout(zones);
+      fc.property(anyZoneLayout(), anyReplicationFactor, anyLayout(6), fc.nat(6), (zones, replicas, state, done) => {
+        const { nodes, zoneOf } = parseZoneLayout(zones);
         const planned = planPlacements(state, nodes, replicas, [], zoneOf);
         for (const shard of planned) {
           expect(domainSizes(shard.replicas, zoneOf)).to.deep.equal(spreadEvenly(domainSizes(nodes, zoneOf), replicas));
@@ -60,21 +60,27 @@ describe('shard placement with zones', () => {
         const partlyApplied = [...planned.slice(0, done), ...state.slice(done)];
         expect(planPlacements(partlyApplied, nodes, replicas, [], zoneOf)).to.deep.equal(planned);
       }),
-      RUNS,
+      PROPERTY_OPTIONS,
     );
   });
 
   it('adds no replica on a node that is down while enough nodes are up, and converges', () => {
     fc.assert(
-      fc.property(layouts(), factors, anyLayout(6), fc.subarray(NINE_NODES), (zones, replicas, state, down) => {
-        const { nodes, zoneOf } = parseLayout(zones);
-        const planned = planPlacements(state, nodes, replicas, down, zoneOf);
-        if (nodes.filter((id) => !down.includes(id)).length >= replicas)
-          expect(replicaMoves(state, planned).filter(({ node }) => down.includes(node))).to.deep.equal([]);
-        const replanned = planPlacements(planned, nodes, replicas, down, zoneOf);
-        expect(planPlacements(replanned, nodes, replicas, down, zoneOf)).to.deep.equal(replanned);
-      }),
-      RUNS,
+      fc.property(
+        anyZoneLayout(),
+        anyReplicationFactor,
+        anyLayout(6),
+        fc.subarray(NINE_NODES),
+        (zones, replicas, state, down) => {
+          const { nodes, zoneOf } = parseZoneLayout(zones);
+          const planned = planPlacements(state, nodes, replicas, down, zoneOf);
+          if (nodes.filter((id) => !down.includes(id)).length >= replicas)
+            expect(replicaMoves(state, planned).filter(({ node }) => down.includes(node))).to.deep.equal([]);
+          const replanned = planPlacements(planned, nodes, replicas, down, zoneOf);
+          expect(planPlacements(replanned, nodes, replicas, down, zoneOf)).to.deep.equal(replanned);
+        },
+      ),
+      PROPERTY_OPTIONS,
     );
   });
 
@@ -84,8 +90,8 @@ describe('shard placement with zones', () => {
       maxLength: 3,
     });
     fc.assert(
-      fc.property(layouts(6), fc.integer({ min: 1, max: 4 }), costs, (zones, factor, table) => {
-        const { nodes, zoneOf } = parseLayout(zones);
+      fc.property(anyZoneLayout(6), fc.integer({ min: 1, max: 4 }), costs, (zones, factor, table) => {
+        const { nodes, zoneOf } = parseZoneLayout(zones);
         const replicas = Math.min(factor, nodes.length);
         const costOf = (shard: number, node: string) => table[shard]?.[NINE_NODES.indexOf(node)] ?? 0;
         const total = (assignment: readonly (readonly string[])[]) =>
@@ -110,25 +116,25 @@ describe('shard placement with zones', () => {
         for (const chosen of found) expect(domainSizes(chosen, zoneOf).join()).to.equal(even);
         expect(total(found)).to.equal(Math.min(...assignments.map(total)));
       }),
-      RUNS,
+      PROPERTY_OPTIONS,
     );
   });
 
   it('moves nothing if all nodes share a zone, or if no two nodes do', () => {
     const before = plan(bootstrapLayout(32, NINE_NODES.slice(0, 5)), NINE_NODES.slice(0, 5));
-    for (const { nodes, zoneOf } of ['aaaaa', 'abcde', 'ab---'].map(parseLayout))
+    for (const { nodes, zoneOf } of ['aaaaa', 'abcde', 'ab---'].map(parseZoneLayout))
       expect(planPlacements(before, nodes, 3, [], zoneOf)).to.deep.equal(before);
   });
 
   it('balances replicas within each zone, and leaders across all nodes', () => {
-    const { nodes, zoneOf } = parseLayout('aaaabbc');
+    const { nodes, zoneOf } = parseZoneLayout('aaaabbc');
     const { held, led } = nodeLoads(planPlacements(bootstrapLayout(32, nodes), nodes, 3, [], zoneOf), nodes);
     expect(held).to.deep.equal([8, 8, 8, 8, 16, 16, 32]);
     expect(Math.max(...led) - Math.min(...led)).to.equal(1);
   });
 
   it('gives the zone as the reason if the hash ring skipped a node because of it', () => {
-    const { nodes, zoneOf } = parseLayout('aaabc');
+    const { nodes, zoneOf } = parseZoneLayout('aaabc');
     const planned = planPlacements(bootstrapLayout(8, nodes), nodes, 3, [], zoneOf);
     const verdicts = (zoning: ZoneLookup) =>
       [...'abcdefgh'].flatMap((name) =>
@@ -139,13 +145,13 @@ describe('shard placement with zones', () => {
   });
 
   it('keeps the replicas in a zone that is temporarily down', () => {
-    const { nodes, zoneOf } = parseLayout('aabbcc');
+    const { nodes, zoneOf } = parseZoneLayout('aabbcc');
     const before = planPlacements(bootstrapLayout(32, nodes), nodes, 3, [], zoneOf);
     expect(replicaMoves(before, planPlacements(before, nodes, 3, ['n5', 'n6'], zoneOf))).to.deep.equal([]);
   });
 
   it('drops replicas on nodes that are down first when the replication factor is lowered', () => {
-    for (const { nodes, zoneOf } of ['-----', 'aaabc'].map(parseLayout))
+    for (const { nodes, zoneOf } of ['-----', 'aaabc'].map(parseZoneLayout))
       for (const { replicas } of planPlacements(bootstrapLayout(32, nodes), nodes, 3, ['n4', 'n5'], zoneOf))
         expect(replicas).to.deep.equal(['n1', 'n2', 'n3']);
   });
@@ -157,8 +163,8 @@ describe("choice of the coordination group's voters with zones", () => {
 
   it('tolerates as many node and zone failures as the shards do, and is stable when repeated', () => {
     fc.assert(
-      fc.property(layouts(), factors, fc.subarray(NINE_NODES), (zones, replicas, currentVoters) => {
-        const { nodes, zoneOf } = parseLayout(zones);
+      fc.property(anyZoneLayout(), anyReplicationFactor, fc.subarray(NINE_NODES), (zones, replicas, currentVoters) => {
+        const { nodes, zoneOf } = parseZoneLayout(zones);
         const voters = chooseVoters(candidates(nodes), currentVoters, replicas, zoneOf);
         for (const zoning of [zoneOf, NO_ZONES])
           expect(domainFailureTolerance(domainSizes(voters, zoning))).to.be.at.least(
@@ -166,17 +172,17 @@ describe("choice of the coordination group's voters with zones", () => {
           );
         expect(chooseVoters(candidates(nodes), voters, replicas, zoneOf)).to.deep.equal(voters);
       }),
-      RUNS,
+      PROPERTY_OPTIONS,
     );
   });
 
   it('picks three voters instead of five if five would put a majority into one zone', () => {
-    const { nodes, zoneOf } = parseLayout('aaabc');
+    const { nodes, zoneOf } = parseZoneLayout('aaabc');
     expect(chooseVoters(candidates(nodes), nodes, 3, zoneOf)).to.deep.equal(['n1', 'n4', 'n5']);
   });
 
   it('never shrinks the voters to a set whose majority is down, and never adds a node that is down', () => {
-    const { nodes, zoneOf } = parseLayout('aaabc');
+    const { nodes, zoneOf } = parseZoneLayout('aaabc');
     for (const currentVoters of [nodes, ['n1', 'n2', 'n3']])
       expect(chooseVoters(candidates(nodes, ['n4', 'n5']), currentVoters, 3, zoneOf)).to.deep.equal(['n1', 'n2', 'n3']);
   });
@@ -194,8 +200,8 @@ describe('file write quorum', () => {
 
   it('stays reachable and keeps a copy after every failure that the shards survive', () => {
     fc.assert(
-      fc.property(layouts(), factors, (zones, replicas) => {
-        const { nodes, zoneOf } = parseLayout(zones);
+      fc.property(anyZoneLayout(), anyReplicationFactor, (zones, replicas) => {
+        const { nodes, zoneOf } = parseZoneLayout(zones);
         const quorum = fileQuorumOf(nodes, zoneOf, replicas);
         for (const zoning of [zoneOf, NO_ZONES]) {
           const survived = domainFailureTolerance(spreadEvenly(domainSizes(nodes, zoning), replicas));
@@ -212,7 +218,7 @@ describe('file write quorum', () => {
           }
         }
       }),
-      RUNS,
+      PROPERTY_OPTIONS,
     );
   });
 });

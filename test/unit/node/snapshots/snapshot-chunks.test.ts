@@ -30,14 +30,16 @@ function createReader(rows: readonly StoredRow[]): RowReader & { closed: number 
 /** Splits the rows into chunks and reassembles them, as the sender and the receiver do. */
 function roundTrip(rows: readonly StoredRow[]): { received: StoredRow[]; sizes: number[]; complete: boolean } {
   const chunks = new SnapshotChunker(createReader(rows));
-  const joiner = new RowAssembler();
+  const assembler = new RowAssembler();
   const received: StoredRow[] = [];
   const sizes: number[] = [];
   for (let chunk = chunks.next(); chunk !== null; chunk = chunks.next()) {
     sizes.push(chunk.length);
-    forEachPackedRow(joiner.add(chunk), (key, value) => received.push({ key, value: value ?? Buffer.from('deleted') }));
+    forEachPackedRow(assembler.add(chunk), (key, value) =>
+      received.push({ key, value: value ?? Buffer.from('deleted') }),
+    );
   }
-  return { received, sizes, complete: joiner.isAtRowBoundary };
+  return { received, sizes, complete: assembler.isAtRowBoundary };
 }
 
 describe('snapshot chunking', () => {
@@ -71,10 +73,10 @@ describe('snapshot chunking', () => {
 
   it('reports incomplete data while the end of a row is missing', () => {
     const chunks = new SnapshotChunker(createReader([{ key: Buffer.from('k'), value: Buffer.alloc(2 * CHUNK_BYTES) }]));
-    const joiner = new RowAssembler();
-    expect(joiner.isAtRowBoundary).to.equal(true);
-    expect(joiner.add(chunks.next() ?? Buffer.alloc(0)).length).to.equal(0);
-    expect(joiner.isAtRowBoundary).to.equal(false);
+    const assembler = new RowAssembler();
+    expect(assembler.isAtRowBoundary).to.equal(true);
+    expect(assembler.add(chunks.next() ?? Buffer.alloc(0)).length).to.equal(0);
+    expect(assembler.isAtRowBoundary).to.equal(false);
   });
 
   it('ends when the reader is exhausted, and closes the reader once', () => {

@@ -8,7 +8,7 @@ import { SnapshotSender } from '../../../../node/snapshots/sender.js';
 import type { MessageOf, WireMessage } from '../../../../protocol/wire/messages.js';
 
 const ROW_BYTES = 100_000;
-const ROWS = 5;
+const ROW_COUNT = 5;
 /** Longer than the sender waits for an unresponsive receiver before the transfer fails. */
 const PAST_TIMEOUT_MS = 40_000;
 /** Longer than the sender waits before it probes an unresponsive receiver. */
@@ -16,8 +16,8 @@ const PAST_PROBE_MS = 5000;
 
 /** A state store with a few rows that records which key spaces were written and dropped. */
 class FakeStore {
-  readonly written: number[] = [];
-  readonly dropped: number[] = [];
+  readonly writtenSpaces: number[] = [];
+  readonly droppedSpaces: number[] = [];
 
   bytes(): number {
     return 0;
@@ -25,18 +25,18 @@ class FakeStore {
 
   read() {
     const rows = Array.from(
-      { length: ROWS },
+      { length: ROW_COUNT },
       (_, i): StoredRow => ({ key: Buffer.from([i]), value: Buffer.alloc(ROW_BYTES, i) }),
     );
     return { next: () => rows.splice(0, 1), close() {} };
   }
 
   begin(): StoreTransaction {
-    return { add: (space) => this.written.push(space), commit: (_, done) => done(null), abort() {} };
+    return { add: (space) => this.writtenSpaces.push(space), commit: (_, done) => done(null), abort() {} };
   }
 
   drop(space: number): void {
-    this.dropped.push(space);
+    this.droppedSpaces.push(space);
   }
 }
 
@@ -128,7 +128,7 @@ describe('snapshot transfer', () => {
       sender.onIterationEnd();
       exchangeMessages();
       expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
-      expect(new Set(receiverStore.written), 'into one space').to.deep.equal(new Set([1]));
+      expect(new Set(receiverStore.writtenSpaces), 'into one space').to.deep.equal(new Set([1]));
     });
 
   it('fails after a long timeout if the receiver is unresponsive, so that other transfers can start', () => {
@@ -163,7 +163,7 @@ describe('snapshot transfer', () => {
     sender.start('s0', 'n2');
     exchangeMessages();
     expect(events).to.deep.equal(['installed 9 of a leader of term 3', 'n2 has 9']);
-    expect(receiverStore.dropped).to.deep.equal([1]);
+    expect(receiverStore.droppedSpaces).to.deep.equal([1]);
   });
 
   it("fails if the receiver has lost the transfer's state, and succeeds when restarted", () => {

@@ -11,8 +11,8 @@ import { isFromFormerCluster } from '../../../../node/startup/second-cluster.js'
 import { newIdentity } from '../../../../node/storage/identity.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 
-const RELEASED_HEADER = '# Written by `concord-node setup`. All settings: concord-node --help\n';
-const PEERS = 'peers: { n1: 127.0.0.1:7101 }\n';
+const OLD_SETUP_FILE_HEADER = '# Written by `concord-node setup`. All settings: concord-node --help\n';
+const PEERS_SETTING = 'peers: { n1: 127.0.0.1:7101 }\n';
 
 describe('a node with an empty data directory', () => {
   let directory = '';
@@ -29,18 +29,18 @@ describe('a node with an empty data directory', () => {
   }
 
   it('bootstraps with hand-written settings', () => {
-    checkBootstrap(loadSettings(PEERS));
+    checkBootstrap(loadSettings(PEERS_SETTING));
   });
 
   it('does not bootstrap with the settings that the setup of release 0.2.0 wrote', () => {
-    const resolved = loadSettings(RELEASED_HEADER + PEERS);
+    const resolved = loadSettings(OLD_SETUP_FILE_HEADER + PEERS_SETTING);
     expect(() => checkBootstrap(resolved)).to.throw(/n1 has no data.*concord remove n1 --force/s);
     writeFileSync(join(directory, 'data', 'identity.json'), '');
     checkBootstrap(resolved);
   });
 
   it('neither bootstraps nor restores if `bootstrap` is false, but still joins', () => {
-    for (const startSetting of [PEERS, 'from: /monday.backup\n'])
+    for (const startSetting of [PEERS_SETTING, 'from: /monday.backup\n'])
       expect(() => checkBootstrap(loadSettings(`bootstrap: false\n${startSetting}`))).to.throw(/`bootstrap` is false/);
     checkBootstrap(loadSettings('bootstrap: false\njoin: [127.0.0.1:7102]\n'));
   });
@@ -73,28 +73,32 @@ describe('a node with an empty data directory', () => {
 
 describe('node ID selection with `rejoin`', () => {
   type MemberRow = ResultOf<'member.list'>[number];
-  const row = (id: string, state: MemberRow[3]): MemberRow => [id, '', `of-${id}`, state, 1];
+  const memberRow = (id: string, state: MemberRow[3]): MemberRow => [id, '', `of-${id}`, state, 1];
   const nodeConfig = { id: 'pod-1', data: '/data' };
 
   it('uses the configured ID if the cluster has never had it', () => {
-    expect(chooseRejoinId(nodeConfig, [row('pod-10', 'member'), row('pod-10-r2', 'member')])).to.equal('pod-1');
+    expect(chooseRejoinId(nodeConfig, [memberRow('pod-10', 'member'), memberRow('pod-10-r2', 'member')])).to.equal(
+      'pod-1',
+    );
   });
 
   it("uses the next suffix (`-r3` after `-r2`) if the node's previous ID was removed from the cluster", () => {
-    expect(chooseRejoinId(nodeConfig, [row('pod-1', 'removed'), row('pod-1-r2', 'leaving')])).to.equal('pod-1-r3');
+    expect(chooseRejoinId(nodeConfig, [memberRow('pod-1', 'removed'), memberRow('pod-1-r2', 'leaving')])).to.equal(
+      'pod-1-r3',
+    );
   });
 
   it("fails while the node's previous ID is still a member", () => {
-    const members = [row('pod-1', 'removed'), row('pod-1-r2', 'member')];
+    const members = [memberRow('pod-1', 'removed'), memberRow('pod-1-r2', 'member')];
     expect(() => chooseRejoinId(nodeConfig, members, 'another')).to.throw(/concord remove pod-1-r2 /);
   });
 
   it('keeps the ID if an interrupted join has succeeded', () => {
-    expect(chooseRejoinId(nodeConfig, [row('pod-1-r2', 'member')], 'of-pod-1-r2')).to.equal('pod-1-r2');
+    expect(chooseRejoinId(nodeConfig, [memberRow('pod-1-r2', 'member')], 'of-pod-1-r2')).to.equal('pod-1-r2');
   });
 
   it('shortens a long ID to 32 characters and keeps its end', () => {
     const id = `${'p'.repeat(30)}-1`;
-    expect(chooseRejoinId({ ...nodeConfig, id }, [row(id, 'removed')])).to.equal(`${'p'.repeat(27)}-1-r2`);
+    expect(chooseRejoinId({ ...nodeConfig, id }, [memberRow(id, 'removed')])).to.equal(`${'p'.repeat(27)}-1-r2`);
   });
 });

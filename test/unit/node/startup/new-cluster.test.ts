@@ -15,13 +15,13 @@ import { createCoordinationMachine } from '../../../../node/state-machine/create
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { responseOf, TestReplica } from '../../../support/services/test-replica.js';
 
-const INDEX = RESTORE_JUMP + 9;
-const CLUSTER: RestoredCluster = {
+const RESTORED_LOG_INDEX = RESTORE_JUMP + 9;
+const NEW_CLUSTER: RestoredCluster = {
   cluster: 'shop#2',
   node: 'm1',
   address: '127.0.0.1:7101',
   incarnation: 'abc',
-  lowestToken: INDEX,
+  lowestToken: RESTORED_LOG_INDEX,
 };
 
 /** Copies the rows of `from` to `into`, transformed as a restore to a new cluster would transform them. */
@@ -29,9 +29,9 @@ function restoreRows(group: string, from: Tables, into: Tables): void {
   // The tables that receive the initial rows must be open.
   new FencingTokens(into);
   new MessageIds(into);
-  const change = createRowTransform(CLUSTER, INDEX);
+  const change = createRowTransform(NEW_CLUSTER, RESTORED_LOG_INDEX);
   const rows = new Map<string, readonly [Buffer, Buffer]>();
-  for (const row of initialRows(group, CLUSTER)) rows.set(row[0].toString('latin1'), row);
+  for (const row of initialRows(group, NEW_CLUSTER)) rows.set(row[0].toString('latin1'), row);
   for (const [key, value] of from.rows()) {
     const row = change(key, value);
     if (row !== null) rows.set(row[0].toString('latin1'), row);
@@ -54,7 +54,7 @@ describe('restoring a backup to a new cluster', () => {
     restoreRows('c', before, after);
     next.onRestored(0);
     expect([...cluster.members()].map(({ id, address }) => [id, address])).to.deep.equal([['m1', '127.0.0.1:7101']]);
-    expect(cluster.info).to.include({ cluster: 'shop#2', shards: 2, changedIndex: INDEX });
+    expect(cluster.info).to.include({ cluster: 'shop#2', shards: 2, changedIndex: RESTORED_LOG_INDEX });
     expect([...cluster.placements()].map(({ replicas }) => replicas)).to.deep.equal([['m1'], ['m1']]);
     expect([...restoredSessions.all()].map(({ client, ttl_ms }) => [client, ttl_ms])).to.deep.equal([['worker', 0]]);
   });
@@ -100,11 +100,11 @@ describe('restoring a backup to a new cluster', () => {
       restoreRows('s0', before, after);
       fences.onRestored();
       const accepts = (lock: string, token: number) => fences.checkAndRecord({ lock, token }, 0) === undefined;
-      expect([accepts('seen', 7), accepts('unseen', INDEX - 1), accepts('seen', INDEX)]).to.deep.equal([
-        false,
-        false,
-        true,
-      ]);
+      expect([
+        accepts('seen', 7),
+        accepts('unseen', RESTORED_LOG_INDEX - 1),
+        accepts('seen', RESTORED_LOG_INDEX),
+      ]).to.deep.equal([false, false, true]);
     });
 
   it('rejects the fencing token of a lock held in the backup, even before its session has ended', () => {
@@ -117,20 +117,22 @@ describe('restoring a backup to a new cluster', () => {
     const { machine } = createCoordinationMachine(after);
     restoreRows('c', before, after);
     machine.onRestored(0);
-    expect(machine.fences.checkAndRecord({ lock: 'held', token }, INDEX + 1)).to.include({ code: 'FENCED' });
-    expect(new TestReplica(machine).query('lock.fence', ['held', token])).to.deep.equal([false, INDEX]);
+    expect(machine.fences.checkAndRecord({ lock: 'held', token }, RESTORED_LOG_INDEX + 1)).to.include({
+      code: 'FENCED',
+    });
+    expect(new TestReplica(machine).query('lock.fence', ['held', token])).to.deep.equal([false, RESTORED_LOG_INDEX]);
   });
 
   it('does not change rows unrelated to membership, sessions or counters', () => {
     const row = [Buffer.from('fences.seen\0lock'), encode(7)] as const;
-    expect(createRowTransform(CLUSTER, INDEX)(...row)).to.deep.equal(row);
+    expect(createRowTransform(NEW_CLUSTER, RESTORED_LOG_INDEX)(...row)).to.deep.equal(row);
   });
 
   it('continues at a log index above all entries of the old cluster, with one voter', () => {
     const configuration = { voters: ['n1', 'n2'], outgoing: [], learners: ['n3'] };
     const metadata = newCheckpointMetadata(
       { space: 9, index: 40, term: 3, time: 1000, configuration, rows: 2 },
-      CLUSTER,
+      NEW_CLUSTER,
       1,
     );
     const singleVoter = { voters: ['m1'], outgoing: [], learners: [] };

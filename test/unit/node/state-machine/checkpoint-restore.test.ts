@@ -42,7 +42,7 @@ interface ObservedState {
 interface FlushedCheckpoint {
   readonly rows: ReadonlyMap<string, string>;
   /** Number of entries applied before the checkpoint. */
-  readonly count: number;
+  readonly entryCount: number;
   readonly time: number;
   readonly observedState: ObservedState;
 }
@@ -69,7 +69,7 @@ class CheckpointedReplica {
   /** Every log entry, with the result of applying it. */
   readonly log: { readonly entry: Buffer; readonly time: number; readonly applied: ApplyResult }[] = [];
   time = 0;
-  #cut:
+  #pendingCheckpoint:
     | {
         readonly rows: CheckpointView;
         readonly observedState: ObservedState;
@@ -77,12 +77,12 @@ class CheckpointedReplica {
         readonly time: number;
       }
     | undefined;
-  #flushed: FlushedCheckpoint;
+  #lastCheckpoint: FlushedCheckpoint;
 
   constructor(group: GroupName) {
     this.group = group;
     this.machine = this.#createMachine();
-    this.#flushed = { rows: new Map(), count: 0, time: 0, observedState: this.#observedState() };
+    this.#lastCheckpoint = { rows: new Map(), entryCount: 0, time: 0, observedState: this.#observedState() };
   }
 
   apply(entry: Buffer, ms: number): void {
@@ -91,10 +91,10 @@ class CheckpointedReplica {
     this.log.push({ entry, time: this.time, applied });
   }
 
-  do(action: CheckpointAction): void {
+  runAction(action: CheckpointAction): void {
     switch (action.do) {
       case 'cut':
-        this.#cut ??= {
+        this.#pendingCheckpoint ??= {
           observedState: this.#observedState(),
           rows: this.machine.beginCheckpoint(),
           count: this.log.length,
@@ -116,32 +116,32 @@ class CheckpointedReplica {
    */
   restart(): void {
     const before = this.#observedState();
-    const { rows, count, time, observedState } = this.#flushed;
+    const { rows, entryCount, time, observedState } = this.#lastCheckpoint;
     this.tables = new StrictTables();
     this.machine = this.#createMachine();
     loadRows(rows, this.machine);
     this.machine.onRestored(time);
     expect(this.#observedState()).to.deep.equal(observedState);
     expect(this.tables.dirtyBytes).to.equal(0);
-    this.log.slice(count).forEach(({ entry, time: at, applied }, i) => {
-      expect(this.machine.applyEntry(entry, { index: count + i + 1, term: 1, time: at })).to.deep.equal(applied);
+    this.log.slice(entryCount).forEach(({ entry, time: at, applied }, i) => {
+      expect(this.machine.applyEntry(entry, { index: entryCount + i + 1, term: 1, time: at })).to.deep.equal(applied);
     });
     expect(this.#observedState()).to.deep.equal(before);
-    this.#cut = undefined;
+    this.#pendingCheckpoint = undefined;
   }
 
   writeSlice(bytes_max: number): void {
-    if (this.#cut === undefined || this.#cut.rows.next(bytes_max) !== null) return;
-    const { rows, observedState, count, time } = this.#cut;
+    if (this.#pendingCheckpoint === undefined || this.#pendingCheckpoint.rows.next(bytes_max) !== null) return;
+    const { rows, observedState, count: entryCount, time } = this.#pendingCheckpoint;
     rows.onFlushed();
-    this.#flushed = { rows: new Map(this.tables.store), observedState, count, time };
-    this.#cut = undefined;
+    this.#lastCheckpoint = { rows: new Map(this.tables.store), observedState, entryCount, time };
+    this.#pendingCheckpoint = undefined;
   }
 
-  finish(): void {
-    while (this.#cut !== undefined) this.writeSlice(1000);
-    this.do({ do: 'cut' });
-    while (this.#cut !== undefined) this.writeSlice(1000);
+  checkpointAndRestart(): void {
+    while (this.#pendingCheckpoint !== undefined) this.writeSlice(1000);
+    this.runAction({ do: 'cut' });
+    while (this.#pendingCheckpoint !== undefined) this.writeSlice(1000);
     this.restart();
   }
 
@@ -154,7 +154,7 @@ class CheckpointedReplica {
 
   #observedState(): ObservedState {
     const { machine } = this;
-    const responses = READS[this.group].map(([name, argument]) => {
+    const responses = READS_BY_GROUP[this.group].map(([name, argument]) => {
       return responseOf(machine.read(OPERATIONS[name].number, encode(argument)));
     });
     if (this.#locks !== undefined) responses.push(this.#locks.lowestHeldToken(INDEX_BEYOND_LOG));
@@ -170,14 +170,14 @@ class CheckpointedReplica {
 /** An index above that of any log entry. */
 const INDEX_BEYOND_LOG = 2 ** 50;
 
-const NAMES = ['a', 'b', 'c'];
-const READS: Readonly<Record<GroupName, readonly (readonly [OperationName, unknown])[]>> = {
+const LOCK_NAMES = ['a', 'b', 'c'];
+const READS_BY_GROUP: Readonly<Record<GroupName, readonly (readonly [OperationName, unknown])[]>> = {
   c: [
     ['session.list', []],
     ['lock.list', ['*', 0, 100]],
     ['lock.waits', [100]],
-    ...NAMES.map((name) => ['lock.find', [name]] as const),
-    ...NAMES.map((name) => ['sem.find', [name]] as const),
+    ...LOCK_NAMES.map((name) => ['lock.find', [name]] as const),
+    ...LOCK_NAMES.map((name) => ['sem.find', [name]] as const),
     ['member.list', []],
     ['shard.map', []],
   ],
@@ -189,11 +189,11 @@ function expectRestorable(group: GroupName, entries: fc.Arbitrary<TimedEntries>,
     fc.property(entries, anyActions, (list, plan) => {
       const node = new CheckpointedReplica(group);
       list.forEach(([entry, ms], i) => {
-        for (const [position, step] of plan) if (position === i) node.do(step);
+        for (const [position, step] of plan) if (position === i) node.runAction(step);
         node.apply(entry, ms);
         if (i % 8 === 0) node.tables.check();
       });
-      node.finish();
+      node.checkpointAndRestart();
     }),
     { numRuns: runs },
   );
@@ -203,7 +203,7 @@ function expectRestorable(group: GroupName, entries: fc.Arbitrary<TimedEntries>,
  * Generates shard entries: enqueues, dequeues, cancellations, confirmations, session sweeps and fences. Sequence
  * numbers are consecutive, except in cancellations.
  */
-const shardEntries: fc.Arbitrary<TimedEntries> = (() => {
+const anyShardEntries: fc.Arbitrary<TimedEntries> = (() => {
   const command = <N extends OperationName>(name: N, argument: fc.Arbitrary<ArgumentOf<N>>) =>
     argument.map((value) => ({ name: name as OperationName, value: value as unknown }));
   const body = fc.uint8Array({ maxLength: 60 }).map((bytes) => [Buffer.from(bytes)] as [Buffer]);
@@ -263,7 +263,7 @@ describe('state machine restored from a checkpoint', () => {
   });
 
   it('behaves like the original for queues, waiters, cached responses, fences and session sweeps', () => {
-    expectRestorable('s0', shardEntries, 60);
+    expectRestorable('s0', anyShardEntries, 60);
   });
 
   for (const group of ['c', 's0'] as const)

@@ -12,12 +12,12 @@ type RecordedResponse = { readonly response: unknown };
 class ClientModel {
   readonly session: number;
   /** The highest sequence number that has taken effect. */
-  last = 0;
-  readonly #responses = new Map<number, RecordedResponse>();
-  readonly #voided = new Set<number>();
-  readonly #waited = new Set<number>();
-  readonly #confirmed = new Set<number>();
-  #watermark = 0;
+  lastSequence = 0;
+  readonly #responseBySequence = new Map<number, RecordedResponse>();
+  readonly #cancelledSequences = new Set<number>();
+  readonly #waitedSequences = new Set<number>();
+  readonly #confirmedSequences = new Set<number>();
+  #confirmedUpTo = 0;
 
   constructor(session: number) {
     this.session = session;
@@ -25,20 +25,21 @@ class ClientModel {
 
   /** Records that a command confirmed all responses up to sequence number `number`. */
   confirmUpTo(number: number): void {
-    this.#watermark = Math.max(this.#watermark, Math.min(number, this.last));
+    this.#confirmedUpTo = Math.max(this.#confirmedUpTo, Math.min(number, this.lastSequence));
   }
 
   /** Records that `lane.confirm` confirmed the outcomes of these waiting commands. */
   confirmOutcomes(lanes: readonly number[]): void {
-    for (const lane of lanes) if (this.#waited.has(lane) && !this.isWaiting(lane)) this.#confirmed.add(lane);
+    for (const lane of lanes)
+      if (this.#waitedSequences.has(lane) && !this.isWaiting(lane)) this.#confirmedSequences.add(lane);
   }
 
-  recordVoid(lane: number): void {
-    this.#voided.add(lane);
+  recordCancellation(lane: number): void {
+    this.#cancelledSequences.add(lane);
   }
 
   isWaiting(lane: number): boolean {
-    return this.#responses.get(lane)?.response === 'PENDING';
+    return this.#responseBySequence.get(lane)?.response === 'PENDING';
   }
 
   /**
@@ -46,24 +47,26 @@ class ClientModel {
    */
   checkResponse(lane: number, response: unknown): boolean {
     if (response === 'LANE_GAP') {
-      expect(lane, 'LANE_GAP only if a sequence number was skipped').to.be.above(this.last + 1);
+      expect(lane, 'LANE_GAP only if a sequence number was skipped').to.be.above(this.lastSequence + 1);
       return false;
     }
-    expect(lane, 'commands run in sequence order').to.be.at.most(this.last + 1);
-    this.last = Math.max(this.last, lane);
-    const forgotten = this.#waited.has(lane) ? this.#confirmed.has(lane) : lane <= this.#watermark;
+    expect(lane, 'commands run in sequence order').to.be.at.most(this.lastSequence + 1);
+    this.lastSequence = Math.max(this.lastSequence, lane);
+    const forgotten = this.#waitedSequences.has(lane)
+      ? this.#confirmedSequences.has(lane)
+      : lane <= this.#confirmedUpTo;
     expect(response === 'LANE_FORGOTTEN', 'LANE_FORGOTTEN if and only if the response was confirmed').to.equal(
       forgotten,
     );
     if (forgotten) return false;
-    if (response === 'VOID') expect(this.#voided.has(lane), 'VOID only after a lane.void').to.equal(true);
-    const before = this.#responses.get(lane);
+    if (response === 'VOID') expect(this.#cancelledSequences.has(lane), 'VOID only after a lane.void').to.equal(true);
+    const before = this.#responseBySequence.get(lane);
     if (before !== undefined && before.response !== 'PENDING') {
       expect(response, 'a retry gets the same response').to.deep.equal(before.response);
       return false;
     }
-    if (response === 'PENDING') this.#waited.add(lane);
-    this.#responses.set(lane, { response });
+    if (response === 'PENDING') this.#waitedSequences.add(lane);
+    this.#responseBySequence.set(lane, { response });
     return response !== 'PENDING';
   }
 }
@@ -71,8 +74,8 @@ class ClientModel {
 /** Tracks which messages were enqueued and which were dequeued. */
 class MessageTracker {
   readonly clients = [21, 22, 23].map((session) => new ClientModel(session));
-  readonly #sent = new Set<number>();
-  readonly #taken = new Set<number>();
+  readonly #enqueuedIds = new Set<number>();
+  readonly #dequeuedIds = new Set<number>();
 
   /** Records an applied entry: first the outcomes of waiting commands that it settled, then its own response. */
   recordEntry({ session, lane, outcome, settled }: ApplyResult): void {
@@ -81,21 +84,21 @@ class MessageTracker {
   }
 
   recordDelivery(id: number): void {
-    expect(this.#taken.has(id), 'no message is delivered twice').to.equal(false);
-    this.#taken.add(id);
+    expect(this.#dequeuedIds.has(id), 'no message is delivered twice').to.equal(false);
+    this.#dequeuedIds.add(id);
   }
 
   /** Asserts that the dequeued messages are exactly the enqueued messages. The queue must be empty. */
   expectAllDelivered(): void {
-    expect([...this.#taken].sort((a, b) => a - b)).to.deep.equal([...this.#sent].sort((a, b) => a - b));
+    expect([...this.#dequeuedIds].sort((a, b) => a - b)).to.deep.equal([...this.#enqueuedIds].sort((a, b) => a - b));
   }
 
   #recordResponse(session: number, lane: number, response: unknown): void {
     const client = this.clients.find((item) => item.session === session) as ClientModel;
     if (!client.checkResponse(lane, response)) return;
     if (typeof response === 'number') {
-      expect(this.#sent.has(response), 'no message ID is assigned twice').to.equal(false);
-      this.#sent.add(response);
+      expect(this.#enqueuedIds.has(response), 'no message ID is assigned twice').to.equal(false);
+      this.#enqueuedIds.add(response);
     }
     if (Array.isArray(response)) this.recordDelivery(response[0]);
   }
@@ -108,7 +111,7 @@ type ClientStep =
   | { readonly do: 'pass'; readonly ms: number };
 
 const client = fc.nat(2);
-const steps = fc.array(
+const anyClientSteps = fc.array(
   fc.oneof(
     {
       weight: 8,
@@ -137,12 +140,12 @@ const steps = fc.array(
   { maxLength: 200, size: 'max' },
 );
 /** The operations that a client's sequence numbers map to, repeated cyclically. */
-const script = fc.array(fc.constantFrom('enqueue', 'dequeue', 'wait'), { minLength: 1, maxLength: 7 });
+const anyOperationCycle = fc.array(fc.constantFrom('enqueue', 'dequeue', 'wait'), { minLength: 1, maxLength: 7 });
 
 describe('a shard whose clients randomly retry, reorder, cancel and confirm commands', () => {
   it('runs each command at most once and in order, repeats its response, and neither loses nor duplicates a message', () => {
     fc.assert(
-      fc.property(steps, script, (list, kinds) => {
+      fc.property(anyClientSteps, anyOperationCycle, (list, kinds) => {
         const s0 = new TestReplica(createShardMachine('s0'));
         const tracker = new MessageTracker();
         for (const step of list) {
@@ -152,15 +155,17 @@ describe('a shard whose clients randomly retry, reorder, cancel and confirm comm
           }
           const sender = tracker.clients[step.client] as ClientModel;
           if (step.do === 'confirm') {
-            const lanes = [sender.last - step.back, sender.last - step.back - 1].filter((lane) => lane > 0);
-            const applied = s0.run(sender.session, sender.last + 1, 'lane.confirm', [lanes]);
+            const lanes = [sender.lastSequence - step.back, sender.lastSequence - step.back - 1].filter(
+              (lane) => lane > 0,
+            );
+            const applied = s0.run(sender.session, sender.lastSequence + 1, 'lane.confirm', [lanes]);
             sender.confirmOutcomes(lanes);
             tracker.recordEntry(applied);
             continue;
           }
-          const lane = Math.max(1, sender.last + step.ahead);
+          const lane = Math.max(1, sender.lastSequence + step.ahead);
           if (step.do === 'void') {
-            sender.recordVoid(lane);
+            sender.recordCancellation(lane);
             tracker.recordEntry(s0.run(sender.session, lane, 'lane.void', []));
             continue;
           }

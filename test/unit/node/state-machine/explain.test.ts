@@ -23,8 +23,8 @@ import { testMember } from '../../../support/services/cluster-map-fixture.js';
 import { anyEntry } from '../../../support/services/entry-arbitraries.js';
 import { commandEnvelope, encodedValue } from '../../../support/services/test-replica.js';
 
-const A = 11;
-const B = 12;
+const SESSION_A = 11;
+const SESSION_B = 12;
 
 describe('log entry descriptions', () => {
   const describeEntry = (entry: Buffer): [string, number, string] => {
@@ -32,40 +32,38 @@ describe('log entry descriptions', () => {
     return [kind, session, command];
   };
   const describeEnqueue = (value: unknown): string =>
-    describeEntry(encodeCommandEntry(commandEnvelope('s0', A, 1, 'queue.enqueue', [encode(value)])))[2];
+    describeEntry(encodeCommandEntry(commandEnvelope('s0', SESSION_A, 1, 'queue.enqueue', [encode(value)])))[2];
 
   it('describes basic queue, session and lane commands', () => {
     expect(
-      describeEntry(encodeCommandEntry(commandEnvelope('s0', A, 1, 'queue.enqueue', [encodedValue(5)]))),
-    ).to.deep.equal(['command', A, 'enqueue(5)']);
-    expect(describeEntry(encodeFirstCommandEntry(9, commandEnvelope('s0', A, 1, 'queue.dequeue', [0])))).to.deep.equal([
-      'command',
-      A,
-      'dequeue',
-    ]);
-    expect(describeEntry(encodeCommandEntry(commandEnvelope('s0', A, 2, 'queue.dequeue', [1500])))[2]).to.equal(
+      describeEntry(encodeCommandEntry(commandEnvelope('s0', SESSION_A, 1, 'queue.enqueue', [encodedValue(5)]))),
+    ).to.deep.equal(['command', SESSION_A, 'enqueue(5)']);
+    expect(
+      describeEntry(encodeFirstCommandEntry(9, commandEnvelope('s0', SESSION_A, 1, 'queue.dequeue', [0]))),
+    ).to.deep.equal(['command', SESSION_A, 'dequeue']);
+    expect(describeEntry(encodeCommandEntry(commandEnvelope('s0', SESSION_A, 2, 'queue.dequeue', [1500])))[2]).to.equal(
       'dequeue --wait 1500ms',
     );
-    expect(describeEntry(encodeCommandEntry(commandEnvelope('s0', A, 2, 'queue.dequeue', [120_000])))[2]).to.equal(
-      'dequeue --wait 2m',
-    );
+    expect(
+      describeEntry(encodeCommandEntry(commandEnvelope('s0', SESSION_A, 2, 'queue.dequeue', [120_000])))[2],
+    ).to.equal('dequeue --wait 2m');
     expect(
       describeEntry(encodeCommandEntry(commandEnvelope('c', 0, 0, 'session.open', ['cli-1', 10_000]))),
     ).to.deep.equal(['command', 0, 'open session cli-1 10s']);
-    expect(describeEntry(encodeCommandEntry(commandEnvelope('c', A, 1, 'session.close', [B])))[2]).to.equal(
-      'close session 12',
-    );
-    expect(describeEntry(encodeCommandEntry(commandEnvelope('s0', A, 3, 'lane.void', [])))[2]).to.equal(
+    expect(
+      describeEntry(encodeCommandEntry(commandEnvelope('c', SESSION_A, 1, 'session.close', [SESSION_B])))[2],
+    ).to.equal('close session 12');
+    expect(describeEntry(encodeCommandEntry(commandEnvelope('s0', SESSION_A, 3, 'lane.void', [])))[2]).to.equal(
       'void command 3',
     );
-    expect(describeEntry(encodeCommandEntry(commandEnvelope('s0', A, 3, 'lane.confirm', [[1, 2]])))[2]).to.equal(
-      'confirm 1 2',
-    );
+    expect(
+      describeEntry(encodeCommandEntry(commandEnvelope('s0', SESSION_A, 3, 'lane.confirm', [[1, 2]])))[2],
+    ).to.equal('confirm 1 2');
   });
 
   it('describes work queue commands in CLI syntax', () => {
     const describeCommand = <N extends OperationName>(operation: N, argument: ArgumentOf<N>, name = 'jobs') =>
-      describeEntry(encodeCommandEntry(commandEnvelope('s0', A, 1, operation, argument, { name })))[2];
+      describeEntry(encodeCommandEntry(commandEnvelope('s0', SESSION_A, 1, operation, argument, { name })))[2];
     const job = encodedValue({ id: 7 });
     expect(describeCommand('queue.produce', [[[job, 0, 4, '', 0]], 0])).to.equal('jobs: produce {"id":7}');
     expect(describeCommand('queue.produce', [[[job, 5000, 9, 'a', 60_000]], 0], '')).to.equal(
@@ -89,7 +87,9 @@ describe('log entry descriptions', () => {
 
   it('describes cache commands in the format that their operations declare', () => {
     const describeCommand = <N extends OperationName>(operation: N, argument: ArgumentOf<N>, fence = '') =>
-      describeEntry(encodeCommandEntry(commandEnvelope('s0', A, 2, operation, argument, { name: 'city', fence })))[2];
+      describeEntry(
+        encodeCommandEntry(commandEnvelope('s0', SESSION_A, 2, operation, argument, { name: 'city', fence })),
+      )[2];
     expect(describeCommand('line.take', [TAKE_MODE.X, 0])).to.equal('take city X');
     expect(describeCommand('line.give', [['city', 5, HOLD_STATE.S, 0, null]])).to.equal('give city, keep S');
     expect(describeCommand('line.write', [encode('Balikpapan'), 0, null], 'build:5')).to.equal(
@@ -106,7 +106,7 @@ describe('log entry descriptions', () => {
   it('prefixes a command with its queue name, unless the queue is the default queue', () => {
     const describeCommand = (name: string) =>
       describeEntry(
-        encodeCommandEntry(commandEnvelope('s0', A, 2, 'queue.dequeue', [0], { name, fence: 'deploy:5' })),
+        encodeCommandEntry(commandEnvelope('s0', SESSION_A, 2, 'queue.dequeue', [0], { name, fence: 'deploy:5' })),
       )[2];
     expect(['', 'default', 'jobs', 'a\u001b[2J'].map(describeCommand)).to.deep.equal([
       'dequeue --fence deploy:5',
@@ -118,14 +118,14 @@ describe('log entry descriptions', () => {
 
   it("shows a command's fencing token", () => {
     const describeFenced = (name: 'queue.dequeue' | 'queue.size', argument: [number] | [], fence: string) =>
-      describeEntry(encodeCommandEntry(commandEnvelope('s0', A, 2, name, argument as [], { fence })))[2];
+      describeEntry(encodeCommandEntry(commandEnvelope('s0', SESSION_A, 2, name, argument as [], { fence })))[2];
     expect(describeFenced('queue.size', [], 'deploy:5')).to.equal('queue.size --fence deploy:5');
     expect(describeFenced('queue.dequeue', [1000], 'a\u001b[2J:5')).to.equal('dequeue --wait 1s --fence a\ufffd[2J:5');
   });
 
   it('describes lock and semaphore commands in CLI syntax, with their owner', () => {
     const describeCommand = <N extends OperationName>(name: N, argument: ArgumentOf<N>): string =>
-      describeEntry(encodeCommandEntry(commandEnvelope('c', A, 1, name, argument)))[2];
+      describeEntry(encodeCommandEntry(commandEnvelope('c', SESSION_A, 1, name, argument)))[2];
     expect(describeCommand('lock.acquire', [3, [['red', 3]], 30_000, 0, 0, 0, ''])).to.equal(
       'acquire red --mode x --wait 30s (owner 3)',
     );
@@ -151,7 +151,7 @@ describe('log entry descriptions', () => {
     expect(describeCommand('lock.news', [5, 60_000])).to.equal('lock events after 5 --wait 1m');
     expect(describeCommand('lock.find', ['red'])).to.equal('lock red');
     expect(describeCommand('lock.list', ['r*', 0, 9])).to.equal('locks r*');
-    expect(describeCommand('lock.list', ['r*', B, 9])).to.equal('locks r* of 12');
+    expect(describeCommand('lock.list', ['r*', SESSION_B, 9])).to.equal('locks r* of 12');
     expect(describeCommand('lock.waits', [9])).to.equal('waits');
     expect(describeCommand('lock.fence', ['red', 118])).to.equal('fence red:118');
     expect(describeCommand('sem.set', ['pool', 3])).to.equal('sem pool set 3');
@@ -168,7 +168,7 @@ describe('log entry descriptions', () => {
 
   it('describes member joins and leaves', () => {
     const describeCommand = <N extends OperationName>(name: N, argument: ArgumentOf<N>): string =>
-      describeEntry(encodeCommandEntry(commandEnvelope('c', A, 1, name, argument)))[2];
+      describeEntry(encodeCommandEntry(commandEnvelope('c', SESSION_A, 1, name, argument)))[2];
     expect(describeCommand('member.join', ['n4', '127.0.0.1:7104', 'a4'])).to.equal('join n4 at 127.0.0.1:7104');
     expect(describeCommand('member.leave', ['n4'])).to.equal('leave n4');
     expect(describeCommand('member.leave', [4] as never)).to.equal('member.leave (malformed)');
@@ -176,8 +176,12 @@ describe('log entry descriptions', () => {
   });
 
   it('describes the entries that a leader proposes without a client, such as sweeps and ticks', () => {
-    expect(describeEntry(encodeSweepEntry(50, [A, B]))).to.deep.equal(['sweep', 0, 'sweep 2 sessions ended by 50']);
-    expect(describeEntry(encodeExpireEntry([A]))).to.deep.equal(['expire', 0, 'expire 1 session: 11']);
+    expect(describeEntry(encodeSweepEntry(50, [SESSION_A, SESSION_B]))).to.deep.equal([
+      'sweep',
+      0,
+      'sweep 2 sessions ended by 50',
+    ]);
+    expect(describeEntry(encodeExpireEntry([SESSION_A]))).to.deep.equal(['expire', 0, 'expire 1 session: 11']);
     expect(describeEntry(encodeTickEntry())).to.deep.equal(['tick', 0, 'tick']);
     expect(describeEntry(encodeFencesEntry(50))).to.deep.equal([
       'fences',
@@ -209,7 +213,7 @@ describe('log entry descriptions', () => {
     expect([...describeEnqueue('x'.repeat(500))].length).to.equal(80);
     expect(describeEnqueue('x'.repeat(5000))).to.equal('enqueue(5003 bytes)');
     expect(
-      describeEntry(encodeCommandEntry(commandEnvelope('s0', A, 1, 'queue.enqueue', [Buffer.from([0xc1])])))[2],
+      describeEntry(encodeCommandEntry(commandEnvelope('s0', SESSION_A, 1, 'queue.enqueue', [Buffer.from([0xc1])])))[2],
     ).to.equal('enqueue(hex:c1)');
   });
 
@@ -218,7 +222,7 @@ describe('log entry descriptions', () => {
   });
 
   it('decodes each kind of entry to the fields that were encoded', () => {
-    const envelope = commandEnvelope('s0', A, 1, 'queue.dequeue', [0]);
+    const envelope = commandEnvelope('s0', SESSION_A, 1, 'queue.dequeue', [0]);
     expect(decodeEntry(encodeFirstCommandEntry(2 ** 47, envelope))).to.deep.include({
       kind: 'firstCommand',
       openAtIndex: 2 ** 47,

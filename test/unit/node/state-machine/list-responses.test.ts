@@ -24,7 +24,7 @@ const LONG_NAME = '€'.repeat(250);
 const BODY = Buffer.alloc(490);
 
 /** Operations whose declared result can exceed a frame, and whose handlers therefore limit it. */
-const LIMITED_BY_HANDLER: readonly OperationName[] = [
+const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'queue.consume',
   'queue.look',
   'queue.stacks',
@@ -68,26 +68,26 @@ function maxEncodedSize({ shape }: Field<unknown>): readonly [items: number, byt
 
 /** A state machine with one session. */
 class SingleSessionGroup extends TestReplica {
-  #lane = 0;
+  #lastSequence = 0;
   #session = 1;
 
-  static coordination(): SingleSessionGroup {
+  static createCoordination(): SingleSessionGroup {
     const group = new SingleSessionGroup(createCoordinationMachine().machine);
     group.#session = group.execute(0, 0, 'session.open', ['test', 10_000]) as number;
     return group;
   }
 
   command<N extends OperationName>(name: N, argument: ArgumentOf<N>, fence = ''): ResultOf<N> {
-    return this.execute(this.#session, ++this.#lane, name, argument, {
-      confirmed: this.#lane - 1,
+    return this.execute(this.#session, ++this.#lastSequence, name, argument, {
+      confirmed: this.#lastSequence - 1,
       fence,
     }) as ResultOf<N>;
   }
 
   /** Serves reads like a node that does not support the operations in `unknown`. */
-  asCluster(...unknown: readonly OperationName[]): Pick<Cluster, 'read'> {
+  asCluster(...unsupported: readonly OperationName[]): Pick<Cluster, 'read'> {
     const read = async (name: OperationName, argument: never) => {
-      const value = unknown.includes(name) ? 'UNKNOWN_COMMAND' : this.query(name, argument);
+      const value = unsupported.includes(name) ? 'UNKNOWN_COMMAND' : this.query(name, argument);
       if (typeof value === 'string') throw new ConcordError(value as ErrorCode);
       expect(encode(value).length).to.be.below(PAGE_BYTES_MAX + 16);
       return { value };
@@ -105,7 +105,7 @@ describe('size of list responses', () => {
     expect(
       tooLarge.map(([name]) => name),
       'build the result with node/engine/paging.ts, and test it here',
-    ).to.have.members(LIMITED_BY_HANDLER);
+    ).to.have.members(HANDLER_LIMITED_OPERATIONS);
   });
 
   for (const [limit, count, names] of [
@@ -113,7 +113,7 @@ describe('size of list responses', () => {
     ['bytes', 50, LONG_NAME],
   ] as const)
     it(`lists all users even if they exceed the ${limit} of one response`, async () => {
-      const group = SingleSessionGroup.coordination();
+      const group = SingleSessionGroup.createCoordination();
       const permissions = new Array(64).fill(['write', 'queue', names]);
       for (let i = 0; i < count; i++) group.command('user.set', [`user${i}`, permissions, 0, null, 0]);
       expect(group.query('user.list', ['', 1000])).to.have.length.within(1, count - 1);
@@ -165,7 +165,7 @@ describe('size of list responses', () => {
   });
 
   it('applies the skip offset of `lock.waits` at every position', () => {
-    const group = SingleSessionGroup.coordination();
+    const group = SingleSessionGroup.createCoordination();
     const acquire = (owner: number, mode: number) =>
       group.command('lock.acquire', [owner, [['lock', mode]], 60_000, 0, 0, 0, '']);
     for (let owner = 1; owner <= 30; owner++) acquire(owner, 1);

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { encodeCommandEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
 import { createCoordinationMachine } from '../../../../node/state-machine/create-machines.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
-import { openEntry } from '../../../support/services/entry-arbitraries.js';
+import { openSessionEntry } from '../../../support/services/entry-arbitraries.js';
 import { commandEnvelope, encodeArgument, responseOf } from '../../../support/services/test-replica.js';
 
 describe('a file path that is too long', () => {
@@ -13,7 +13,7 @@ describe('a file path that is too long', () => {
     const { machine } = createCoordinationMachine();
     const session = 1;
     const position = (index: number) => ({ index, term: 1, time: 0 });
-    machine.applyEntry(openEntry('cli', 10_000), position(session));
+    machine.applyEntry(openSessionEntry('cli', 10_000), position(session));
     const remove = (lane: number) =>
       encodeCommandEntry(commandEnvelope('c', session, lane, 'file.remove', [LONG_PATH, null]));
     expect(responseOf(machine.applyEntry(remove(1), position(2)).outcome)).to.equal('INVALID');

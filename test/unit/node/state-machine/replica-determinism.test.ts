@@ -5,7 +5,7 @@ import { encodeSweepEntry } from '../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
 import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import type { GroupMachine } from '../../../../node/state-machine/group-machine.js';
-import { anyEntry, openEntry } from '../../../support/services/entry-arbitraries.js';
+import { anyEntry, openSessionEntry } from '../../../support/services/entry-arbitraries.js';
 import { rebuildingTable } from '../../../support/services/rebuilding-table.js';
 import { loadRows, rowsOf } from '../../../support/services/strict-tables.js';
 import { encodedValue, TestReplica } from '../../../support/services/test-replica.js';
@@ -13,7 +13,7 @@ import { encodedValue, TestReplica } from '../../../support/services/test-replic
 const SESSION_A = 11;
 const SESSION_B = 12;
 
-const shard = () => new TestReplica(createShardMachine('s0'));
+const createShard = () => new TestReplica(createShardMachine('s0'));
 
 describe('determinism of replicas', () => {
   const machineOf = (group: 'c' | 's0', tables: Tables): GroupMachine =>
@@ -33,7 +33,7 @@ describe('determinism of replicas', () => {
             let time = 0;
             // In group `c`, the sessions that the entries refer to are opened first. A session's ID is the index of its
             // entry.
-            const opened = [1, 2, 3, 4, 5].map((): [Buffer, number] => [openEntry('cli-1', 10_000), 0]);
+            const opened = [1, 2, 3, 4, 5].map((): [Buffer, number] => [openSessionEntry('cli-1', 10_000), 0]);
             [...opened, ...list].forEach(([entry, ms], i) => {
               if (i === restartAt) {
                 const rows = rowsOf(tables);
@@ -60,7 +60,7 @@ describe('determinism of replicas', () => {
 
   it('produces a different fingerprint for each different state', () => {
     const seen = new Set<string>();
-    const s0 = shard();
+    const s0 = createShard();
     const expectNewFingerprint = (): void => {
       const fingerprint = s0.machine.fingerprint();
       expect(seen.has(fingerprint)).to.equal(false);

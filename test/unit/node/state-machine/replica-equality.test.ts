@@ -23,15 +23,15 @@ const { MAX_SAFE_INTEGER } = Number;
 /** One replica, with automatic log indexes and command sequence numbers. */
 class ReplicaDriver {
   time = 1000;
-  version: number;
-  readonly #id: string;
+  rulesVersion: number;
+  readonly #groupId: string;
   readonly #replica: TestReplica;
-  readonly #lanes = new Map<number, number>();
-  #index = 100;
+  readonly #lastSequenceBySession = new Map<number, number>();
+  #logIndex = 100;
 
   constructor(version: number, id = 's0') {
-    this.version = version;
-    this.#id = id;
+    this.rulesVersion = version;
+    this.#groupId = id;
     this.#replica = new TestReplica(id, {});
     this.apply(encodeTimestampEntry(1_800_000_000_000, false));
   }
@@ -44,19 +44,19 @@ class ReplicaDriver {
   // the v3 rules.
   apply(entry: Buffer): ApplyResult {
     return this.#replica.machine.applyEntry(entry, {
-      index: ++this.#index,
+      index: ++this.#logIndex,
       term: 1,
       time: this.time,
-      version: this.version,
+      version: this.rulesVersion,
     });
   }
 
   /** Runs a command. Returns the decoded result, or the raw outcome if the command did not succeed. */
   run<N extends OperationName>(session: number, operation: N, argument: ArgumentOf<N>, name = 'a'): unknown {
-    const lane = session === 0 ? 0 : (this.#lanes.get(session) ?? 0) + 1;
-    this.#lanes.set(session, lane);
+    const lane = session === 0 ? 0 : (this.#lastSequenceBySession.get(session) ?? 0) + 1;
+    this.#lastSequenceBySession.set(session, lane);
     const envelope = encodeEnvelope({
-      group: this.#id,
+      group: this.#groupId,
       session,
       lane,
       confirmed: 0,
@@ -72,12 +72,12 @@ class ReplicaDriver {
     );
   }
 
-  outcome(session: number, lane: number): Outcome | undefined {
+  cachedResponse(session: number, lane: number): Outcome | undefined {
     return this.#replica.machine.cachedResponse(session, lane);
   }
 
   restart(): void {
-    while (!this.#replica.writeSlice(4096));
+    while (!this.#replica.writeCheckpointSlice(4096));
     this.#replica.restart();
   }
 }
@@ -129,7 +129,7 @@ describe('schedule with a priority above 9', () => {
       shard.apply(encodeTickEntry());
       shard.restart();
       expect(shard.run(1, 'queue.dequeue', [0]), 'as in 0.2.0').to.equal(null);
-      shard.version = RULES_V4;
+      shard.rulesVersion = RULES_V4;
       shard.time += 1000;
       shard.run(1, 'queue.enqueue', [Buffer.from([2])]);
       shard.restart();
@@ -149,7 +149,7 @@ describe('cache key whose version exceeds 2^53 - 1', () => {
       shard.run(1, 'line.give', [['a', grant, 0, 0, [BODY, MAX_SAFE_INTEGER, 0, []]]]);
       expect(shard.run(1, 'line.write', [value, 0, null]), 'as in 0.2.0').to.eql([2 ** 53]);
       shard.restart();
-      shard.version = RULES_V4;
+      shard.rulesVersion = RULES_V4;
       const [stored, version] = shard.run(1, 'line.read', []) as [Buffer | null, number];
       expect(stored).to.eql(value);
       expect(shard.run(1, 'line.write', [BODY, 0, null])).to.eql([version + 1]);
@@ -162,7 +162,7 @@ describe('error message that quotes a long argument', () => {
     const group = new ReplicaDriver(RULES_V3, 'c');
     const session = group.run(0, 'session.open', ['client', 10_000]) as number;
     group.run(session, 'file.revert', ['x'.repeat(1024), 1]);
-    const outcome = group.outcome(session, 1);
+    const outcome = group.cachedResponse(session, 1);
     expect(outcome?.form === 'refusal' && outcome.message).to.have.lengthOf(LIMITS.message_length_max);
   });
 });

@@ -13,7 +13,7 @@ import { makeLeader } from '../../../simulation/scenario-helpers.js';
 import { seededRandom } from '../../../simulation/time.js';
 
 /** Lists the sorted `names` through a scope, and counts the rows that the scope reads. */
-function scan(names: readonly string[], patterns: readonly string[], prefix = '', after?: string) {
+function listPermitted(names: readonly string[], patterns: readonly string[], prefix = '', after?: string) {
   let visited = 0;
   function* from(start: string) {
     for (const name of names) {
@@ -41,13 +41,15 @@ describe('a listing restricted to permitted name patterns', () => {
           (after === undefined || name > after) &&
           patterns.some((pattern) => matchesGlob(name, pattern)),
       );
-      expect(scan(names, patterns, prefix, after).found, `${patterns} ${prefix} ${after}`).to.deep.equal(expected);
+      expect(listPermitted(names, patterns, prefix, after).found, `${patterns} ${prefix} ${after}`).to.deep.equal(
+        expected,
+      );
     }
   });
 
   it('skips unpermitted names between and after the permitted names without reading them', () => {
     const names = ['a:1', 'm', ...Array.from({ length: 5000 }, (_, i) => `m${10_000 + i}`), 'z:1'];
-    const { found, visited } = scan(names, ['z:*', 'm', 'a:*']);
+    const { found, visited } = listPermitted(names, ['z:*', 'm', 'a:*']);
     expect(found).to.deep.equal(['a:1', 'm', 'z:1']);
     expect(visited).to.be.below(10);
   });
@@ -58,7 +60,7 @@ describe('listings by a restricted user', () => {
   const PERMITTED_NAMES = ['a1', 'z1'];
   let cluster: SimulatedCluster;
   let operator: Cluster;
-  let team: Cluster;
+  let teamClient: Cluster;
   let fence: string;
 
   async function login(user: string, permissions: string): Promise<Cluster> {
@@ -74,7 +76,7 @@ describe('listings by a restricted user', () => {
     for (const group of groups) {
       for (let after = ''; ; ) {
         const argument = operation === 'lock.list' ? ['', 0, 1, after] : ['', after, 1];
-        const { value } = await cluster.result(team.read(operation, argument as never, { ...options, group }));
+        const { value } = await cluster.result(teamClient.read(operation, argument as never, { ...options, group }));
         const [row] = value as [string][];
         if (row === undefined) break;
         [after] = row;
@@ -84,7 +86,7 @@ describe('listings by a restricted user', () => {
     return names.sort();
   }
 
-  const codeOf = (request: Promise<unknown>) =>
+  const resultCodeOf = (request: Promise<unknown>) =>
     cluster.result(
       request.then(
         () => 'ok',
@@ -106,35 +108,35 @@ describe('listings by a restricted user', () => {
     }
     const forAllKinds = (pattern: string) =>
       ['key', 'queue', 'file', 'lock'].map((kind) => `${kind}=${pattern}`).join(' ');
-    team = await login('team', `read ${forAllKinds('a?')} write ${forAllKinds('z*')}`);
+    teamClient = await login('team', `read ${forAllKinds('a?')} write ${forAllKinds('z*')}`);
   });
 
   for (const operation of ['line.keys', 'line.list', 'queue.list', 'file.list', 'lock.list'] as const)
     it(`return only permitted names from ${operation}, with and without a fence`, async () => {
-      const groups = team.groups.filter((group) => (group === 'c') === /^(file|lock)/.test(operation));
+      const groups = teamClient.groups.filter((group) => (group === 'c') === /^(file|lock)/.test(operation));
       expect(await listNames(operation, groups, {})).to.deep.equal(PERMITTED_NAMES);
       expect(await listNames(operation, groups, { fence })).to.deep.equal(PERMITTED_NAMES);
     });
 
   it("omit unpermitted locks from a session's locks and from the list of waiters", async () => {
-    const held = await cluster.result(team.read('lock.list', ['*', operator.session.id, 10]));
+    const held = await cluster.result(teamClient.read('lock.list', ['*', operator.session.id, 10]));
     expect((held.value as [string][]).map(([name]) => name)).to.deep.equal(PERMITTED_NAMES);
     const waiter = await cluster.result(cluster.client('waiter'));
     void Promise.allSettled(['m1', 'z1'].map((name) => waiter.lock(name).acquire()));
     await cluster.advance(500);
     const waits = async (skip: number) =>
-      ((await cluster.result(team.read('lock.waits', [10, skip]))).value as unknown[][]).map((row) => row[5]);
+      ((await cluster.result(teamClient.read('lock.waits', [10, skip]))).value as unknown[][]).map((row) => row[5]);
     expect([await waits(0), await waits(1)]).to.deep.equal([['z1'], []]);
   });
 
   it('are forbidden without a permission for the listed resource type', async () => {
     const client = await login('queues', 'write queue=*');
-    expect(await codeOf(client.read('line.keys', ['', '', 10]))).to.equal('FORBIDDEN');
-    expect(await codeOf(client.read('file.list', ['', '', 10]))).to.equal('FORBIDDEN');
+    expect(await resultCodeOf(client.read('line.keys', ['', '', 10]))).to.equal('FORBIDDEN');
+    expect(await resultCodeOf(client.read('file.list', ['', '', 10]))).to.equal('FORBIDDEN');
   });
 
   it("are forbidden with a pattern that is not one of the user's permissions", async () => {
-    const list = (pattern: string) => codeOf(team.read('file.list_scoped', [[pattern], ['', '', 10]]));
+    const list = (pattern: string) => resultCodeOf(teamClient.read('file.list_scoped', [[pattern], ['', '', 10]]));
     expect([await list('a?'), await list('a*'), await list('*')]).to.deep.equal(['ok', 'FORBIDDEN', 'FORBIDDEN']);
   });
 });

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { DurationHistogram, Histogram } from '../../../../protocol/util/histogram.js';
 
 /** Integers of every magnitude. */
-const values = fc.array(
+const anySamples = fc.array(
   fc.oneof(
     fc.nat(20),
     fc.nat(5000),
@@ -29,7 +29,7 @@ function exactQuantile(samples: readonly number[], q: number): number {
 describe('histogram', () => {
   it('never underestimates a quantile, and overestimates it by at most 12.5 % or 1', () => {
     fc.assert(
-      fc.property(values, fc.double({ min: 0, max: 1, noNaN: true }), (samples, q) => {
+      fc.property(anySamples, fc.double({ min: 0, max: 1, noNaN: true }), (samples, q) => {
         const estimate = histogramOf(samples).quantile(q);
         const expected = exactQuantile(samples, q);
         expect(estimate)
@@ -41,7 +41,7 @@ describe('histogram', () => {
 
   it('reports the exact maximum, count and sum', () => {
     fc.assert(
-      fc.property(values, (samples) => {
+      fc.property(anySamples, (samples) => {
         const histogram = histogramOf(samples);
         expect(histogram.quantile(1)).to.equal(Math.max(...samples));
         expect(histogram.count).to.equal(samples.length);
@@ -52,7 +52,7 @@ describe('histogram', () => {
 
   it("counts in each bucket exactly the values up to the bucket's bound", () => {
     fc.assert(
-      fc.property(values, (samples) => {
+      fc.property(anySamples, (samples) => {
         for (const [bound, count] of histogramOf(samples).buckets())
           expect(count, `${bound}`).to.equal(samples.filter((value) => value <= bound).length);
       }),

@@ -9,7 +9,7 @@ import { makeDurableDirectory } from '../../../../node/storage/durable-directory
 import { SimulatedDisk } from '../../../simulation/disk.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 
-const DATA = '/data/base/data.mdb';
+const DATA_FILE_PATH = '/data/base/data.mdb';
 
 describe('crash-loop guard for opening the state store', () => {
   const time = new VirtualTime();
@@ -23,7 +23,7 @@ describe('crash-loop guard for opening the state store', () => {
     return outcome.value as T;
   }
   /** Simulates a process start, up to the point where it would open the state store. */
-  function start(): StoreOpenAttempt {
+  function startOpenAttempt(): StoreOpenAttempt {
     const opening = runSync<StoreOpenAttempt | null>((done) => beginOpenAttempt(disk.mount(), '/data/base', done));
     if (opening === null) throw new Error('no opening');
     return opening;
@@ -31,28 +31,28 @@ describe('crash-loop guard for opening the state store', () => {
   /** Makes the maximum number of attempts to open the state store, and ends each with `end`. */
   function exhaustAttempts(end: () => void): void {
     for (let i = 0; i < OPEN_ATTEMPTS_MAX; i++) {
-      expect(start().needsInspection, `attempt ${i + 1}`).to.equal(false);
+      expect(startOpenAttempt().needsInspection, `attempt ${i + 1}`).to.equal(false);
       end();
     }
   }
   const end = (opening: StoreOpenAttempt) => runSync<void>((done) => opening.finish(done));
 
   /** Replaces the disk with a new one that contains a state store. */
-  function makeStore(): void {
+  function createDiskWithStore(): void {
     disk = new SimulatedDisk(time);
     const files = disk.mount();
     runSync<void>((done) => makeDurableDirectory(files, '/data/base', done));
-    const file = runSync<File>((done) => files.open(DATA, { create: true }, done));
+    const file = runSync<File>((done) => files.open(DATA_FILE_PATH, { create: true }, done));
     runSync<void>((done) => file.close(done));
     runSync<void>((done) => files.syncFolder('/data/base', done));
   }
 
-  beforeEach(makeStore);
+  beforeEach(createDiskWithStore);
 
   for (const operation of ['open', 'remove', 'syncFolder'] as const)
     it(`does not fail if ${operation} fails because the disk is full`, () => {
       disk.faults.fail({ operation, code: 'ENOSPC', times: Number.POSITIVE_INFINITY });
-      const opening = start();
+      const opening = startOpenAttempt();
       expect(opening.needsInspection).to.equal(false);
       end(opening);
     });
@@ -60,65 +60,65 @@ describe('crash-loop guard for opening the state store', () => {
   it('records no attempts if there is no state store yet', () => {
     disk = new SimulatedDisk(time);
     exhaustAttempts(() => disk.kill());
-    expect([start().needsInspection, disk.paths()]).to.deep.equal([false, []]);
+    expect([startOpenAttempt().needsInspection, disk.paths()]).to.deep.equal([false, []]);
   });
 
   it('does not flag a state store that always loads successfully', () => {
     for (let i = 0; i < 5; i++) {
-      const opening = start();
+      const opening = startOpenAttempt();
       expect(opening.needsInspection).to.equal(false);
       end(opening);
       disk.kill();
     }
-    expect(disk.paths()).to.deep.equal([DATA]);
+    expect(disk.paths()).to.deep.equal([DATA_FILE_PATH]);
   });
 
   it('flags a state store as suspect after the maximum number of failed attempts', () => {
     exhaustAttempts(() => disk.kill());
     for (let i = 0; i < 3; i++) {
-      expect(start().needsInspection).to.equal(true);
+      expect(startOpenAttempt().needsInspection).to.equal(true);
       disk.kill();
     }
   });
 
   it('resets the count of failed attempts after a successful attempt', () => {
-    start();
+    startOpenAttempt();
     disk.kill();
-    end(start());
+    end(startOpenAttempt());
     disk.kill();
     exhaustAttempts(() => disk.kill());
   });
 
   it('counts attempts that ended in a power failure, even if unsynced writes are lost', () => {
     exhaustAttempts(() => disk.crash({ random: xorshiftRandom(1), fate: 'lost' }));
-    expect(start().needsInspection).to.equal(true);
+    expect(startOpenAttempt().needsInspection).to.equal(true);
   });
 
   it('does not flag the state store after a crash while the attempt markers are being removed', () => {
     for (let steps = 1; steps < 14; steps++) {
-      makeStore();
+      createDiskWithStore();
       for (let i = 1; i < OPEN_ATTEMPTS_MAX; i++) {
-        start();
+        startOpenAttempt();
         disk.kill();
       }
-      start().finish(() => {});
+      startOpenAttempt().finish(() => {});
       for (let i = 0; i < steps; i++) time.step();
       disk.crash({ random: xorshiftRandom(steps), fate: 'kept' });
-      expect(start().needsInspection, `${steps} steps`).to.equal(false);
+      expect(startOpenAttempt().needsInspection, `${steps} steps`).to.equal(false);
     }
   });
 
   it('allows a new state store after the corrupt one is quarantined', () => {
     exhaustAttempts(() => disk.kill());
-    const opening = start();
+    const opening = startOpenAttempt();
     expect(opening.needsInspection).to.equal(true);
     runSync<void>((done) => disk.mount().rename('/data/base', '/data/base-damaged', done));
     end(opening);
-    expect(start().needsInspection).to.equal(false);
+    expect(startOpenAttempt().needsInspection).to.equal(false);
   });
 
   it('propagates an I/O error from writing the attempt markers', () => {
     disk.faults.fail({ operation: 'syncFolder', path: '/data/base', code: 'EIO' });
-    expect(() => start()).to.throw(/EIO/);
+    expect(() => startOpenAttempt()).to.throw(/EIO/);
   });
 });

@@ -8,12 +8,12 @@ import { SimulatedDisk } from '../../../simulation/disk.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 
 const DIRECTORY = '/data/n1';
-const PATH = `${DIRECTORY}/identity.json`;
+const IDENTITY_PATH = `${DIRECTORY}/identity.json`;
 const env = { random: xorshiftRandom(7) } as unknown as Environment;
 
-const first = newIdentity('demo', 'n1', 'a1');
-const second: Identity = {
-  ...first,
+const initialIdentity = newIdentity('demo', 'n1', 'a1');
+const updatedIdentity: Identity = {
+  ...initialIdentity,
   bootstrapped: true,
   firstMembers: ['n1', 'n2'],
   shards: 32,
@@ -76,7 +76,7 @@ describe('node identity file', () => {
   /** Writes arbitrary text to the path of the identity file. */
   function writeRaw(text: string): void {
     files.makeFolder(DIRECTORY, () => {});
-    files.open(PATH, { create: true }, (_, file) => file.write(0, Buffer.from(text), () => {}));
+    files.open(IDENTITY_PATH, { create: true }, (_, file) => file.write(0, Buffer.from(text), () => {}));
     time.settle();
   }
 
@@ -95,25 +95,25 @@ describe('node identity file', () => {
   it('generates an identity for a new data directory, and keeps the directory and the identity after a power failure', () => {
     mount(new SimulatedDisk(time));
     const data = '/data/n2';
-    const own = () =>
+    const loadOwnIdentity = () =>
       runSync<LoadedIdentity | null>((done) =>
         loadIdentity({ ...env, files }, { id: 'n2', cluster: 'demo', data }, done),
       );
-    const generated = own();
+    const generated = loadOwnIdentity();
     expect([generated?.stored, generated?.identity.starts.length]).to.deep.equal([null, 1]);
     runSync((done) => persistIdentity(files, data, generated as LoadedIdentity, done));
     disk.crash({ random: xorshiftRandom(1), fate: 'lost' });
     files = disk.mount();
-    const found = own();
+    const found = loadOwnIdentity();
     expect(found?.stored).to.deep.equal(generated?.identity);
     expect(found?.identity.starts, 'each start has its own boot ID').to.have.length(2);
   });
 
   it('fails with BAD_CONFIG if the identity belongs to another node or cluster', () => {
-    write(first);
+    write(initialIdentity);
     for (const other of [
       { id: 'other', cluster: 'demo' },
-      { id: first.node, cluster: 'other' },
+      { id: initialIdentity.node, cluster: 'other' },
     ]) {
       let failure: unknown;
       loadIdentity({ ...env, files }, { ...other, data: DIRECTORY }, (error) => {
@@ -125,17 +125,17 @@ describe('node identity file', () => {
   });
 
   it('returns the identity that was written last', () => {
-    expect(write(first)).to.equal(null);
-    expect(read()).to.deep.equal(first);
-    expect(write(second)).to.equal(null);
-    expect(read()).to.deep.equal(second);
+    expect(write(initialIdentity)).to.equal(null);
+    expect(read()).to.deep.equal(initialIdentity);
+    expect(write(updatedIdentity)).to.equal(null);
+    expect(read()).to.deep.equal(updatedIdentity);
     expect(disk.openFiles).to.equal(0);
   });
 
   it('stores JSON with the version first and the field names of the first release', () => {
-    write(second);
-    const { crc, starts_crc, ...stored } = JSON.parse(disk.contents(PATH).toString());
-    const { bootstrapped: born, firstMembers: founders, ...others } = second;
+    write(updatedIdentity);
+    const { crc, starts_crc, ...stored } = JSON.parse(disk.contents(IDENTITY_PATH).toString());
+    const { bootstrapped: born, firstMembers: founders, ...others } = updatedIdentity;
     expect(stored).to.deep.equal({ version: 4, ...others, born, founders });
     expect(Object.keys(stored)[0]).to.equal('version');
     expect(crc).to.be.a('number');
@@ -143,41 +143,41 @@ describe('node identity file', () => {
   });
 
   it('reads the format of release b0681a1, which has no boot IDs', () => {
-    write(second);
-    const { starts, met, starts_crc, ...released } = JSON.parse(disk.contents(PATH).toString());
-    files.remove(PATH, () => {});
+    write(updatedIdentity);
+    const { starts, met, starts_crc, ...released } = JSON.parse(disk.contents(IDENTITY_PATH).toString());
+    files.remove(IDENTITY_PATH, () => {});
     writeRaw(JSON.stringify(released));
-    expect(read()).to.deep.equal({ ...second, starts: [], met: {} });
+    expect(read()).to.deep.equal({ ...updatedIdentity, starts: [], met: {} });
   });
 
   it('detects any flipped bit that changes the contents', () => {
-    const text = JSON.stringify(second);
+    const text = JSON.stringify(updatedIdentity);
     for (let bit = 0; bit < 8 * text.length; bit++) {
-      write(second);
-      disk.flip(PATH, bit);
+      write(updatedIdentity);
+      disk.flipBit(IDENTITY_PATH, bit);
       const found = read();
       if (found instanceof StorageError) expect(found.code).to.equal('ROT');
-      else expect(found).to.deep.equal(second);
+      else expect(found).to.deep.equal(updatedIdentity);
     }
   });
 
   it('survives a power failure after the write completes', () => {
-    write(second);
+    write(updatedIdentity);
     disk.crash({ random: xorshiftRandom(1), fate: 'lost' });
     files = disk.mount();
-    expect(read()).to.deep.equal(second);
+    expect(read()).to.deep.equal(updatedIdentity);
   });
 
   it('makes an identity durable when reading it, even if the writer crashed before syncing', () => {
-    write(first);
+    write(initialIdentity);
     disk.faults.fail({ operation: 'syncFolder', code: 'EIO' });
-    expect(write(second)?.code).to.equal('EIO');
+    expect(write(updatedIdentity)?.code).to.equal('EIO');
     disk.kill();
     files = disk.mount();
-    expect(read()).to.deep.equal(second);
+    expect(read()).to.deep.equal(updatedIdentity);
     disk.crash({ random: xorshiftRandom(1), fate: 'lost' });
     files = disk.mount();
-    expect(read()).to.deep.equal(second);
+    expect(read()).to.deep.equal(updatedIdentity);
   });
 
   it('contains either the old or the new identity after a power failure at any step of a write', () => {
@@ -185,14 +185,14 @@ describe('node identity file', () => {
     for (let seed = 1; seed <= 20; seed++)
       for (let steps = 0; steps < 14; steps++) {
         mount(new SimulatedDisk(time));
-        write(first);
-        writeIdentity(files, DIRECTORY, second, () => {});
+        write(initialIdentity);
+        writeIdentity(files, DIRECTORY, updatedIdentity, () => {});
         for (let i = 0; i < steps; i++) time.step();
         disk.crash({ random: xorshiftRandom(seed) });
         time.settle();
         files = disk.mount();
         const found = read();
-        expect(found).to.deep.equal((found as Identity).bootstrapped ? second : first);
+        expect(found).to.deep.equal((found as Identity).bootstrapped ? updatedIdentity : initialIdentity);
         seen.add((found as Identity).bootstrapped);
       }
     expect([...seen].sort()).to.deep.equal([false, true]);
@@ -200,12 +200,12 @@ describe('node identity file', () => {
 
   it('reports a disk error during a write', () => {
     disk.faults.fail({ operation: 'sync', code: 'EIO' });
-    expect(write(first)?.code).to.equal('EIO');
+    expect(write(initialIdentity)?.code).to.equal('EIO');
     expect(read()).to.equal(null);
   });
 
   it('rejects an unknown format version and suggests a remedy', () => {
-    writeRaw(JSON.stringify({ ...first, version: 5 }));
+    writeRaw(JSON.stringify({ ...initialIdentity, version: 5 }));
     expect(readError().code).to.equal('FORMAT');
     expect(readError().message).to.match(/format 5.*Run the version of Concord that wrote it/);
   });
@@ -215,16 +215,16 @@ describe('node identity file', () => {
     ['invalid JSON', '{"version":2,'],
     ['JSON that is not an object', '[1]'],
     ['null', 'null'],
-    ['a missing version', JSON.stringify(first)],
-    ['a missing field', JSON.stringify({ version: 4, ...first, incarnation: undefined })],
-    ['a field of the wrong type', JSON.stringify({ version: 4, ...first, born: 'yes' })],
-    ['members of the wrong type', JSON.stringify({ version: 4, ...first, members: { n1: 7 } })],
-    ['an oversized file', `${JSON.stringify({ version: 4, ...first })}${' '.repeat(1 << 17)}`],
+    ['a missing version', JSON.stringify(initialIdentity)],
+    ['a missing field', JSON.stringify({ version: 4, ...initialIdentity, incarnation: undefined })],
+    ['a field of the wrong type', JSON.stringify({ version: 4, ...initialIdentity, born: 'yes' })],
+    ['members of the wrong type', JSON.stringify({ version: 4, ...initialIdentity, members: { n1: 7 } })],
+    ['an oversized file', `${JSON.stringify({ version: 4, ...initialIdentity })}${' '.repeat(1 << 17)}`],
   ];
   for (const [name, text] of corruptFiles)
     it(`rejects as corrupt: ${name}`, () => {
       writeRaw(text);
       expect(readError().code).to.equal('ROT');
-      expect(readError().path).to.equal(PATH);
+      expect(readError().path).to.equal(IDENTITY_PATH);
     });
 });

@@ -3,7 +3,7 @@
  * discarded, and missing entries are always reported.
  */
 import { expect } from 'chai';
-import { entryBatch, LogFixture, summarize, vote } from '../../../support/storage/log-fixture.js';
+import { entryBatch, LogFixture, summarizeRecovery, vote } from '../../../support/storage/log-fixture.js';
 
 describe('write-ahead log recovery after a checkpoint', () => {
   let fixture: LogFixture;
@@ -21,7 +21,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
   /** Simulates a power failure, and returns a summary of the recovered log of Raft group `c`. */
   const recover = () => {
     fixture.crash().open();
-    return summarize(fixture.recovered)['c']?.replace('term 0 for , ', '');
+    return summarizeRecovery(fixture.recovered)['c']?.replace('term 0 for , ', '');
   };
   /** Recovers twice, and asserts that both recoveries give the same result. */
   const recoverTwice = () => {
@@ -29,7 +29,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
     expect(recover()).to.equal(first);
     return first;
   };
-  const EMPTY_LOG = 'term 0 for ,';
+  const EMPTY_LOG_SUMMARY = 'term 0 for ,';
 
   it('recovers only the entries after the checkpoint', () => {
     fixture.append([entryBatch('c', 1, 4)]);
@@ -37,7 +37,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
     setCheckpoint('c', 4);
     expect(recoverTwice()).to.equal('5-6');
     setCheckpoint('c', 6);
-    expect(recoverTwice()).to.equal(EMPTY_LOG);
+    expect(recoverTwice()).to.equal(EMPTY_LOG_SUMMARY);
     fixture.append([entryBatch('c', 7)]);
     expect(recoverTwice()).to.equal('7-7');
   });
@@ -81,7 +81,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
         fixture.append([entryBatch('s0', 1, 2)]);
         setCheckpoint('c', index, term);
         expect(recoverTwice()).to.equal('term 1 for n1,');
-        expect(summarize(fixture.recovered)['s0']).to.equal('term 0 for , 1-2');
+        expect(summarizeRecovery(fixture.recovered)['s0']).to.equal('term 0 for , 1-2');
         fixture.append([entryBatch('c', index + 1, 2, { term: 5 })]);
         expect(recoverTwice()).to.equal(`term 1 for n1, ${index + 1}-${index + 2}`);
         // The discarded entries also stay discarded once the new entries extend past the old log's end.
@@ -180,7 +180,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
         fixture.append([entryBatch('c', 6, 4, { term: 3 })]);
         fixture.crash().open();
         setCheckpoint('c', index, term).append([], [], [{ group: 'c', index, term }]);
-        expect(recoverTwice() === EMPTY_LOG, `${index} of term ${term}`).to.equal(!isKept);
+        expect(recoverTwice() === EMPTY_LOG_SUMMARY, `${index} of term ${term}`).to.equal(!isKept);
       }
     });
 
@@ -206,14 +206,14 @@ describe('write-ahead log recovery after a checkpoint', () => {
   it('recovers each Raft group independently, with or without a checkpoint', () => {
     fixture.append([entryBatch('c', 1, 3), entryBatch('s0', 1, 3)]);
     setCheckpoint('s1', 7, 2).crash().open();
-    expect(summarize(fixture.recovered)).to.deep.equal({
+    expect(summarizeRecovery(fixture.recovered)).to.deep.equal({
       c: 'term 0 for , 1-3',
       s0: 'term 0 for , 1-3',
       s1: 'term 0 for ,',
     });
     fixture.append([entryBatch('s1', 8)]);
     fixture.crash().open();
-    expect(summarize(fixture.recovered)['s1']).to.equal('term 0 for , 8-8');
+    expect(summarizeRecovery(fixture.recovered)['s1']).to.equal('term 0 for , 8-8');
   });
 
   it('accepts a gap in the log only if the checkpoint covers it', () => {
@@ -244,12 +244,12 @@ describe('write-ahead log recovery after a checkpoint', () => {
       expect(recoverTwice()).to.equal('7-7 8-8');
       fixture.append([entryBatch('c', 9), entryBatch('idle', 3)]);
       expect(recoverTwice()).to.equal('7-7 8-8 9-9');
-      expect(summarize(fixture.recovered)['idle']).to.equal('term 0 for , 3-3');
+      expect(summarizeRecovery(fixture.recovered)['idle']).to.equal('term 0 for , 3-3');
     });
 
     it("fails to open if there is a gap between a Raft group's checkpoint and its remaining entries", () => {
       setCheckpoint('c', 3);
-      expect(fixture.crash().expectOpenError()).to.include({ code: 'ROT', path: fixture.path(4) });
+      expect(fixture.crash().expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(4) });
       fixture.checkpoints.delete('c');
       expect(fixture.expectOpenError().message).to.match(/entries of c from 1 to \d are missing/);
     });
@@ -258,17 +258,17 @@ describe('write-ahead log recovery after a checkpoint', () => {
       setCheckpoint('idle', 1);
       expect(fixture.crash().expectOpenError().message).to.match(/entries of idle from 2 to 2 are missing/);
       fixture.checkpoints.delete('idle');
-      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(4) });
+      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(4) });
     });
 
     it('fails to open if the first segment has lost its first write batch, which stores the latest terms and votes', () => {
       // Erase everything except the first write batch.
-      const image = fixture.contents(4);
+      const image = fixture.segmentContents(4);
       const end = 512 + Math.ceil((28 + image.readUInt32BE(512 + 4)) / 512) * 512;
       fixture
         .kill()
-        .remove(5)
-        .remove(6)
+        .removeSegment(5)
+        .removeSegment(6)
         .overwrite(4, end, Buffer.alloc(4096 - end))
         .open();
       expect(fixture.recovered.get('c')?.batches).to.have.length(1);
@@ -279,22 +279,22 @@ describe('write-ahead log recovery after a checkpoint', () => {
         [end - 512, end],
       ] as const) {
         fixture.overwrite(4, from, Buffer.alloc(to - from));
-        expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(4) });
+        expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(4) });
         fixture.overwrite(4, from, image.subarray(from, to));
       }
       fixture.open();
     });
 
     it('fails to open if the start of the first segment is zeroed, or a middle segment is missing', () => {
-      const image = fixture.contents(4);
+      const image = fixture.segmentContents(4);
       const corrupt = Buffer.from(image);
       corrupt.fill(0, 512, 1024);
       fixture.kill().overwrite(4, 0, corrupt);
-      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(4) });
+      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(4) });
       fixture.overwrite(4, 0, image).open();
       appendMany('c', 9, 4);
-      fixture.kill().remove(5);
-      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(5) });
+      fixture.kill().removeSegment(5);
+      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(5) });
     });
 
     it('fails to open if a segment refers to entries that are missing', () => {
@@ -305,7 +305,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
       const other = new LogFixture(4096).open();
       other.append([entryBatch('idle', 1, 3)]);
       for (let i = 1; i <= 12; i++) other.append([entryBatch('c', i, 1, { fill: 1300 })]);
-      fixture.overwrite(5, 0, other.contents(5));
+      fixture.overwrite(5, 0, other.segmentContents(5));
       expect(fixture.expectOpenError().message).to.match(
         /the log of idle ends at entry 2, but the next log segment expects it to end at entry 3/,
       );

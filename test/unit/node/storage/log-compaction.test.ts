@@ -4,7 +4,7 @@
 import { expect } from 'chai';
 import { parseSegmentName } from '../../../../node/storage/segment.js';
 import type { LogLocation } from '../../../../node/storage/write-ahead-log.js';
-import { entryBatch, LogFixture, summarize, vote } from '../../../support/storage/log-fixture.js';
+import { entryBatch, LogFixture, summarizeRecovery, vote } from '../../../support/storage/log-fixture.js';
 
 describe('write-ahead log compaction', () => {
   let fixture: LogFixture;
@@ -14,26 +14,26 @@ describe('write-ahead log compaction', () => {
 
   /** Appends `count` entries from index `first`, two per segment, and returns their locations. */
   const appendMany = (group: string, first: number, count: number): LogLocation[] => {
-    const places: LogLocation[] = [];
+    const locations: LogLocation[] = [];
     for (let i = first; i < first + count; i++)
-      places.push(...fixture.append([entryBatch(group, i, 1, { fill: 1300 })]));
-    return places;
+      locations.push(...fixture.append([entryBatch(group, i, 1, { fill: 1300 })]));
+    return locations;
   };
   const release = (group: string, index: number) => {
     fixture.log.release(group, index);
     fixture.time.settle();
   };
-  const segments = () => fixture.fileNames().flatMap((name) => parseSegmentName(name)?.id ?? []);
-  const activeSegment = () => Math.max(...segments()) - 1;
+  const segmentIds = () => fixture.fileNames().flatMap((name) => parseSegmentName(name)?.id ?? []);
+  const activeSegment = () => Math.max(...segmentIds()) - 1;
   const setCheckpoint = (group: string, index: number, term = 1) => fixture.checkpoints.set(group, { index, term });
 
   it('deletes segments oldest first, as soon as all their entries are released', () => {
-    const places = appendMany('c', 1, 10);
-    expect(segments()).to.deep.equal([1, 2, 3, 4, 5, 6]);
-    for (const [i, { segment }] of places.entries()) {
+    const locations = appendMany('c', 1, 10);
+    expect(segmentIds()).to.deep.equal([1, 2, 3, 4, 5, 6]);
+    for (const [i, { segment }] of locations.entries()) {
       release('c', i + 1);
-      const next = places[i + 1]?.segment ?? segment;
-      expect(segments()[0], `after entry ${i + 1}`).to.equal(next > segment ? next : segment);
+      const next = locations[i + 1]?.segment ?? segment;
+      expect(segmentIds()[0], `after entry ${i + 1}`).to.equal(next > segment ? next : segment);
     }
   });
 
@@ -52,14 +52,14 @@ describe('write-ahead log compaction', () => {
   });
 
   it('never deletes the active segment', () => {
-    const places = appendMany('c', 1, 10);
+    const locations = appendMany('c', 1, 10);
     release('c', 10);
-    expect(segments()).to.deep.equal([5, 6]);
+    expect(segmentIds()).to.deep.equal([5, 6]);
     expect(fixture.log.findPin()).to.equal(null);
-    expect(fixture.read(places[9] as LogLocation)).to.be.instanceOf(Buffer);
+    expect(fixture.read(locations[9] as LogLocation)).to.be.instanceOf(Buffer);
     release('c', 11);
     appendMany('c', 11, 4);
-    expect(segments()).to.deep.equal([6, 7, 8]);
+    expect(segmentIds()).to.deep.equal([6, 7, 8]);
   });
 
   it('reports which Raft group prevents deletion of the oldest segment, with the entry index and the log size', () => {
@@ -71,7 +71,7 @@ describe('write-ahead log compaction', () => {
     fixture.log.release('c', 8);
     const pinnedEarly = fixture.log.findPin();
     fixture.time.settle();
-    expect(segments()[0]).to.equal(2);
+    expect(segmentIds()[0]).to.equal(2);
     expect(fixture.log.findPin()).to.deep.equal({ group: 's0', index: 2, bytes: fixture.log.usedBytes() });
     expect(pinnedEarly, 'the same result before the segment was deleted').to.deep.equal(fixture.log.findPin());
     release('s0', 2);
@@ -82,9 +82,9 @@ describe('write-ahead log compaction', () => {
     fixture.append([entryBatch('idle', 1, 3)]);
     appendMany('c', 1, 8);
     release('c', 8);
-    expect(segments()[0]).to.equal(1);
+    expect(segmentIds()[0]).to.equal(1);
     release('idle', 3);
-    expect(segments()).to.deep.equal([activeSegment(), activeSegment() + 1]);
+    expect(segmentIds()).to.deep.equal([activeSegment(), activeSegment() + 1]);
   });
 
   it('does not keep a segment for overwritten entries, even if their Raft group is idle', () => {
@@ -95,7 +95,7 @@ describe('write-ahead log compaction', () => {
     release('idle', 2);
     expect(fixture.log.findPin()).to.include({ group: 'idle', index: 3 });
     release('idle', 3);
-    expect(segments()).to.deep.equal([activeSegment(), activeSegment() + 1]);
+    expect(segmentIds()).to.deep.equal([activeSegment(), activeSegment() + 1]);
   });
 
   it("does not keep a segment for overwritten entries that follow a snapshot's start record", () => {
@@ -103,17 +103,17 @@ describe('write-ahead log compaction', () => {
     appendMany('c', 1, 4);
     fixture.append([entryBatch('idle', 5, 1, { term: 2 })]);
     release('c', 4);
-    expect(segments()[0]).to.equal(activeSegment());
+    expect(segmentIds()[0]).to.equal(activeSegment());
   });
 
   it('keeps a segment with overwritten entries until the overwrite is durable', () => {
     appendMany('c', 1, 6);
-    fixture.disk.faults.slow({ operation: 'write', path: fixture.path(activeSegment()), ms: 50 });
+    fixture.disk.faults.slow({ operation: 'write', path: fixture.segmentPath(activeSegment()), ms: 50 });
     fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 3, 1, { term: 2 })] }, () => {});
     release('c', 2);
-    expect(segments()[0]).to.equal(2);
+    expect(segmentIds()[0]).to.equal(2);
     fixture.time.pass(100);
-    expect(segments()[0]).to.equal(activeSegment());
+    expect(segmentIds()[0]).to.equal(activeSegment());
   });
 
   it('keeps segments for entries that remain valid after a snapshot, but not for entries that the snapshot discards', () => {
@@ -141,18 +141,18 @@ describe('write-ahead log compaction', () => {
     expect(fixture.log.findPin()).to.deep.equal(before);
     release('s0', 1);
     release('c', 9);
-    expect(segments()[0]).to.equal(activeSegment());
+    expect(segmentIds()[0]).to.equal(activeSegment());
   });
 
   it('deletes an empty first segment that was too small for the first write batch', () => {
-    fixture.disk.faults.fail({ operation: 'remove', path: fixture.path(1), code: 'EIO' });
+    fixture.disk.faults.fail({ operation: 'remove', path: fixture.segmentPath(1), code: 'EIO' });
     fixture.append([entryBatch('c', 1, 1, { fill: 50_000 })]);
     setCheckpoint('c', 1);
     fixture.crash().open();
-    expect(segments()[0]).to.equal(1);
+    expect(segmentIds()[0]).to.equal(1);
     appendMany('c', 2, 4);
     release('c', 5);
-    expect(segments()).to.deep.equal([activeSegment(), activeSegment() + 1]);
+    expect(segmentIds()).to.deep.equal([activeSegment(), activeSegment() + 1]);
     setCheckpoint('c', 5);
     fixture.crash().open();
   });
@@ -161,23 +161,23 @@ describe('write-ahead log compaction', () => {
     fixture.append([], [vote('c', 7, 'n2'), vote('quiet', 3, 'n1')]);
     appendMany('c', 1, 8);
     release('c', 8);
-    expect(segments()[0]).to.be.greaterThan(2);
+    expect(segmentIds()[0]).to.be.greaterThan(2);
     setCheckpoint('c', 8);
     fixture.crash().open();
-    expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 7 for n2,', quiet: 'term 3 for n1,' });
+    expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 7 for n2,', quiet: 'term 3 for n1,' });
   });
 
   it('deletes a segment only after the next segment has durably stored the latest terms and votes', () => {
     fixture.append([], [vote('c', 7, 'n2'), vote('quiet', 3, 'n1')]);
     appendMany('c', 1, 2);
-    fixture.disk.faults.slow({ operation: 'write', path: fixture.path(2), ms: 50 });
+    fixture.disk.faults.slow({ operation: 'write', path: fixture.segmentPath(2), ms: 50 });
     fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 3, 1, { fill: 1300 })] }, () => {});
     release('c', 2);
-    expect(segments()[0], 'while the write is in flight').to.equal(1);
+    expect(segmentIds()[0], 'while the write is in flight').to.equal(1);
     setCheckpoint('c', 2);
     fixture.disk.faults.clearDelays();
     fixture.crash().open();
-    expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 7 for n2,', quiet: 'term 3 for n1,' });
+    expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 7 for n2,', quiet: 'term 3 for n1,' });
   });
 
   it('leaves a recoverable sequence of segments after a power failure at any step', () => {
@@ -199,7 +199,7 @@ describe('write-ahead log compaction', () => {
         );
         for (let i = 0; i < steps; i++) fixture.time.step();
         fixture.crash(seed === 0 ? { fate: 'lost' } : { seed }).open();
-        const [oldest = 0] = segments();
+        const [oldest = 0] = segmentIds();
         expect(oldest).to.be.at.most(at);
         deleted = Math.max(deleted, oldest - 1);
         const { batches = [] } = fixture.recovered.get('c') ?? {};
@@ -208,7 +208,7 @@ describe('write-ahead log compaction', () => {
           expect(fixture.read(location)).to.deep.equal(entryBatch('c', first, 1, { fill: 1300 }).bytes);
         release('s0', 1);
         release('c', 10);
-        expect(segments()[0], 'compaction continues').to.be.at.least(5);
+        expect(segmentIds()[0], 'compaction continues').to.be.at.least(5);
       }
     expect(deleted, 'segments deleted before the power failure').to.be.greaterThan(3);
   });
@@ -218,7 +218,7 @@ describe('write-ahead log compaction', () => {
     fixture.disk.faults.slow({ operation: 'syncFolder', ms: 10 });
     release('c', 12);
     for (let oldest = 2; oldest <= 6; oldest++) {
-      expect(segments()[0]).to.equal(oldest);
+      expect(segmentIds()[0]).to.equal(oldest);
       fixture.time.pass(10);
     }
   });
@@ -229,19 +229,19 @@ describe('write-ahead log compaction', () => {
     const last = activeSegment();
     setCheckpoint('c', 8);
     fixture.crash().open();
-    const [place] = appendMany('c', 9, 2);
-    expect(place?.segment).to.be.at.least(last);
+    const [location] = appendMany('c', 9, 2);
+    expect(location?.segment).to.be.at.least(last);
     appendMany('c', 11, 4);
-    expect(segments()[0]).to.equal(last);
+    expect(segmentIds()[0]).to.equal(last);
     expect(activeSegment()).to.be.greaterThan(last);
   });
 
   it('completes in-flight reads before deleting a segment, and fails later reads with RELEASED', () => {
-    const places = appendMany('c', 1, 8);
-    const readResult: string[] = [];
+    const locations = appendMany('c', 1, 8);
+    const readResults: string[] = [];
     const read = (i: number) =>
-      fixture.log.read(places[i] as LogLocation, (error, bytes) => {
-        readResult.push(
+      fixture.log.read(locations[i] as LogLocation, (error, bytes) => {
+        readResults.push(
           error?.code ?? (bytes.equals(entryBatch('c', i + 1, 1, { fill: 1300 }).bytes) ? 'right' : 'wrong'),
         );
       });
@@ -250,36 +250,36 @@ describe('write-ahead log compaction', () => {
     read(1);
     release('c', 8);
     fixture.time.pass(20);
-    expect(segments()[0], 'the segment stays while a read is in flight').to.equal(1);
+    expect(segmentIds()[0], 'the segment stays while a read is in flight').to.equal(1);
     read(1);
-    expect(readResult, 'the callback is asynchronous').to.deep.equal([]);
+    expect(readResults, 'the callback is asynchronous').to.deep.equal([]);
     fixture.time.pass(20);
-    expect(readResult).to.deep.equal(['RELEASED']);
+    expect(readResults).to.deep.equal(['RELEASED']);
     fixture.time.pass(100);
-    expect(readResult).to.deep.equal(['RELEASED', 'right', 'right']);
-    expect(segments()[0]).to.equal(4);
+    expect(readResults).to.deep.equal(['RELEASED', 'right', 'right']);
+    expect(segmentIds()[0]).to.equal(4);
     for (const i of [0, 2, 5]) read(i);
     fixture.time.pass(100);
-    expect(readResult.slice(3)).to.deep.equal(['RELEASED', 'RELEASED', 'RELEASED']);
+    expect(readResults.slice(3)).to.deep.equal(['RELEASED', 'RELEASED', 'RELEASED']);
     expect(fixture.disk.openFiles, 'the active and the preallocated segment').to.equal(2);
     expect(fixture.fatalErrors).to.deep.equal([]);
   });
 
   it('deletes a segment even if a read failed to open it', () => {
     const fixture = new LogFixture(4096).open();
-    const places: LogLocation[] = [];
-    for (let i = 1; i <= 8; i++) places.push(...fixture.append([entryBatch('c', i, 1, { fill: 1300 })]));
+    const locations: LogLocation[] = [];
+    for (let i = 1; i <= 8; i++) locations.push(...fixture.append([entryBatch('c', i, 1, { fill: 1300 })]));
     const { checkpoints } = fixture;
     checkpoints.set('c', { index: 2, term: 1 });
     fixture.kill().open();
     fixture.disk.faults.fail({ operation: 'open', path: '0000000001', code: 'EMFILE' });
-    let readResult = '';
-    fixture.log.read(places[0] as LogLocation, (error) => {
-      readResult = error?.code ?? 'read';
+    let readResults = '';
+    fixture.log.read(locations[0] as LogLocation, (error) => {
+      readResults = error?.code ?? 'read';
     });
     fixture.log.release('c', 2);
     fixture.time.settle();
-    expect(readResult).to.equal('EMFILE');
+    expect(readResults).to.equal('EMFILE');
     expect(fixture.fileNames()[0]).to.equal('0000000002.log');
   });
 
@@ -290,14 +290,14 @@ describe('write-ahead log compaction', () => {
       release('c', 6);
       fixture.time.pass(5000);
       expect(fixture.fatalErrors.map(({ code }) => code)).to.deep.equal(['EIO']);
-      fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 9)] }, () => assertNever());
+      fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 9)] }, () => failIfCalled());
       release('c', 8);
-      expect(segments()[0]).to.equal(operation === 'remove' ? 2 : 3);
+      expect(segmentIds()[0]).to.equal(operation === 'remove' ? 2 : 3);
       setCheckpoint('c', 6);
       fixture.crash().open();
       release('c', 6);
-      expect(segments()[0]).to.equal(4);
-      expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 7-7 8-8' });
+      expect(segmentIds()[0]).to.equal(4);
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 7-7 8-8' });
     });
 
   it('resumes blocked appends immediately when compaction frees space on a full disk', () => {
@@ -328,10 +328,10 @@ describe('write-ahead log compaction', () => {
     fixture.time.pass(40);
     expect(closed).to.equal(false);
     fixture.time.pass(20);
-    expect([closed, fixture.disk.openFiles, segments()[0]]).to.deep.equal([true, 0, 2]);
+    expect([closed, fixture.disk.openFiles, segmentIds()[0]]).to.deep.equal([true, 0, 2]);
   });
 });
 
-function assertNever(): never {
+function failIfCalled(): never {
   throw new Error('must not be called');
 }

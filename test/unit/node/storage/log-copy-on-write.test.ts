@@ -6,9 +6,14 @@ import { constants } from 'node:os';
 import { expect } from 'chai';
 import { isOutOfSpace } from '../../../../node/environment/environment.js';
 import { toStoreFailure } from '../../../../node/storage/lmdb.js';
-import { entryBatch, LogFixture, summarize, type TestEntryBatch } from '../../../support/storage/log-fixture.js';
+import {
+  entryBatch,
+  LogFixture,
+  summarizeRecovery,
+  type TestEntryBatch,
+} from '../../../support/storage/log-fixture.js';
 
-const ALWAYS = Number.POSITIVE_INFINITY;
+const UNLIMITED_FAILURES = Number.POSITIVE_INFINITY;
 
 describe('exceeded disk quota', () => {
   it('counts as a full disk, although Node.js has no name for the error', () => {
@@ -36,10 +41,10 @@ describe('write-ahead log on a full copy-on-write file system', () => {
     return () => isAcknowledged;
   };
 
-  const expectDurableAfterFailed = (operation: 'write' | 'sync') => {
+  const expectDurableAfterNoSpace = (operation: 'write' | 'sync') => {
     for (const code of ['ENOSPC', 'EDQUOT']) {
       openLog();
-      fixture.disk.faults.fail({ operation, code, times: ALWAYS });
+      fixture.disk.faults.fail({ operation, code, times: UNLIMITED_FAILURES });
       const isAcknowledged = append(entryBatch('c', 2));
       fixture.time.pass(5000);
       expect([isAcknowledged(), fixture.log.spaceStatus()]).to.deep.equal([false, 'full']);
@@ -47,27 +52,27 @@ describe('write-ahead log on a full copy-on-write file system', () => {
       fixture.time.pass(2000);
       expect([isAcknowledged(), fixture.log.spaceStatus(), fixture.fatalErrors]).to.deep.equal([true, 'ok', []]);
       fixture.crash().open();
-      expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
     }
   };
 
   it('acknowledges an append only once it is durable, after a write failed for lack of space', () =>
-    expectDurableAfterFailed('write'));
+    expectDurableAfterNoSpace('write'));
 
   it('acknowledges an append only once it is durable, after a sync failed for lack of space', () =>
-    expectDurableAfterFailed('sync'));
+    expectDurableAfterNoSpace('sync'));
 
   it('recovers every acknowledged write batch after a power failure while an append waits for space', () => {
     for (let seed = 1; seed <= 60; seed++) {
       openLog();
       // The larger batch goes into the next segment.
       const fill = seed % 2 === 0 ? 3000 : 7300;
-      fixture.disk.faults.fail({ operation: 'sync', code: 'ENOSPC', times: ALWAYS });
+      fixture.disk.faults.fail({ operation: 'sync', code: 'ENOSPC', times: UNLIMITED_FAILURES });
       append(entryBatch('c', 2, 1, { fill }));
       fixture.time.pass(seed * 7);
       fixture.crash({ seed }).disk.faults.heal();
       fixture.open();
-      expect(summarize(fixture.recovered)['c'], `seed ${seed}`).to.match(/, 1-1( 2-2)?$/);
+      expect(summarizeRecovery(fixture.recovered)['c'], `seed ${seed}`).to.match(/, 1-1( 2-2)?$/);
     }
   });
 
@@ -97,7 +102,7 @@ describe('write-ahead log on a full copy-on-write file system', () => {
   it('closes all files at any step of an append that waits for space', () => {
     for (let steps = 0; steps < 20; steps++) {
       openLog();
-      fixture.disk.faults.fail({ operation: 'write', code: 'ENOSPC', times: ALWAYS });
+      fixture.disk.faults.fail({ operation: 'write', code: 'ENOSPC', times: UNLIMITED_FAILURES });
       const isAcknowledged = append(entryBatch('c', 2));
       for (let i = 0; i < steps; i++) fixture.time.step();
       let closes = 0;
@@ -112,15 +117,15 @@ describe('write-ahead log on a full copy-on-write file system', () => {
       fixture.disk.faults.fail({ operation: 'sync', code: 'ENOSPC' });
       append(entryBatch('c', 2));
       fixture.time.pass(50);
-      fixture.kill().disk.faults.fail({ operation, code: 'ENOSPC', times: ALWAYS });
+      fixture.kill().disk.faults.fail({ operation, code: 'ENOSPC', times: UNLIMITED_FAILURES });
       const outcome = fixture.tryOpen();
       fixture.time.pass(5000);
       expect([fixture.isOpen, outcome.error]).to.deep.equal([false, null]);
       fixture.disk.faults.heal();
       fixture.time.pass(1000);
-      expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
       fixture.crash().open();
-      expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
     });
 
   it('deletes the preallocated segment if recovery lacks space', () => {

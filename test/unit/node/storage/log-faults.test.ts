@@ -4,7 +4,7 @@
  */
 import { expect } from 'chai';
 import type { LogLocation } from '../../../../node/storage/write-ahead-log.js';
-import { entryBatch, LogFixture, summarize } from '../../../support/storage/log-fixture.js';
+import { entryBatch, LogFixture, summarizeRecovery } from '../../../support/storage/log-fixture.js';
 
 describe('write-ahead log under disk faults', () => {
   let fixture: LogFixture;
@@ -47,7 +47,7 @@ describe('write-ahead log under disk faults', () => {
       fixture.time.pass(1000);
       expect([durable, fixture.log.spaceStatus()]).to.deep.equal([true, 'ok']);
       fixture.crash().open();
-      expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1' });
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1' });
     });
 
     it('recovers from a partial segment file that it failed to delete', () => {
@@ -98,7 +98,7 @@ describe('write-ahead log under disk faults', () => {
         });
         fixture.time.pass(5000);
         const append = () =>
-          fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 3)] }, () => assertNever());
+          fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 3)] }, () => failIfCalled());
         append();
         append();
         fixture.time.pass(5000);
@@ -126,7 +126,9 @@ describe('write-ahead log under disk faults', () => {
             // Segment 3 is now being preallocated.
             fixture.disk.faults.slow({ operation: 'sync', path: '0000000002', ms: 50 });
             if (sync === 'fails too') fixture.disk.faults.fail({ operation: 'sync', path: '0000000002', code: 'EIO' });
-            fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 3)] }, () => assertNever());
+            fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 3)] }, () =>
+              failIfCalled(),
+            );
           },
         );
         fixture.time.pass(30);
@@ -142,10 +144,10 @@ describe('write-ahead log under disk faults', () => {
       fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 2)] }, () => {});
       fixture.time.settle();
       fixture.kill().open();
-      const recovered = summarize(fixture.recovered);
+      const recovered = summarizeRecovery(fixture.recovered);
       expect(recovered).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
       fixture.crash().open();
-      expect(summarize(fixture.recovered)).to.deep.equal(recovered);
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal(recovered);
     });
 
     it('opens after power failures in each of the last two segments, with an interrupted recovery in between', () => {
@@ -156,14 +158,14 @@ describe('write-ahead log under disk faults', () => {
           fixture.append([entryBatch('c', 1, 1, { fill: 5000 })]);
           fixture.disk.faults.slow({ operation: 'write', path: '0000000002', ms: 20 });
           fixture.log.append({ ...emptyBatch, entryBatches: [entryBatch('c', 2, 1, { fill: 4000 })] }, () =>
-            assertNever(),
+            failIfCalled(),
           );
           fixture.time.pass(5);
           fixture.disk.faults.clearDelays();
           fixture.crash({ seed }).tryOpen();
           for (let i = 0; i < steps; i++) fixture.time.step();
           fixture.kill().tryOpen();
-          while (!fixture.isOpen) if (!fixture.time.step()) assertNever();
+          while (!fixture.isOpen) if (!fixture.time.step()) failIfCalled();
           const next = (fixture.recovered.get('c')?.batches.length ?? 0) + 1;
           fixture.log.append({ ...emptyBatch, entryBatches: [entryBatch('c', next, 1, { fill: 1500 })] }, () => {});
           for (let i = 0; i < seed % 5; i++) fixture.time.step();
@@ -173,31 +175,31 @@ describe('write-ahead log under disk faults', () => {
 
     it('returns a read error to the caller and keeps running', () => {
       fixture.open();
-      const [place] = fixture.append([entryBatch('c', 1)]);
+      const [location] = fixture.append([entryBatch('c', 1)]);
       fixture.disk.faults.fail({ operation: 'read', code: 'EIO' });
-      expect(fixture.read(place as LogLocation)).to.equal('EIO');
-      expect(fixture.read(place as LogLocation)).to.be.instanceOf(Buffer);
+      expect(fixture.read(location as LogLocation)).to.equal('EIO');
+      expect(fixture.read(location as LogLocation)).to.be.instanceOf(Buffer);
       expect(fixture.fatalErrors).to.deep.equal([]);
     });
 
     it('detects any flipped bit in a record when reading it', () => {
       fixture.open();
-      const [place] = fixture.append([entryBatch('c', 1)]) as [LogLocation];
-      for (let bit = place.offset * 8; bit < (place.offset + place.length) * 8; bit++) {
-        fixture.disk.flip(fixture.path(1), bit);
-        expect(fixture.read(place)).to.equal('ROT');
-        fixture.disk.flip(fixture.path(1), bit);
+      const [location] = fixture.append([entryBatch('c', 1)]) as [LogLocation];
+      for (let bit = location.offset * 8; bit < (location.offset + location.length) * 8; bit++) {
+        fixture.disk.flipBit(fixture.segmentPath(1), bit);
+        expect(fixture.read(location)).to.equal('ROT');
+        fixture.disk.flipBit(fixture.segmentPath(1), bit);
       }
     });
 
     it('detects a valid record that is stored at the wrong offset or in the wrong segment', () => {
       fixture.open();
-      const [place] = fixture.append([entryBatch('c', 1)]) as [LogLocation];
-      const record = fixture.contents(1).subarray(place.offset, place.offset + place.length);
-      fixture.overwrite(1, 4096, record).overwrite(2, place.offset, record);
-      expect(fixture.read(place)).to.be.instanceOf(Buffer);
-      expect(fixture.read({ ...place, offset: 4096 })).to.equal('ROT');
-      expect(fixture.read({ ...place, segment: 2 })).to.equal('ROT');
+      const [location] = fixture.append([entryBatch('c', 1)]) as [LogLocation];
+      const record = fixture.segmentContents(1).subarray(location.offset, location.offset + location.length);
+      fixture.overwrite(1, 4096, record).overwrite(2, location.offset, record);
+      expect(fixture.read(location)).to.be.instanceOf(Buffer);
+      expect(fixture.read({ ...location, offset: 4096 })).to.equal('ROT');
+      expect(fixture.read({ ...location, segment: 2 })).to.equal('ROT');
     });
   });
 
@@ -218,6 +220,6 @@ describe('write-ahead log under disk faults', () => {
   });
 });
 
-function assertNever(): never {
+function failIfCalled(): never {
   throw new Error('must not be called');
 }

@@ -24,7 +24,7 @@ const append = fc.record({
  * A snapshot `ahead` entries after the checkpoint. If `same` is true, its term matches the log's entry at that index.
  */
 const snapshot = fc.record({ group, ahead: fc.integer({ min: 1, max: 12 }), same: fc.boolean() });
-const step = fc.oneof(
+const anyLogStep = fc.oneof(
   { weight: 10, arbitrary: fc.record({ kind: fc.constant('append' as const), append }) },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant('checkpoint' as const), group, share }) },
   { weight: 4, arbitrary: fc.record({ kind: fc.constant('release' as const), group, share, settle: fc.boolean() }) },
@@ -41,16 +41,16 @@ const step = fc.oneof(
     }),
   },
 );
-type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
-type Append = typeof append extends fc.Arbitrary<infer T> ? T : never;
-type Snapshot = typeof snapshot extends fc.Arbitrary<infer T> ? T : never;
+type LogStep = typeof anyLogStep extends fc.Arbitrary<infer T> ? T : never;
+type AppendSpec = typeof append extends fc.Arbitrary<infer T> ? T : never;
+type SnapshotSpec = typeof snapshot extends fc.Arbitrary<infer T> ? T : never;
 
-class LogTrial {
+class LogModelHarness {
   readonly fixture = new LogFixture(4096).open();
-  readonly #models = new Map<string, GroupLogModel>(GROUPS.map((name) => [name, new GroupLogModel()]));
-  #term = 1;
+  readonly #modelByGroup = new Map<string, GroupLogModel>(GROUPS.map((name) => [name, new GroupLogModel()]));
+  #lastTerm = 1;
 
-  applyStep(action: Step): void {
+  applyStep(action: LogStep): void {
     switch (action.kind) {
       case 'append': {
         const entry = this.#nextBatch(action.append);
@@ -58,7 +58,7 @@ class LogTrial {
         break;
       }
       case 'checkpoint': {
-        const model = this.#model(action.group);
+        const model = this.#modelOf(action.group);
         const { index } = model.checkpoint;
         this.#setCheckpoint(
           action.group,
@@ -68,10 +68,10 @@ class LogTrial {
         break;
       }
       case 'release': {
-        const model = this.#model(action.group);
+        const model = this.#modelOf(action.group);
         const { index } = model.checkpoint;
-        model.released = Math.max(model.released, Math.floor(index * action.share));
-        this.fixture.log.release(action.group, model.released);
+        model.releasedIndex = Math.max(model.releasedIndex, Math.floor(index * action.share));
+        this.fixture.log.release(action.group, model.releasedIndex);
         if (!action.settle) return;
         this.fixture.time.settle();
         this.#checkSegments();
@@ -79,7 +79,7 @@ class LogTrial {
       }
       case 'snapshot': {
         const start = this.#installSnapshot(action.snapshot);
-        this.#model(start.group).applyStart(start);
+        this.#modelOf(start.group).applyStart(start);
         const entry = this.#nextBatch({ ...action.append, group: action.snapshot.group, back: 0 });
         this.#recordBatch(entry, this.fixture.append([entry], [], [start])[0] ?? null);
         break;
@@ -91,11 +91,11 @@ class LogTrial {
   }
 
   /** Crashes with an append in flight, and optionally with a snapshot that is already stored as the checkpoint. */
-  #crash(action: Extract<Step, { kind: 'crash' }>): void {
+  #crash(action: Extract<LogStep, { kind: 'crash' }>): void {
     const { fixture } = this;
     const starts = action.snapshot === null ? [] : [this.#installSnapshot(action.snapshot)];
-    const before = new Map([...this.#models].map(([name, model]) => [name, model.copy()]));
-    for (const start of starts) this.#model(start.group).applyStart(start);
+    const before = new Map([...this.#modelByGroup].map(([name, model]) => [name, model.copy()]));
+    for (const start of starts) this.#modelOf(start.group).applyStart(start);
     const entry = this.#nextBatch(
       action.snapshot === null ? action.append : { ...action.append, group: action.snapshot.group, back: 0 },
     );
@@ -110,19 +110,19 @@ class LogTrial {
     fixture.open();
     const isRecovered = this.#recoveredTerms(entry.group).includes(entry.term);
     if (isAcknowledged) expect(isRecovered, 'an acknowledged append survives').to.equal(true);
-    if (!isRecovered) for (const [name, model] of before) this.#models.set(name, model);
-    for (const [name, model] of this.#models) {
+    if (!isRecovered) for (const [name, model] of before) this.#modelByGroup.set(name, model);
+    for (const [name, model] of this.#modelByGroup) {
       model.recover();
       const { checkpoint } = model;
       expect(this.#recoveredTerms(name), `terms of ${name} after index ${checkpoint.index}`).to.deep.equal(
         model.termsAfterCheckpoint(),
       );
-      const runs = fixture.recovered.get(name)?.batches ?? [];
-      if (runs[0] !== undefined) expect(runs[0].first).to.equal(checkpoint.index + 1);
-      for (const { first, count, term, location } of runs)
+      const batches = fixture.recovered.get(name)?.batches ?? [];
+      if (batches[0] !== undefined) expect(batches[0].first).to.equal(checkpoint.index + 1);
+      for (const { first, count, term, location } of batches)
         for (let at = first; at < first + count; at++) model.entries.set(at, { term, place: location });
       // The release index is not persisted, so it must be set again after recovery.
-      fixture.log.release(name, model.released);
+      fixture.log.release(name, model.releasedIndex);
     }
     fixture.time.settle();
   }
@@ -132,7 +132,7 @@ class LogTrial {
     const { fixture } = this;
     const ids = fixture.fileNames().flatMap((name) => parseSegmentName(name)?.id ?? []);
     const newest = (ids.at(-1) ?? 0) - 1;
-    const needed = [...this.#models.values()].map((model) => model.oldestSegment());
+    const needed = [...this.#modelByGroup.values()].map((model) => model.oldestSegment());
     const [oldest = 0] = ids;
     expect(oldest).to.equal(Math.min(newest, ...needed));
     expect(ids).to.deep.equal(ids.map((_, i) => oldest + i));
@@ -142,9 +142,9 @@ class LogTrial {
   /** Asserts that every unreleased entry is still readable. */
   #checkReads(): void {
     const { fixture } = this;
-    for (const [name, model] of this.#models)
+    for (const [name, model] of this.#modelByGroup)
       for (const [at, { term, place }] of model.entries) {
-        if (place === null || at <= model.released) continue;
+        if (place === null || at <= model.releasedIndex) continue;
         const bytes = fixture.read(place);
         if (!(bytes instanceof Buffer)) throw new Error(`entry ${at} of ${name}: ${bytes}`);
         const header = parseBatchHeader(bytes);
@@ -154,41 +154,41 @@ class LogTrial {
   }
 
   /** Stores a snapshot as the Raft group's checkpoint, and returns the matching start record. */
-  #installSnapshot({ group, ahead, same }: Snapshot): StartRecord {
-    const model = this.#model(group);
+  #installSnapshot({ group, ahead, same }: SnapshotSpec): StartRecord {
+    const model = this.#modelOf(group);
     const index = model.checkpoint.index + ahead;
     const existingTerm = model.entries.get(index)?.term;
-    if (!same || existingTerm === undefined) this.#term++;
-    const term = same && existingTerm !== undefined ? existingTerm : this.#term;
+    if (!same || existingTerm === undefined) this.#lastTerm++;
+    const term = same && existingTerm !== undefined ? existingTerm : this.#lastTerm;
     this.#setCheckpoint(group, index, () => term);
     return { group, index, term };
   }
 
   #setCheckpoint(name: string, index: number, termAt: (index: number) => number): void {
     const checkpoint = { index, term: termAt(index) };
-    this.#model(name).checkpoint = checkpoint;
+    this.#modelOf(name).checkpoint = checkpoint;
     this.fixture.checkpoints.set(name, checkpoint);
   }
 
   /** Builds an entry batch with a new term, which identifies the batch. */
-  #nextBatch({ group, count, fill, back }: Append): TestEntryBatch {
-    const { checkpoint, last } = this.#model(group);
+  #nextBatch({ group, count, fill, back }: AppendSpec): TestEntryBatch {
+    const { checkpoint, last } = this.#modelOf(group);
     const first = Math.max(checkpoint.index, last - back) + 1;
-    return entryBatch(group, first, count, { term: ++this.#term, fill });
+    return entryBatch(group, first, count, { term: ++this.#lastTerm, fill });
   }
 
   #recordBatch(entry: TestEntryBatch, place: Parameters<GroupLogModel['appendBatch']>[1]): void {
-    for (const model of this.#models.values()) model.discarded.clear();
-    this.#model(entry.group).appendBatch(entry, place);
+    for (const model of this.#modelByGroup.values()) model.discarded.clear();
+    this.#modelOf(entry.group).appendBatch(entry, place);
   }
 
   #recoveredTerms(group: string): number[] {
-    const runs = this.fixture.recovered.get(group)?.batches ?? [];
-    return runs.flatMap(({ term, count }) => Array.from({ length: count }, () => term));
+    const batches = this.fixture.recovered.get(group)?.batches ?? [];
+    return batches.flatMap(({ term, count }) => Array.from({ length: count }, () => term));
   }
 
-  #model(group: string): GroupLogModel {
-    const model = this.#models.get(group);
+  #modelOf(group: string): GroupLogModel {
+    const model = this.#modelByGroup.get(group);
     if (model === undefined) throw new Error(`no model of ${group}`);
     return model;
   }
@@ -197,10 +197,10 @@ class LogTrial {
 describe('write-ahead log under random operations', () => {
   it('keeps every entry not released for compaction, recovers from each checkpoint, and deletes unneeded segments', () => {
     fc.assert(
-      fc.property(fc.array(step, { maxLength: 50 }), (steps) => {
-        const trial = new LogTrial();
-        for (const action of steps) trial.applyStep(action);
-        expect(trial.fixture.fatalErrors).to.deep.equal([]);
+      fc.property(fc.array(anyLogStep, { maxLength: 50 }), (steps) => {
+        const harness = new LogModelHarness();
+        for (const action of steps) harness.applyStep(action);
+        expect(harness.fixture.fatalErrors).to.deep.equal([]);
       }),
       { numRuns: Number(process.env['LOG_RUNS'] ?? 200) },
     );

@@ -1,7 +1,7 @@
 /** Tests log recovery: a torn last write batch is discarded completely, and any other corruption fails the recovery. */
 import { crc32 } from 'node:zlib';
 import { expect } from 'chai';
-import { entryBatch, LogFixture, summarize } from '../../../support/storage/log-fixture.js';
+import { entryBatch, LogFixture, summarizeRecovery } from '../../../support/storage/log-fixture.js';
 
 const SECTOR_BYTES = 512;
 const SEGMENT_BYTES = 8192;
@@ -23,12 +23,12 @@ function logWithThreeBatches(): { fixture: LogFixture; end: number[] } {
   last.bytes.fill(0, 2 * SECTOR_BYTES - 41, 3 * SECTOR_BYTES - 41);
   append([last]);
   expect(end).to.deep.equal([1, 2, 3, 9].map((sectors) => sectors * SECTOR_BYTES));
-  expect(zeroSectorsOf(fixture.contents(1).subarray(0, end[3]))).to.deep.equal([5]);
+  expect(zeroSectorsOf(fixture.segmentContents(1).subarray(0, end[3]))).to.deep.equal([5]);
   return { fixture, end };
 }
 
-const WITHOUT_LAST_BATCH = { c: 'term 1 for n1, 1-2 3-3', s0: 'term 0 for , 1-4' };
-const WITH_ALL_BATCHES = { ...WITHOUT_LAST_BATCH, c: 'term 1 for n1, 1-2 3-3 4-4' };
+const SUMMARY_WITHOUT_LAST_BATCH = { c: 'term 1 for n1, 1-2 3-3', s0: 'term 0 for , 1-4' };
+const SUMMARY_WITH_ALL_BATCHES = { ...SUMMARY_WITHOUT_LAST_BATCH, c: 'term 1 for n1, 1-2 3-3 4-4' };
 
 const isZero = (bytes: Buffer): boolean => bytes.every((byte) => byte === 0);
 
@@ -53,19 +53,21 @@ describe('write-ahead log recovery', () => {
     function expectLastBatchDiscarded(lost: readonly number[]): void {
       const { fixture, end } = logWithThreeBatches();
       const [, , from = 0] = end;
-      const image = fixture.contents(1);
+      const image = fixture.segmentContents(1);
       for (const sector of lost) image.fill(0, sector * SECTOR_BYTES, (sector + 1) * SECTOR_BYTES);
       fixture.kill().overwrite(1, 0, image).open();
-      expect(summarize(fixture.recovered)).to.deep.equal(WITHOUT_LAST_BATCH);
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal(SUMMARY_WITHOUT_LAST_BATCH);
       fixture.crash();
-      expect(fixture.contents(1).subarray(0, from).equals(image.subarray(0, from)), 'earlier batches').to.equal(true);
-      expect(isZero(fixture.contents(1).subarray(from)), 'cleared durably').to.equal(true);
+      expect(fixture.segmentContents(1).subarray(0, from).equals(image.subarray(0, from)), 'earlier batches').to.equal(
+        true,
+      );
+      expect(isZero(fixture.segmentContents(1).subarray(from)), 'cleared durably').to.equal(true);
       fixture.open();
       expect(fixture.log.usedBytes()).to.equal(from);
       fixture.append([entryBatch('c', 4, 1), entryBatch('c', 5, 1)]);
       fixture.crash().open();
-      expect(summarize(fixture.recovered)).to.deep.equal({
-        ...WITHOUT_LAST_BATCH,
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal({
+        ...SUMMARY_WITHOUT_LAST_BATCH,
         c: 'term 1 for n1, 1-2 3-3 4-4 5-5',
       });
     }
@@ -83,13 +85,13 @@ describe('write-ahead log recovery', () => {
     it('keeps a complete write batch whose data contains a sector of zeros', () => {
       const { fixture } = logWithThreeBatches();
       fixture.kill().open();
-      expect(summarize(fixture.recovered)).to.deep.equal(WITH_ALL_BATCHES);
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal(SUMMARY_WITH_ALL_BATCHES);
     });
 
     it('recovers correctly even if power fails repeatedly during recovery', () => {
       for (let steps = 0; steps < 30; steps++) {
         const { fixture } = logWithThreeBatches();
-        const image = fixture.contents(1);
+        const image = fixture.segmentContents(1);
         image.fill(0, 3 * SECTOR_BYTES, 4 * SECTOR_BYTES);
         fixture.kill().overwrite(1, 0, image);
         for (const seed of [1, 2, 3]) {
@@ -98,14 +100,14 @@ describe('write-ahead log recovery', () => {
           fixture.crash({ seed: seed + steps });
         }
         fixture.open();
-        expect(summarize(fixture.recovered)).to.deep.equal(WITHOUT_LAST_BATCH);
+        expect(summarizeRecovery(fixture.recovered)).to.deep.equal(SUMMARY_WITHOUT_LAST_BATCH);
       }
     });
 
     it('erases the torn write batch again if an earlier recovery failed to sync the erasure', () => {
       const { fixture, end } = logWithThreeBatches();
       const [, , from = 0] = end;
-      const image = fixture.contents(1);
+      const image = fixture.segmentContents(1);
       image.fill(0, 3 * SECTOR_BYTES, 4 * SECTOR_BYTES);
       fixture.kill().overwrite(1, 0, image);
       fixture.disk.faults.fail({ operation: 'sync', path: '0000000001.log', code: 'EIO' });
@@ -117,7 +119,10 @@ describe('write-ahead log recovery', () => {
       expect(fixture.log.usedBytes()).to.equal(from);
       fixture.append([entryBatch('c', 4, 1)]);
       fixture.crash().open();
-      expect(summarize(fixture.recovered)).to.deep.equal({ ...WITHOUT_LAST_BATCH, c: 'term 1 for n1, 1-2 3-3 4-4' });
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal({
+        ...SUMMARY_WITHOUT_LAST_BATCH,
+        c: 'term 1 for n1, 1-2 3-3 4-4',
+      });
     });
 
     /**
@@ -137,7 +142,7 @@ describe('write-ahead log recovery', () => {
      */
     function logWithTornNewSegment(): { fixture: LogFixture; last: number } {
       const { fixture, last } = logWithNewSegment();
-      fixture.kill().remove(3).overwrite(2, SECTOR_BYTES, Buffer.alloc(SECTOR_BYTES)).open();
+      fixture.kill().removeSegment(3).overwrite(2, SECTOR_BYTES, Buffer.alloc(SECTOR_BYTES)).open();
       return { fixture, last };
     }
 
@@ -159,31 +164,31 @@ describe('write-ahead log recovery', () => {
     it('discards a torn first write batch of a new segment, and writes the latest terms and votes to that segment again', () => {
       const { fixture, last: next } = logWithTornNewSegment();
       expect(fixture.recovered.get('c')?.batches.at(-1)).to.include({ first: next - 1 });
-      expect(isZero(fixture.contents(2).subarray(SECTOR_BYTES))).to.equal(true);
+      expect(isZero(fixture.segmentContents(2).subarray(SECTOR_BYTES))).to.equal(true);
       fixture.append([entryBatch('c', next, 1, { fill: 1500 })]);
       fixture.crash().open();
       expect(fixture.recovered.get('c')).to.deep.include({ term: 1, vote: 'n1' });
       const last = fixture.recovered.get('c')?.batches.at(-1);
       expect([last?.first, last?.location.segment]).to.deep.equal([next, 2]);
       const states = Buffer.from('c\0\0\0\0\0\x01n1', 'latin1');
-      expect(fixture.contents(2).includes(states), 'hard states at the start of the segment').to.equal(true);
+      expect(fixture.segmentContents(2).includes(states), 'hard states at the start of the segment').to.equal(true);
     });
 
     it('fails if a segment lacks its first write batch although the next segment proves that it was durable', () => {
       const { fixture } = logWithNewSegment();
       fixture.kill().overwrite(2, SECTOR_BYTES, Buffer.alloc(SECTOR_BYTES));
-      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(2) });
+      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(2) });
     });
 
     it('fails if the segment before the torn write batch is corrupt', () => {
       const { fixture } = logWithNewSegment();
-      const used = fixture.contents(1).findLastIndex((byte) => byte !== 0);
+      const used = fixture.segmentContents(1).findLastIndex((byte) => byte !== 0);
       const sector = used - (used % SECTOR_BYTES);
       fixture
         .kill()
         .overwrite(2, SECTOR_BYTES, Buffer.alloc(SECTOR_BYTES))
         .overwrite(1, sector, Buffer.alloc(SECTOR_BYTES));
-      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(1) });
+      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(1) });
     });
 
     it('fails if a write batch with a missing sector is followed by any data', () => {
@@ -191,11 +196,15 @@ describe('write-ahead log recovery', () => {
       fixture.kill().overwrite(1, 4 * SECTOR_BYTES, Buffer.alloc(SECTOR_BYTES));
       for (const at of [end[3] ?? 0, SEGMENT_BYTES - 1]) {
         fixture.overwrite(1, at, Buffer.from([1]));
-        expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(1), offset: 3 * SECTOR_BYTES });
+        expect(fixture.expectOpenError()).to.include({
+          code: 'ROT',
+          path: fixture.segmentPath(1),
+          offset: 3 * SECTOR_BYTES,
+        });
         fixture.overwrite(1, at, Buffer.from([0]));
       }
       fixture.open();
-      expect(summarize(fixture.recovered)).to.deep.equal(WITHOUT_LAST_BATCH);
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal(SUMMARY_WITHOUT_LAST_BATCH);
     });
   });
 
@@ -203,17 +212,17 @@ describe('write-ahead log recovery', () => {
     /** Flips each bit of a byte range in turn, and asserts that recovery fails without modifying the segment. */
     function expectEveryFlipDetected(fixture: LogFixture, segment: number, from: number, to: number): void {
       fixture.kill();
-      const before = fixture.contents(segment);
+      const before = fixture.segmentContents(segment);
       for (let bit = from * 8; bit < to * 8; bit++) {
-        fixture.disk.flip(fixture.path(segment), bit);
+        fixture.disk.flipBit(fixture.segmentPath(segment), bit);
         const failure = fixture.expectOpenError();
-        if (failure.code !== 'ROT' || failure.path !== fixture.path(segment))
+        if (failure.code !== 'ROT' || failure.path !== fixture.segmentPath(segment))
           throw new Error(`bit ${bit}: ${failure.message}`);
         if (failure.offset > bit / 8 || (from > 0 && failure.offset < from))
           throw new Error(`bit ${bit}: ${failure.offset}`);
-        fixture.disk.flip(fixture.path(segment), bit);
+        fixture.disk.flipBit(fixture.segmentPath(segment), bit);
       }
-      expect(fixture.contents(segment).equals(before)).to.equal(true);
+      expect(fixture.segmentContents(segment).equals(before)).to.equal(true);
     }
 
     it('detects every flipped bit in a segment header', () => {
@@ -234,13 +243,13 @@ describe('write-ahead log recovery', () => {
       const { fixture, end } = logWithThreeBatches();
       fixture.kill();
       for (let bit = (end[3] ?? 0) * 8; bit < SEGMENT_BYTES * 8; bit += 97) {
-        fixture.disk.flip(fixture.path(1), bit);
+        fixture.disk.flipBit(fixture.segmentPath(1), bit);
         const outcome = fixture.tryOpen();
         fixture.time.settle();
         // A flipped bit in the first unused sector could be a batch header, so recovery fails. Later sectors are
         // erased.
-        if (outcome.error) fixture.disk.flip(fixture.path(1), bit);
-        else expect(summarize(fixture.recovered)).to.deep.equal(WITH_ALL_BATCHES);
+        if (outcome.error) fixture.disk.flipBit(fixture.segmentPath(1), bit);
+        else expect(summarizeRecovery(fixture.recovered)).to.deep.equal(SUMMARY_WITH_ALL_BATCHES);
         expect(outcome.error === null, `bit ${bit}`).to.equal(bit >= ((end[3] ?? 0) + SECTOR_BYTES) * 8);
         fixture.kill();
       }
@@ -257,24 +266,24 @@ describe('write-ahead log recovery', () => {
 
     it('detects flipped bits in both the used and the unused part of an earlier segment', () => {
       const { fixture } = logWithManySegments();
-      const used = fixture.contents(2).findLastIndex((byte) => byte !== 0);
+      const used = fixture.segmentContents(2).findLastIndex((byte) => byte !== 0);
       fixture.kill();
       for (let bit = SECTOR_BYTES * 8; bit < 4096 * 8; bit += bit < used * 8 ? 7 : 1) {
-        fixture.disk.flip(fixture.path(2), bit);
-        expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(2) });
-        fixture.disk.flip(fixture.path(2), bit);
+        fixture.disk.flipBit(fixture.segmentPath(2), bit);
+        expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(2) });
+        fixture.disk.flipBit(fixture.segmentPath(2), bit);
       }
       fixture.open();
     });
 
     it('detects a zeroed sector in an earlier segment', () => {
       const { fixture } = logWithManySegments();
-      const image = fixture.contents(1);
+      const image = fixture.segmentContents(1);
       fixture.kill();
       for (let at = SECTOR_BYTES; at < 4096; at += SECTOR_BYTES) {
         if (isZero(image.subarray(at, at + SECTOR_BYTES))) continue;
         fixture.overwrite(1, at, Buffer.alloc(SECTOR_BYTES));
-        expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(1) });
+        expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(1) });
         fixture.overwrite(1, at, image.subarray(at, at + SECTOR_BYTES));
       }
       fixture.open();
@@ -282,11 +291,11 @@ describe('write-ahead log recovery', () => {
 
     it('detects a zeroed sector in a write batch before the last', () => {
       const { fixture } = logWithThreeBatches();
-      const image = fixture.contents(1);
+      const image = fixture.segmentContents(1);
       fixture.kill();
       for (const at of [SECTOR_BYTES, 2 * SECTOR_BYTES]) {
         fixture.overwrite(1, at, Buffer.alloc(SECTOR_BYTES));
-        expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(1), offset: at });
+        expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(1), offset: at });
         fixture.overwrite(1, at, image.subarray(at, at + SECTOR_BYTES));
       }
     });
@@ -294,9 +303,12 @@ describe('write-ahead log recovery', () => {
     it('detects a missing first or middle segment', () => {
       for (const missing of [1, 2, 3]) {
         const { fixture } = logWithManySegments();
-        fixture.kill().remove(missing);
+        fixture.kill().removeSegment(missing);
         // The log can start with any segment, so a missing first segment shows as missing entries before segment 2.
-        expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(missing === 1 ? 2 : missing) });
+        expect(fixture.expectOpenError()).to.include({
+          code: 'ROT',
+          path: fixture.segmentPath(missing === 1 ? 2 : missing),
+        });
       }
     });
 
@@ -311,26 +323,26 @@ describe('write-ahead log recovery', () => {
 
     it('detects write batches that belong to another segment', () => {
       const { fixture } = logWithManySegments();
-      const stray = fixture.contents(1).subarray(SECTOR_BYTES);
+      const stray = fixture.segmentContents(1).subarray(SECTOR_BYTES);
       fixture.kill().overwrite(2, SECTOR_BYTES, stray);
-      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(2), offset: SECTOR_BYTES });
+      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(2), offset: SECTOR_BYTES });
     });
 
     it('detects two swapped segments', () => {
       const { fixture } = logWithManySegments();
-      const [second, third] = [fixture.contents(2), fixture.contents(3)];
+      const [second, third] = [fixture.segmentContents(2), fixture.segmentContents(3)];
       fixture.kill().overwrite(2, 0, third).overwrite(3, 0, second);
-      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(2), offset: 0 });
+      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(2), offset: 0 });
     });
 
     it('detects a misdirected write', () => {
       const { fixture } = logWithThreeBatches();
-      fixture.disk.faults.misdirect(fixture.path(1), 2 * SECTOR_BYTES);
+      fixture.disk.faults.misdirect(fixture.segmentPath(1), 2 * SECTOR_BYTES);
       fixture.append([entryBatch('c', 5, 1)]);
       fixture.append([entryBatch('c', 6, 1)]);
       expect(fixture.kill().expectOpenError()).to.include({
         code: 'ROT',
-        path: fixture.path(1),
+        path: fixture.segmentPath(1),
         offset: 9 * SECTOR_BYTES,
       });
     });
@@ -338,22 +350,22 @@ describe('write-ahead log recovery', () => {
     it('detects a segment file of the wrong length', () => {
       const { fixture } = logWithManySegments();
       fixture.kill().overwrite(2, 4096, Buffer.alloc(1));
-      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.path(2) });
+      expect(fixture.expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(2) });
       const short = new LogFixture();
-      short.open().kill().remove(1).overwrite(1, 0, Buffer.from('CONCORDL'));
-      expect(short.expectOpenError()).to.include({ code: 'ROT', path: short.path(1) });
+      short.open().kill().removeSegment(1).overwrite(1, 0, Buffer.from('CONCORDL'));
+      expect(short.expectOpenError()).to.include({ code: 'ROT', path: short.segmentPath(1) });
     });
   });
 
   describe('with unrecognized data', () => {
     it('rejects an unknown format version and suggests a remedy', () => {
       const { fixture } = logWithThreeBatches();
-      const header = fixture.contents(1).subarray(0, 16);
+      const header = fixture.segmentContents(1).subarray(0, 16);
       header.writeUInt32BE(3, 8);
       header.writeUInt32BE(crc32(header.subarray(0, 12)), 12);
       fixture.kill().overwrite(1, 0, header);
       const failure = fixture.expectOpenError();
-      expect(failure).to.include({ code: 'FORMAT', path: fixture.path(1) });
+      expect(failure).to.include({ code: 'FORMAT', path: fixture.segmentPath(1) });
       expect(failure.message).to.match(/format 3.*Run the version of Concord that wrote it, or a newer one/);
     });
 
@@ -362,7 +374,7 @@ describe('write-ahead log recovery', () => {
       const broken = entryBatch('c', 1);
       broken.bytes.writeUInt32BE(5000, 12);
       fixture.append([broken]);
-      expect(fixture.kill().expectOpenError()).to.include({ code: 'ROT', path: fixture.path(1) });
+      expect(fixture.kill().expectOpenError()).to.include({ code: 'ROT', path: fixture.segmentPath(1) });
     });
 
     it('ignores unrelated files in the log directory', () => {
@@ -385,7 +397,7 @@ describe('write-ahead log recovery', () => {
     fixture.open();
     fixture.append([entryBatch('c', 1)]);
     fixture.crash().open();
-    expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1' });
+    expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1' });
   });
 
   it('reports an I/O error from any file operation, and leaves no file open', () => {
@@ -401,7 +413,7 @@ describe('write-ahead log recovery', () => {
         expect(fixture.disk.openFiles, `open files after ${operation} ${skip}`).to.equal(0);
         fixture.disk.faults.heal();
         fixture.open();
-        expect(summarize(fixture.recovered)).to.deep.equal(WITH_ALL_BATCHES);
+        expect(summarizeRecovery(fixture.recovered)).to.deep.equal(SUMMARY_WITH_ALL_BATCHES);
       }
   });
 });

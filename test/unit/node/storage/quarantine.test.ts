@@ -5,7 +5,7 @@
 import { expect } from 'chai';
 import type { FileError } from '../../../../node/environment/environment.js';
 import { quarantineDirectory } from '../../../../node/storage/durable-directory.js';
-import { entryBatch, LOG_DIRECTORY, LogFixture, summarize } from '../../../support/storage/log-fixture.js';
+import { entryBatch, LOG_DIRECTORY, LogFixture, summarizeRecovery } from '../../../support/storage/log-fixture.js';
 
 describe('quarantine of a corrupt log directory', () => {
   let fixture: LogFixture;
@@ -13,7 +13,7 @@ describe('quarantine of a corrupt log directory', () => {
     fixture = new LogFixture().open();
     fixture.append([entryBatch('c', 1)]);
     fixture.kill();
-    fixture.disk.flip(fixture.path(1), 8 * 600);
+    fixture.disk.flipBit(fixture.segmentPath(1), 8 * 600);
   });
 
   /** Quarantines the log directory and returns the outcome. */
@@ -26,12 +26,12 @@ describe('quarantine of a corrupt log directory', () => {
   const segmentPaths = () => fixture.disk.paths().filter((path) => path.endsWith('0000000001.log'));
 
   it('keeps the files unchanged and lets a new log start', () => {
-    const corruptBytes = fixture.contents(1);
+    const corruptBytes = fixture.segmentContents(1);
     expect(fixture.expectOpenError().code).to.equal('ROT');
     const { path } = quarantine();
     expect(path).to.equal(`${LOG_DIRECTORY}.damaged-1`);
     fixture.crash().open();
-    expect(summarize(fixture.recovered)).to.deep.equal({});
+    expect(summarizeRecovery(fixture.recovered)).to.deep.equal({});
     expect(fixture.disk.contents(`${path}/0000000001.log`).equals(corruptBytes)).to.equal(true);
   });
 
@@ -51,7 +51,7 @@ describe('quarantine of a corrupt log directory', () => {
         for (let i = 0; i < steps; i++) fixture.time.step();
         fixture.crash({ fate });
         expect(segmentPaths()).to.have.length(before);
-        if (!segmentPaths().includes(fixture.path(1))) fixture.open().kill();
+        if (!segmentPaths().includes(fixture.segmentPath(1))) fixture.open().kill();
       }
   });
 
@@ -67,7 +67,7 @@ describe('quarantine of a corrupt log directory', () => {
       fixture.disk.faults.fail({ operation, code: 'EIO' });
       expect(quarantine().error?.code, operation).to.equal('EIO');
       fixture.crash();
-      expect(segmentPaths()).to.deep.equal([fixture.path(1)]);
+      expect(segmentPaths()).to.deep.equal([fixture.segmentPath(1)]);
     }
   });
 });

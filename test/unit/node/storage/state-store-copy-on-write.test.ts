@@ -12,7 +12,7 @@ import { toPromise } from '../../../support/storage/files-compliance.js';
 import { packRows } from '../../../support/storage/store-contract.js';
 import { until } from '../../../support/until.js';
 
-const SPACE = 1;
+const KEY_SPACE = 1;
 const KEY = Buffer.from('key');
 
 /**
@@ -37,7 +37,7 @@ function failRootWrites(directory: string): void {
   for (const fd of opened) fs.closeSync(fd);
 }
 
-function block(ms: number): void {
+function blockThread(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
 
@@ -51,10 +51,10 @@ if (process.platform === 'linux')
         createLmdbStores(realFileSystem, () => true).open(directory, done),
       )) as StateStore;
     const close = () => new Promise<void>((resolve) => store.close(resolve));
-    const read = () => store.get(SPACE, KEY)?.toString();
+    const read = () => store.get(KEY_SPACE, KEY)?.toString();
     const commit = (value: string) => {
       const write = store.begin();
-      write.add(SPACE, packRows([[KEY, value]]));
+      write.add(KEY_SPACE, packRows([[KEY, value]]));
       return toPromise<void>((done) => write.commit(null, done));
     };
 
@@ -76,10 +76,10 @@ if (process.platform === 'linux')
     it('reports a commit only once its rows are readable, even if the next commit has no space for the root page', async () => {
       // The writer runs both commits while this thread is blocked.
       const second = commit('second').then(read);
-      block(200);
+      blockThread(200);
       failRootWrites(directory);
       const third = commit('third');
-      block(200);
+      blockThread(200);
       expect(await second).to.be.oneOf(['second', 'third']);
       await third;
       expect(read()).to.equal('third');
@@ -107,7 +107,7 @@ if (process.platform === 'linux')
     });
 
     it('keeps an open reader working if there is no space for the root page, and commits once the reader is closed', async () => {
-      const reader = store.read(SPACE, null);
+      const reader = store.read(KEY_SPACE, null);
       failRootWrites(directory);
       const committed = commit('second');
       await until('the store reports a full disk', () => store.isDiskFull);

@@ -17,19 +17,19 @@ import { addChecksum, FORMAT_KEY, metadataKey, rowKey } from '../../../../node/s
 import { errorCodeOf, toPromise } from '../../../support/storage/files-compliance.js';
 import { describeStoreContract, packRows, type StoreFixture } from '../../../support/storage/store-contract.js';
 
-const directories: string[] = [];
+const tempDirectories: string[] = [];
 after(() => {
-  for (const directory of directories) rmSync(directory, { recursive: true, force: true });
+  for (const directory of tempDirectories) rmSync(directory, { recursive: true, force: true });
 });
 
 /** Returns a path that does not exist yet, inside a temporary directory that is removed after the tests. */
 function newDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), 'concord-base-'));
-  directories.push(directory);
+  tempDirectories.push(directory);
   return join(directory, 'some', 'base');
 }
 
-const realStores = createLmdbStores(realFileSystem);
+const realStoreProvider = createLmdbStores(realFileSystem);
 
 /** The process's resident memory that is not backed by a file. */
 function anonymousBytes(): number {
@@ -37,15 +37,15 @@ function anonymousBytes(): number {
 }
 
 /** Modifies a closed state store directly through LMDB, bypassing the store's checks. */
-async function tamper(
+async function tamperWithStore(
   directory: string,
-  change: (get: (key: Buffer) => Buffer, put: (key: Buffer, sealed: Buffer) => void) => void,
+  change: (get: (key: Buffer) => Buffer, put: (key: Buffer, checksummed: Buffer) => void) => void,
 ) {
   const db = openLmdb(directory, { readOnly: false });
   change(
     (key) => db.get(key) ?? Buffer.alloc(0),
-    (key, sealed) => {
-      db.putSync(key, sealed);
+    (key, checksummed) => {
+      db.putSync(key, checksummed);
     },
   );
   await db.close();
@@ -62,23 +62,23 @@ function methodsOf(file: File): File {
   };
 }
 
-describeStoreContract('real', () => storesUnderTest(realStores));
+describeStoreContract('real', () => createStoreFixture(realStoreProvider));
 describeStoreContract('real, on a copy-on-write file system', () =>
-  storesUnderTest(createLmdbStores(realFileSystem, () => true)),
+  createStoreFixture(createLmdbStores(realFileSystem, () => true)),
 );
 
-function storesUnderTest(stores: StateStoreProvider): StoreFixture {
+function createStoreFixture(stores: StateStoreProvider): StoreFixture {
   const directory = newDirectory();
   return {
     stores,
     directory,
     call: toPromise,
     corruptRow: () =>
-      tamper(directory, (get, put) => {
+      tamperWithStore(directory, (get, put) => {
         const key = rowKey(1, Buffer.from('rotten'));
-        const sealed = get(key);
-        sealed[6] = (sealed[6] ?? 0) ^ 1;
-        put(key, sealed);
+        const checksummed = get(key);
+        checksummed[6] = (checksummed[6] ?? 0) ^ 1;
+        put(key, checksummed);
       }),
     failCommit: (write) => write.add(1, packRows([['z', 'cut short']]).subarray(0, -1)),
   };
@@ -86,7 +86,7 @@ function storesUnderTest(stores: StateStoreProvider): StoreFixture {
 
 describe('a state store on a real disk', () => {
   let directory: string;
-  const open = () => toPromise<StateStore | null>((done) => realStores.open(directory, done));
+  const open = () => toPromise<StateStore | null>((done) => realStoreProvider.open(directory, done));
   const close = (store: StateStore | null) =>
     new Promise<void>((resolve) => (store ? store.close(resolve) : resolve()));
 
@@ -100,22 +100,22 @@ describe('a state store on a real disk', () => {
   });
 
   it('rejects an unknown format version, and reports the found and the supported version', async () => {
-    await tamper(directory, (_, put) => put(FORMAT_KEY, addChecksum(FORMAT_KEY, Buffer.from([0, 0, 0, 9]))));
+    await tamperWithStore(directory, (_, put) => put(FORMAT_KEY, addChecksum(FORMAT_KEY, Buffer.from([0, 0, 0, 9]))));
     const error = await open().then(close, (failed) => failed);
     expect(error).to.include({ code: 'FORMAT', path: `${directory}/data.mdb` });
     expect(error.message).to.match(/format 9, but this version reads format 1\. Run the version of Concord/);
   });
 
   it('rejects corrupt checkpoint metadata', async () => {
-    await tamper(directory, (get, put) => {
-      const sealed = get(metadataKey('g'));
-      put(metadataKey('g'), Buffer.concat([sealed, Buffer.from('!')]));
+    await tamperWithStore(directory, (get, put) => {
+      const checksummed = get(metadataKey('g'));
+      put(metadataKey('g'), Buffer.concat([checksummed, Buffer.from('!')]));
     });
     expect(await errorCodeOf(open())).to.equal('ROT');
   });
 
   it('rejects a row that was copied to a different key', async () => {
-    await tamper(directory, (get, put) => put(rowKey(2, Buffer.from('a')), get(rowKey(1, Buffer.from('a')))));
+    await tamperWithStore(directory, (get, put) => put(rowKey(2, Buffer.from('a')), get(rowKey(1, Buffer.from('a')))));
     const store = await open();
     expect(() => store?.get(2, Buffer.from('a'))).to.throw(/fails its checksum/);
     await close(store);
@@ -165,9 +165,9 @@ describe('a state store on a real disk', () => {
   });
 
   it('can be opened again after a failed attempt', async () => {
-    await tamper(directory, (_, put) => put(FORMAT_KEY, Buffer.from('nonsense')));
+    await tamperWithStore(directory, (_, put) => put(FORMAT_KEY, Buffer.from('nonsense')));
     expect(await errorCodeOf(open())).to.equal('ROT');
-    await tamper(directory, (_, put) => put(FORMAT_KEY, addChecksum(FORMAT_KEY, Buffer.from([0, 0, 0, 1]))));
+    await tamperWithStore(directory, (_, put) => put(FORMAT_KEY, addChecksum(FORMAT_KEY, Buffer.from([0, 0, 0, 1]))));
     const store = await open();
     expect(store?.get(1, Buffer.from('a'))?.toString()).to.equal('1');
     await close(store);
@@ -245,7 +245,9 @@ describe('a state store on a real disk', () => {
 
   it('fails with ENOTDIR if its directory cannot be created', async () => {
     writeFileSync(join(directory, '..', 'file'), '');
-    const failed = toPromise<StateStore | null>((done) => realStores.open(join(directory, '..', 'file', 'base'), done));
+    const failed = toPromise<StateStore | null>((done) =>
+      realStoreProvider.open(join(directory, '..', 'file', 'base'), done),
+    );
     expect(await errorCodeOf(failed)).to.equal('ENOTDIR');
   });
 

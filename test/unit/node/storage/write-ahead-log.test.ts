@@ -13,7 +13,13 @@ import {
   openLog,
 } from '../../../../node/storage/write-ahead-log.js';
 import { toPromise } from '../../../support/storage/files-compliance.js';
-import { entryBatch, LogFixture, parseBatchHeader, summarize, vote } from '../../../support/storage/log-fixture.js';
+import {
+  entryBatch,
+  LogFixture,
+  parseBatchHeader,
+  summarizeRecovery,
+  vote,
+} from '../../../support/storage/log-fixture.js';
 
 describe('write-ahead log', () => {
   let fixture: LogFixture;
@@ -23,7 +29,7 @@ describe('write-ahead log', () => {
 
   it('creates its directory and starts empty', () => {
     fixture.open();
-    expect(summarize(fixture.recovered)).to.deep.equal({});
+    expect(summarizeRecovery(fixture.recovered)).to.deep.equal({});
     expect(fixture.log.spaceStatus()).to.equal('ok');
   });
 
@@ -32,20 +38,21 @@ describe('write-ahead log', () => {
     expect(segments()).to.deep.equal([]);
     fixture.open().crash();
     expect(segments()).to.not.deep.equal([]);
-    expect(summarize(fixture.open().recovered)).to.deep.equal({});
+    expect(summarizeRecovery(fixture.open().recovered)).to.deep.equal({});
   });
 
   it('recovers appended entries and their locations in order after a power failure', () => {
     fixture.open();
-    const runs = [entryBatch('c', 1, 3), entryBatch('s0', 1, 1), entryBatch('c', 4, 2)];
-    const places = [...fixture.append(runs.slice(0, 2), [vote('c', 2, 'n1')]), ...fixture.append(runs.slice(2))];
+    const batches = [entryBatch('c', 1, 3), entryBatch('s0', 1, 1), entryBatch('c', 4, 2)];
+    const locations = [
+      ...fixture.append(batches.slice(0, 2), [vote('c', 2, 'n1')]),
+      ...fixture.append(batches.slice(2)),
+    ];
     fixture.crash().open();
-    expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 2 for n1, 1-3 4-5', s0: 'term 0 for , 1-1' });
-    const recoveredValue = [...fixture.recovered.values()].flatMap((group) =>
-      group.batches.map((item) => item.location),
-    );
-    expect(recoveredValue).to.have.deep.members(places);
-    expect(places.map((place) => fixture.read(place))).to.deep.equal(runs.map((item) => item.bytes));
+    expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 2 for n1, 1-3 4-5', s0: 'term 0 for , 1-1' });
+    const recovered = [...fixture.recovered.values()].flatMap((group) => group.batches.map((item) => item.location));
+    expect(recovered).to.have.deep.members(locations);
+    expect(locations.map((place) => fixture.read(place))).to.deep.equal(batches.map((item) => item.bytes));
   });
 
   it('recovers only the parsed header and the location of an entry batch', () => {
@@ -60,7 +67,7 @@ describe('write-ahead log', () => {
     fixture.append([], [vote('c', 1, 'n1'), vote('s0', 5, '')]);
     fixture.append([], [vote('c', 2, 'n3')]);
     fixture.crash().open();
-    expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 2 for n3,', s0: 'term 5 for ,' });
+    expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 2 for n3,', s0: 'term 5 for ,' });
   });
 
   it('acknowledges a write batch only once it is durable', () => {
@@ -73,7 +80,7 @@ describe('write-ahead log', () => {
       for (let i = 0; i < steps; i++) fixture.time.step();
       const acknowledged = durable;
       fixture.crash().open();
-      if (acknowledged) expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1' });
+      if (acknowledged) expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1' });
       if (steps === 0) expect(acknowledged).to.equal(false);
       if (steps === 5) expect(acknowledged).to.equal(true);
     }
@@ -150,12 +157,15 @@ describe('write-ahead log', () => {
         '1-2 3-4',
       ],
     ];
-    for (const [name, runs, remaining] of cases)
+    for (const [name, batches, remaining] of cases)
       it(name, () => {
         fixture.open();
-        for (const [first, count] of runs) fixture.append([entryBatch('c', first, count), entryBatch('s0', 1, 1)]);
+        for (const [first, count] of batches) fixture.append([entryBatch('c', first, count), entryBatch('s0', 1, 1)]);
         fixture.crash().open();
-        expect(summarize(fixture.recovered)).to.deep.equal({ c: `term 0 for , ${remaining}`, s0: 'term 0 for , 1-1' });
+        expect(summarizeRecovery(fixture.recovered)).to.deep.equal({
+          c: `term 0 for , ${remaining}`,
+          s0: 'term 0 for , 1-1',
+        });
       });
 
     it('keeps the location of a truncated entry batch', () => {
@@ -170,7 +180,7 @@ describe('write-ahead log', () => {
       fixture.open();
       fixture.append([entryBatch('c', 1, 5), entryBatch('c', 3, 1)]);
       fixture.crash().open();
-      expect(summarize(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-2 3-3' });
+      expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-2 3-3' });
     });
   });
 
@@ -198,7 +208,7 @@ describe('write-ahead log', () => {
     fixture.disk.faults.slow({ operation: 'sync', ms: 50 });
     fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 31)] }, () => {
       order.push('durable');
-      fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 32)] }, () => assertNever());
+      fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 32)] }, () => failIfCalled());
     });
     fixture.log.close(() => order.push('closed'));
     fixture.time.pass(1000);
@@ -211,14 +221,17 @@ describe('write-ahead log', () => {
 
   it('closes its files only after the in-flight reads of all segments finish', () => {
     const fixture = new LogFixture().open();
-    const places = Array.from({ length: 12 }, (_, i) => fixture.append([entryBatch('c', i + 1, 1, { fill: 2000 })])[0]);
-    expect(new Set(places.map((place) => place?.segment)).size).to.be.greaterThan(2);
+    const locations = Array.from(
+      { length: 12 },
+      (_, i) => fixture.append([entryBatch('c', i + 1, 1, { fill: 2000 })])[0],
+    );
+    expect(new Set(locations.map((place) => place?.segment)).size).to.be.greaterThan(2);
     const order: string[] = [];
     fixture.disk.faults.slow({ operation: 'read', ms: 50 });
-    for (const place of places) if (place) fixture.log.read(place, (error) => order.push(error?.code ?? 'read'));
+    for (const place of locations) if (place) fixture.log.read(place, (error) => order.push(error?.code ?? 'read'));
     fixture.log.close(() => order.push('closed'));
     fixture.time.pass(1000);
-    expect(order).to.deep.equal([...places.map(() => 'read'), 'closed']);
+    expect(order).to.deep.equal([...locations.map(() => 'read'), 'closed']);
     expect(fixture.disk.openFiles).to.equal(0);
   });
 
@@ -237,21 +250,21 @@ describe('write-ahead log', () => {
       throw error;
     };
     const open = () => toPromise<OpenedLog<EntryBatchHeader> | null>((done) => openLog({ ...options, fatal }, done));
-    const runs = Array.from({ length: 300 }, (_, i) => entryBatch('c', i + 1, 1, { fill: 1000 }));
+    const batches = Array.from({ length: 300 }, (_, i) => entryBatch('c', i + 1, 1, { fill: 1000 }));
     const first = await open();
-    const places: LogLocation[] = [];
-    for (const item of runs)
-      places.push(
+    const locations: LogLocation[] = [];
+    for (const item of batches)
+      locations.push(
         ...(await new Promise<LogLocation[]>((done) =>
           first?.log.append({ hardStates: [], starts: [], entryBatches: [item] }, done),
         )),
       );
     await new Promise<void>((done) => first?.log.close(done));
     const second = await open();
-    expect(second?.recoveredLog.get('c')?.batches.map((item) => item.location)).to.deep.equal(places);
+    expect(second?.recoveredLog.get('c')?.batches.map((item) => item.location)).to.deep.equal(locations);
     const read = (place: LogLocation) => toPromise<Buffer>((done) => second?.log.read(place, done));
-    const bytes = await Promise.all(places.map(read));
-    expect(bytes.every((item, i) => runs[i]?.bytes.equals(item))).to.equal(true);
+    const bytes = await Promise.all(locations.map(read));
+    expect(bytes.every((item, i) => batches[i]?.bytes.equals(item))).to.equal(true);
     second?.log.release('c', 299);
     // Only the active and the preallocated segment remain.
     while (readdirSync(options.directory).length > 2) await new Promise((done) => setTimeout(done, 5));
@@ -303,10 +316,9 @@ describe('write-ahead log', () => {
             if (item.kind === 'kill') fixture.kill();
             else fixture.crash({ seed: item.seed });
             fixture.open();
-            const recoveredValue =
-              fixture.recovered.get('c')?.batches.map((recoveredValue) => recoveredValue.term) ?? [];
-            if (recoveredValue.length > last) acknowledged.push(inFlightTerm);
-            expect(recoveredValue).to.deep.equal(acknowledged);
+            const recovered = fixture.recovered.get('c')?.batches.map((recovered) => recovered.term) ?? [];
+            if (recovered.length > last) acknowledged.push(inFlightTerm);
+            expect(recovered).to.deep.equal(acknowledged);
           }
         }
         expect(fixture.fatalErrors).to.deep.equal([]);
@@ -316,6 +328,6 @@ describe('write-ahead log', () => {
   });
 });
 
-function assertNever(): never {
+function failIfCalled(): never {
   throw new Error('must not be called');
 }

@@ -229,7 +229,7 @@ describe('the client API', () => {
       await env.until(() => observations.filter(({ kind }) => kind === 'status').length === 3);
       expect([...fake.node('n2').subscribers.values()]).to.deep.equal([50]);
       observations.length = 0;
-      fake.node('n2').publish({ leads: 2 });
+      fake.node('n2').publishStatus({ leads: 2 });
       await env.until(() => observations.length === 1);
       expect(observations[0]).to.deep.equal({ kind: 'status', node: 'n2', whole: false, state: { leads: 2 } });
       fake.node('n2').kill();
@@ -266,8 +266,8 @@ describe('the client API', () => {
       const client = await connectClient();
       client.observe(() => {});
       await env.until(() => fake.node('n2').subscribers.size === 1);
-      fake.node('n2').publish({ leads: 1, groups: { s0: { role: 'follower' } } });
-      fake.node('n2').publish({ groups: { c: { role: 'leader' } } });
+      fake.node('n2').publishStatus({ leads: 1, groups: { s0: { role: 'follower' } } });
+      fake.node('n2').publishStatus({ groups: { c: { role: 'leader' } } });
       await env.pass(100);
       const observations: Observation[] = [];
       client.observe((observation) => observations.push(observation));
@@ -286,10 +286,10 @@ describe('the client API', () => {
     it('ends the session, fails the calls in flight, and closes the connections', async () => {
       const client = await connectToAllNodes();
       await env.result(client.queue().enqueue(0));
-      fake.node('n1').mute = true;
+      fake.node('n1').dropsResponses = true;
       const sent = errorOf(client.queue().enqueue(1));
       await env.until(() => fake.groups.s0.enqueued.length === 2);
-      fake.node('n1').mute = false;
+      fake.node('n1').dropsResponses = false;
       const read = errorOf(client.queue().size());
       const closed = client.close();
       const late = errorOf(client.queue().enqueue(2));

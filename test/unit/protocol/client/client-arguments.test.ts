@@ -109,7 +109,7 @@ describe('client argument validation', () => {
     expect(() => cluster.observe(untyped(undefined))).to.throw('the listener must be a function');
     expect(() => cluster.onLockNews(untyped({}))).to.throw('the listener must be a function');
     expect(await errorOf(cluster.withLock('k', untyped(undefined)))).to.include({ code: 'INVALID' });
-    expect(fake.groups.c.locks.held('k')).to.equal(0);
+    expect(fake.groups.c.locks.holdCount('k')).to.equal(0);
   });
 
   it('accepts durations with fractions of a millisecond, but not negative durations', async () => {
@@ -175,7 +175,7 @@ describe('client argument validation', () => {
       expect(await errorOf(cluster.lock('k').acquire(throwing))).to.be.instanceOf(RangeError);
       expect(await errorOf(cluster.semaphore('k').acquire(1, throwing))).to.be.an('error');
       await env.pass(100);
-      expect(fake.groups.c.locks.held('k')).to.equal(0);
+      expect(fake.groups.c.locks.holdCount('k')).to.equal(0);
     });
 
     it('keeps the mode of a lock if its conversion has invalid options', async () => {

@@ -82,7 +82,7 @@ describe('client errors', () => {
       'lock deploy: no response within 100 ms; it may have taken effect',
     );
     const { id } = cluster.session;
-    fake.expire(id);
+    fake.expireSession(id);
     expect(await errorMessageOf(jobs.enqueue(2, { timeout_ms: 60_000 }))).to.equal(
       `queue jobs: session ${id} has ended; it may have taken effect`,
     );
@@ -110,9 +110,9 @@ describe('client errors', () => {
   it('fails with an indefinite TIMEOUT if the command may have run, whether or not it did', async () => {
     await connectClient();
     await env.result(enqueue(0));
-    fake.node('n1').mute = true;
+    fake.node('n1').dropsResponses = true;
     expect(await errorOf(enqueue('ran'))).to.include({ code: 'TIMEOUT', definite: false });
-    fake.node('n1').mute = false;
+    fake.node('n1').dropsResponses = false;
     fake.commitsBlocked = true;
     expect(await errorOf(enqueue('hangs'))).to.include({ code: 'TIMEOUT', definite: false });
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 'ran']);
@@ -178,7 +178,7 @@ describe('client errors', () => {
       await connectClient();
       await env.result(enqueue(0));
       const oldLeader = fake.node('n1');
-      oldLeader.mute = true;
+      oldLeader.dropsResponses = true;
       if (!ran) oldLeader.intercept = (message) => message.kind === 'command';
       const call = enqueue(1);
       await env.pass(20);

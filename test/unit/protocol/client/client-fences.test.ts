@@ -67,13 +67,13 @@ describe('client calls with a fencing token (`fence`)', () => {
 
   it('keeps the fence when a call is resent after a leader change', async () => {
     await env.result(queue().enqueue('first'));
-    fake.node('n1').mute = true;
+    fake.node('n1').dropsResponses = true;
     const calls = Promise.all([queue().enqueue('x', { fence: 'deploy:5' }), queue().size({ fence: 'deploy:5' })]);
     await env.until(() => fake.groups.s0.executed.length === 3);
     fake.inFlightPolicy = 'lose';
     fake.node('n1').resetConnections();
     fake.elect('s0', 'n2');
-    fake.node('n1').mute = false;
+    fake.node('n1').dropsResponses = false;
     expect(await env.result(calls)).to.deep.equal([2, 2]);
     const sent = fake.nodes.flatMap(({ received }) => received).filter(({ kind }) => kind === 'command');
     expect(sent.length, 'sent again').to.be.above(5);

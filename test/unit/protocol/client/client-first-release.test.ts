@@ -9,7 +9,7 @@ import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 
-const FIRST_RELEASE_KINDS = new Set<WireMessage['kind']>([
+const FIRST_RELEASE_MESSAGE_KINDS = new Set<WireMessage['kind']>([
   'command',
   'read',
   'keepalive',
@@ -29,7 +29,7 @@ describe('the client with nodes of the first release', () => {
     for (const node of fake.nodes) {
       node.features = [];
       node.intercept = ({ kind }, connection) => {
-        if (FIRST_RELEASE_KINDS.has(kind)) return false;
+        if (FIRST_RELEASE_MESSAGE_KINDS.has(kind)) return false;
         connection.refuse('BAD_MESSAGE', `no message ${kind}`);
         return true;
       };

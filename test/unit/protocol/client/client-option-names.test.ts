@@ -24,7 +24,7 @@ describe('option name validation', () => {
   const keys = { delay_ms: true, priority: true, rate: true, ifVersion: true, ...CALL_KEYS } as const;
   const createOptionNames = () => new OptionNames('call', keys, { jobId: 'dedup()' });
 
-  const misspelt = {
+  const suggestionByMisspelling = {
     delay: 'delay_ms',
     delayMs: 'delay_ms',
     DELAY_MS: 'delay_ms',
@@ -38,7 +38,7 @@ describe('option name validation', () => {
     abortSignal: 'signal',
     job_id: 'dedup()',
   };
-  for (const [key, suggestion] of Object.entries(misspelt))
+  for (const [key, suggestion] of Object.entries(suggestionByMisspelling))
     it(`rejects the misspelt option ${key} and suggests ${suggestion}`, () => {
       expect(() => createOptionNames().check({ [key]: 1 }))
         .to.throw(`call has no option "${key}": use ${suggestion}`)
@@ -110,7 +110,7 @@ describe('unknown options in client calls', () => {
     [`${kind}.deleteMany`]: (options) => cluster[kind]().deleteMany(['k'], options),
     [`${kind}.keys`]: (options) => firstItem(cluster[kind]().keys('k', options)),
   });
-  const calls = {
+  const callsByName = {
     connect: (options) => connect({ nodes: fake.addresses, env, ...(options as object) }),
     command: (options) => cluster.command('queue.dequeue', [0], options),
     read: (options) => cluster.read('queue.size', [], options),
@@ -157,7 +157,7 @@ describe('unknown options in client calls', () => {
   }
 
   it('rejects a misspelt option in every call before it sends anything', async () => {
-    for (const [name, call] of Object.entries(calls))
+    for (const [name, call] of Object.entries(callsByName))
       await expectRejection(call, { timeot_ms: 100 }, 'timeout_ms', name);
     expect(fake.nodes.flatMap(({ received }) => received)).to.deep.equal([]);
   });
@@ -165,35 +165,35 @@ describe('unknown options in client calls', () => {
   const set: Call = (options) => cluster.cache().set('k', 1, options);
   const work: Call = (options) => jobs().work(() => {}, options);
   const settings: Call = (change) => jobs().settings(change);
-  const foreignOptionCases: readonly (readonly [string, Call, object, string])[] = [
-    ['connect', calls.connect, { password: 'x' }, 'secret'],
-    ['purge', calls.purge, { status: 'dead' }, 'state'],
-    ['purge', calls.purge, { dead: true }, 'state'],
-    ['purge', calls.purge, { only: 'dead' }, 'state'],
+  const wrongOptionCases: readonly (readonly [string, Call, object, string])[] = [
+    ['connect', callsByName.connect, { password: 'x' }, 'secret'],
+    ['purge', callsByName.purge, { status: 'dead' }, 'state'],
+    ['purge', callsByName.purge, { dead: true }, 'state'],
+    ['purge', callsByName.purge, { only: 'dead' }, 'state'],
     [
       'redrive',
-      calls.redrive,
+      callsByName.redrive,
       { id: 2 },
       'n, the number of dead jobs to retry from the front of the dead-letter queue',
     ],
-    ['files.put', calls['files.put'], { create: true }, 'ifVersion: 0'],
-    ['files.remove', calls['files.remove'], { version: 1 }, 'ifVersion'],
+    ['files.put', callsByName['files.put'], { create: true }, 'ifVersion: 0'],
+    ['files.remove', callsByName['files.remove'], { version: 1 }, 'ifVersion'],
     ['set', set, { version: 1 }, 'ifVersion'],
-    ['enqueue', calls.enqueue, { delay_ms: 1 }, 'produce(value, { delay_ms })'],
-    ['enqueue', calls.enqueue, { jobId: 'a' }, 'produce(value, { dedup })'],
-    ['produce', calls.produce, { jobId: 'a' }, 'dedup'],
-    ['produce', calls.produce, { attempts: 3 }, 'settings({ max_deliver })'],
-    ['schedule', calls.schedule, { cron: '@daily', tz: 'Asia/Tokyo' }, 'timezone'],
-    ['schedule', calls.schedule, { pattern: '@daily' }, 'cron'],
-    ['schedule', calls.schedule, { every: 1000 }, 'every_ms'],
+    ['enqueue', callsByName.enqueue, { delay_ms: 1 }, 'produce(value, { delay_ms })'],
+    ['enqueue', callsByName.enqueue, { jobId: 'a' }, 'produce(value, { dedup })'],
+    ['produce', callsByName.produce, { jobId: 'a' }, 'dedup'],
+    ['produce', callsByName.produce, { attempts: 3 }, 'settings({ max_deliver })'],
+    ['schedule', callsByName.schedule, { cron: '@daily', tz: 'Asia/Tokyo' }, 'timezone'],
+    ['schedule', callsByName.schedule, { pattern: '@daily' }, 'cron'],
+    ['schedule', callsByName.schedule, { every: 1000 }, 'every_ms'],
     ['settings', settings, { maxDeliver: 1 }, 'max_deliver'],
     ['work', work, { limiter: { max: 1, duration: 1000 } }, 'settings({ rate })'],
     ['set', set, { EX: 60 }, 'expire_ms'],
     ['set', set, { ttl_ms: 60 }, 'expire_ms'],
     ['set', set, { NX: true }, 'ifVersion: 0'],
-    ['acquire', calls.acquire, { ttl: 1000 }, 'hold_ms'],
+    ['acquire', callsByName.acquire, { ttl: 1000 }, 'hold_ms'],
   ];
-  for (const [name, call, options, advice] of foreignOptionCases)
+  for (const [name, call, options, advice] of wrongOptionCases)
     it(`rejects ${name}(${JSON.stringify(options)}) and suggests ${advice}`, () =>
       expectRejection(call, options, advice));
 

@@ -11,10 +11,10 @@ import { TRANSITIONS } from '../../../../protocol/coherence/transitions.js';
 import type { LineEvent, LineState } from '../../../../protocol/schema/services/cache.js';
 import { CacheSimulation, type CacheSimulationOptions } from '../../../support/cache/cache-simulation.js';
 
-const SEEDS = 100;
-const STEPS = 300;
+const SEED_COUNT = 100;
+const STEPS_PER_SEED = 300;
 
-const SETTINGS: CacheControllerSettings = {
+const CONTROLLER_SETTINGS: CacheControllerSettings = {
   lines_max: 100,
   bytes_max: 1 << 20,
   policy: 'lru',
@@ -25,10 +25,10 @@ const SETTINGS: CacheControllerSettings = {
 /** Runs every seed, and returns how often each cache line transition (from, to, cause) occurred. */
 function runAllSeeds(options: CacheSimulationOptions): Map<string, number> {
   const transitionCounts = new Map<string, number>();
-  for (let seed = 1; seed <= SEEDS; seed++) {
+  for (let seed = 1; seed <= SEED_COUNT; seed++) {
     const simulation = new CacheSimulation(seed, options);
     try {
-      simulation.runSteps(STEPS);
+      simulation.runSteps(STEPS_PER_SEED);
     } catch (error) {
       throw new Error(`seed ${seed}: ${(error as Error).message}\n${simulation.trace.slice(-60).join('\n')}`);
     }
@@ -98,7 +98,7 @@ describe('the cache controller with a single cache line', () => {
 
   /** Creates a controller that holds the key `k` in the given state. */
   function controllerInState(state: LineState): CacheController<string> {
-    const controller = new CacheController<string>(SETTINGS);
+    const controller = new CacheController<string>(CONTROLLER_SETTINGS);
     controller.onLeaseValid(0);
     if (state === 'I') return controller;
     controller.read('k', 'first', 0);
@@ -109,7 +109,7 @@ describe('the cache controller with a single cache line', () => {
   }
 
   it('requests the cache line again if the shard does not respond in time, while readers keep waiting', () => {
-    const controller = new CacheController<string>(SETTINGS);
+    const controller = new CacheController<string>(CONTROLLER_SETTINGS);
     controller.onLeaseValid(0);
     controller.read('k', 'reader', 0);
     expect(actionKinds(controller.drainActions())).to.deep.equal(['take']);
@@ -303,7 +303,7 @@ describe('the cache controller with a single cache line', () => {
 describe('cache eviction', () => {
   /** Reads the keys in order, and returns for each read whether it was a hit. */
   function readHits(keys: readonly string[], settings: Partial<CacheControllerSettings>): boolean[] {
-    const controller = new CacheController<string>({ ...SETTINGS, ...settings });
+    const controller = new CacheController<string>({ ...CONTROLLER_SETTINGS, ...settings });
     controller.onLeaseValid(0);
     return keys.map((key, i) => {
       if (controller.tryHit(key, 0) !== undefined) return true;
@@ -333,7 +333,7 @@ describe('cache eviction', () => {
   });
 
   it('enforces the byte limit when cached values grow', () => {
-    const controller = new CacheController<string>({ ...SETTINGS, bytes_max: 10_000 });
+    const controller = new CacheController<string>({ ...CONTROLLER_SETTINGS, bytes_max: 10_000 });
     controller.onLeaseValid(0);
     const keys = Array.from({ length: 10 }, (_, i) => `${i}`);
     for (const [i, key] of keys.entries()) {

@@ -7,7 +7,7 @@ import { previewCronRuns } from '../../../../tui/commands/definitions/next-runs.
 const NOW = Date.parse('2027-01-04T20:00:00Z');
 
 describe('cron syntax', () => {
-  const accepted = [
+  const acceptedCases = [
     ['0/15 * * * *', '01-04T20:15 01-04T20:30 01-04T20:45'],
     ['0 5/20 * 1/1 * ? *', '01-04T20:05 01-04T20:25 01-04T20:45'],
     ['@weekly', '01-10T00:00 01-17T00:00 01-24T00:00'],
@@ -26,13 +26,13 @@ describe('cron syntax', () => {
     ['0 0 12 6W * ?', '01-06T12:00 02-05T12:00 03-05T12:00'],
     ['2027-03-01T08:00', '03-01T08:00'],
   ] as const;
-  for (const [cron, runs] of accepted)
+  for (const [cron, runs] of acceptedCases)
     it(`runs \`${cron}\` at ${runs}`, () => {
       expect(findScheduleProblem(cron, '', NOW)).to.equal(undefined);
       expect(previewCronRuns(cron, '', NOW)).to.deep.equal(runs.split(' ').map((run) => `2027-${run}:00Z`));
     });
 
-  const translated = [
+  const foreignSyntaxCases = [
     ['0 12 * * ? *', '0 12 * * *'],
     ['0 12 ? * 2-6 *', '0 12 * * MON-FRI'],
     ['0/15 8-17 ? * 6#3 2028', '0 0/15 8-17 * * FRI#3 2028'],
@@ -48,7 +48,7 @@ describe('cron syntax', () => {
     ['0 22-2 * NOV-FEB *', '0 22-23,0-2 * NOV-DEC,JAN-FEB *'],
     ['at(2030-01-01T08:00:00)', '2030-01-01T08:00:00'],
   ] as const;
-  for (const [cron, ...equivalents] of translated)
+  for (const [cron, ...equivalents] of foreignSyntaxCases)
     it(`rejects \`${cron}\` and suggests an accepted equivalent`, () => {
       for (const equivalent of equivalents) {
         expect(findScheduleProblem(cron, '', NOW)).to.contain(` \`${equivalent}\``);
@@ -56,7 +56,7 @@ describe('cron syntax', () => {
       }
     });
 
-  const rejected = [
+  const rejectedCases = [
     ['rate(5 minutes)', 'interval of 300000 ms'],
     ['@every 1h30m', 'interval of 5400000 ms'],
     ['@reboot', 'when your application starts'],
@@ -68,7 +68,7 @@ describe('cron syntax', () => {
     ['0 0 12 L-3 * ?', 'L-3'],
     ['every day', 'minute hour day month weekday'],
   ] as const;
-  for (const [cron, reason] of rejected)
+  for (const [cron, reason] of rejectedCases)
     it(`rejects \`${cron}\` and reports the reason`, () =>
       expect(findScheduleProblem(cron, '', NOW)).to.contain(reason));
 

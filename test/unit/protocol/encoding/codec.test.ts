@@ -10,16 +10,16 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { arbitraryValue } from '../../../support/protocol/wire-arbitraries.js';
 
-const simpleItem = fc.oneof(
+const anyScalar = fc.oneof(
   fc.constantFrom(null, true, false),
   fc.nat(300),
   fc.integer({ min: 0, max: 2 ** 32 - 1 }),
   fc.string({ maxLength: 31 }),
   fc.uint8Array({ maxLength: 300, size: 'max' }).map((bytes) => Buffer.from(bytes)),
 );
-const simpleValue = fc.oneof(
-  simpleItem,
-  fc.array(fc.oneof(simpleItem, fc.array(simpleItem, { maxLength: 3 })), { maxLength: 20, size: 'max' }),
+const anyFastPathValue = fc.oneof(
+  anyScalar,
+  fc.array(fc.oneof(anyScalar, fc.array(anyScalar, { maxLength: 3 })), { maxLength: 20, size: 'max' }),
 );
 
 function expectSameAsMsgpackLite(value: unknown): void {
@@ -67,12 +67,12 @@ describe('MessagePack encode and decode', () => {
       [],
     ])
       expectSameAsMsgpackLite(value);
-    fc.assert(fc.property(simpleValue, expectSameAsMsgpackLite));
+    fc.assert(fc.property(anyFastPathValue, expectSameAsMsgpackLite));
   });
 
   it('decodes values as msgpack-lite does, and either decodes corrupt input identically or rejects it', () => {
     fc.assert(
-      fc.property(fc.oneof(simpleValue, arbitraryValue), fc.nat(), fc.nat(255), (value, position, byte) => {
+      fc.property(fc.oneof(anyFastPathValue, arbitraryValue), fc.nat(), fc.nat(255), (value, position, byte) => {
         const bytes = msgpack.encode(value);
         expect(decode(bytes)).to.deep.equal(value);
         const at = position % bytes.length;
@@ -135,12 +135,12 @@ describe('MessagePack encode and decode', () => {
   });
 
   it('rejects values that would decode differently, such as Map, Date, bigint and lone surrogates', () => {
-    class Thing {}
+    class CustomClass {}
     expect(encodeErrorOf(new Map([[1, 2]]))).to.match(/a Map: .*plain object/);
     expect(encodeErrorOf({ list: [new Set([1])] })).to.match(/a Set at list\.0/);
     expect(encodeErrorOf(new Date(0))).to.match(/a Date/);
     expect(encodeErrorOf(new ArrayBuffer(3))).to.match(/an? ArrayBuffer/);
-    expect(encodeErrorOf(new Thing())).to.match(/a Thing/);
+    expect(encodeErrorOf(new CustomClass())).to.match(/a Thing/);
     expect(encodeErrorOf(new Error('no'))).to.match(/a Error/);
     expect(encodeErrorOf(10n)).to.match(/bigint/);
     expect(encodeErrorOf([() => 1])).to.match(/a function at 0/);

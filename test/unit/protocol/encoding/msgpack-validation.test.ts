@@ -6,8 +6,8 @@ import { decode } from '../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 
-const bytes = (...items: (number | number[])[]): Buffer => Buffer.from(items.flat());
-const text = (value: string): number[] => [0xa0 + value.length, ...Buffer.from(value)];
+const bufferOf = (...items: (number | number[])[]): Buffer => Buffer.from(items.flat());
+const encodeShortString = (value: string): number[] => [0xa0 + value.length, ...Buffer.from(value)];
 
 function validationResult(input: Buffer): string {
   try {
@@ -44,9 +44,11 @@ describe('input validation of the MessagePack decoder', () => {
 
   it('rejects counts and lengths that exceed the input', () => {
     for (const lead of [0xdd, 0xdf, 0xdb, 0xc6])
-      expect(validationResult(bytes(lead, 0xff, 0xff, 0xff, 0xff, 1)), lead.toString(16)).to.match(/exceeds the input/);
-    expect(validationResult(bytes(0x92, 1))).to.match(/exceeds the input/);
-    expect(validationResult(bytes(0x81, text('k')))).to.match(/truncated/);
+      expect(validationResult(bufferOf(lead, 0xff, 0xff, 0xff, 0xff, 1)), lead.toString(16)).to.match(
+        /exceeds the input/,
+      );
+    expect(validationResult(bufferOf(0x92, 1))).to.match(/exceeds the input/);
+    expect(validationResult(bufferOf(0x81, encodeShortString('k')))).to.match(/truncated/);
   });
 
   it('rejects every truncation of a valid value', () => {
@@ -57,31 +59,37 @@ describe('input validation of the MessagePack decoder', () => {
   });
 
   it('rejects trailing bytes after the value', () => {
-    expect(validationResult(bytes(1, 2))).to.match(/after the value/);
+    expect(validationResult(bufferOf(1, 2))).to.match(/after the value/);
   });
 
   it('rejects extension types and the unused lead byte', () => {
     for (const lead of [0xc1, 0xc7, 0xc8, 0xc9, 0xd4, 0xd5, 0xd6, 0xd7, 0xd8])
-      expect(validationResult(Buffer.concat([bytes(lead), Buffer.alloc(32)])), lead.toString(16)).to.match(/type 0x/);
+      expect(validationResult(Buffer.concat([bufferOf(lead), Buffer.alloc(32)])), lead.toString(16)).to.match(
+        /type 0x/,
+      );
   });
 
   it('rejects non-string map keys, and the key __proto__ in every string encoding', () => {
-    expect(validationResult(bytes(0x81, 1, 1))).to.match(/not a string/);
-    expect(validationResult(bytes(0x81, 0xc4, 1, 1, 1))).to.match(/not a string/);
+    expect(validationResult(bufferOf(0x81, 1, 1))).to.match(/not a string/);
+    expect(validationResult(bufferOf(0x81, 0xc4, 1, 1, 1))).to.match(/not a string/);
     const name = [...Buffer.from('__proto__')];
     for (const header of [[0xa9], [0xd9, 9], [0xda, 0, 9], [0xdb, 0, 0, 0, 9]])
-      expect(validationResult(bytes(0x81, header, name, 1))).to.match(/__proto__/);
-    expect(validationResult(bytes(0x81, text('__proto_'), 1))).to.equal('accepted');
-    expect(validationResult(bytes(0x91, 0xa9, name))).to.equal('accepted');
+      expect(validationResult(bufferOf(0x81, header, name, 1))).to.match(/__proto__/);
+    expect(validationResult(bufferOf(0x81, encodeShortString('__proto_'), 1))).to.equal('accepted');
+    expect(validationResult(bufferOf(0x91, 0xa9, name))).to.equal('accepted');
   });
 
   it('rejects a map as a map key but accepts it as a value', () => {
-    expect(validationResult(bytes(0x81, 0x80, 1))).to.match(/not a string/);
-    expect(validationResult(bytes(0x82, text('a'), 0x81, text('b'), 1, text('c'), 0x90))).to.equal('accepted');
+    expect(validationResult(bufferOf(0x81, 0x80, 1))).to.match(/not a string/);
+    expect(
+      validationResult(
+        bufferOf(0x82, encodeShortString('a'), 0x81, encodeShortString('b'), 1, encodeShortString('c'), 0x90),
+      ),
+    ).to.equal('accepted');
   });
 
   it('accepts nesting up to the depth limit and rejects one more level', () => {
-    const nested = (depth: number) => Buffer.concat([Buffer.alloc(depth, 0x91), bytes(1)]);
+    const nested = (depth: number) => Buffer.concat([Buffer.alloc(depth, 0x91), bufferOf(1)]);
     expect(validationResult(nested(LIMITS.depth_max))).to.equal('accepted');
     expect(validationResult(nested(LIMITS.depth_max + 1))).to.match(/nested deeper/);
   });

@@ -9,7 +9,7 @@ import { LIMITS } from '../../../../protocol/limits.js';
 
 const roundTrip = (value: unknown) => decodeBody(encodeValue(value));
 
-function errorOf(value: unknown): ConcordError {
+function encodeErrorOf(value: unknown): ConcordError {
   try {
     encodeValue(value);
   } catch (error) {
@@ -19,7 +19,7 @@ function errorOf(value: unknown): ConcordError {
   throw new Error('the value was accepted');
 }
 
-class Order {
+class SampleClass {
   readonly id = 7;
   readonly #secret = 'hidden';
   readonly callback = () => this.#secret;
@@ -54,11 +54,11 @@ describe('encoding of user values', () => {
   });
 
   const jsonCases: Record<string, unknown> = {
-    'a class instance': new Order(),
+    'a class instance': new SampleClass(),
     'an inherited toJSON': { url: new URL('https://example.com/a') },
     'the key that toJSON receives': { a: { toJSON: (key: string) => key }, b: [{ toJSON: (key: string) => key }] },
     'a toJSON that returns undefined': { a: { toJSON() {} }, b: [{ toJSON() {} }] },
-    'a toJSON that returns its object': Object.assign(new Order(), {
+    'a toJSON that returns its object': Object.assign(new SampleClass(), {
       toJSON() {
         return this;
       },
@@ -112,7 +112,7 @@ describe('encoding of user values', () => {
   };
   for (const [name, source] of Object.entries(lossyCases))
     it(`rejects ${name} and reports its path`, () => {
-      const { code, message, details } = errorOf({ ok: {}, rows: [0, { bad: runInNewContext(source) }] });
+      const { code, message, details } = encodeErrorOf({ ok: {}, rows: [0, { bad: runInNewContext(source) }] });
       expect([code, details]).to.deep.equal(['INVALID', { path: 'rows.1.bad' }]);
       expect(message).to.contain(`cannot store ${name} at rows.1.bad: `);
     });
@@ -120,7 +120,7 @@ describe('encoding of user values', () => {
   it('rejects a circular reference and reports the path at which the cycle closes', () => {
     const parent = { children: [] as unknown[] };
     parent.children.push({ parent });
-    expect(errorOf(parent).message).to.contain('a circular reference at children.0.parent:');
+    expect(encodeErrorOf(parent).message).to.contain('a circular reference at children.0.parent:');
   });
 
   it('reports the path and the cause if toJSON throws', () => {
@@ -128,21 +128,21 @@ describe('encoding of user values', () => {
     const toJSON = () => {
       throw cause;
     };
-    expect(errorOf({ user: { toJSON } })).to.include({ code: 'INVALID', cause });
-    expect(errorOf({ user: { toJSON } }).message).to.match(/at user: .*not loaded/);
+    expect(encodeErrorOf({ user: { toJSON } })).to.include({ code: 'INVALID', cause });
+    expect(encodeErrorOf({ user: { toJSON } }).message).to.match(/at user: .*not loaded/);
     expect(roundTrip({ next: 1 })).to.deep.equal({ next: 1 });
   });
 
   it('rejects values that JSON cannot represent, and the key __proto__', () => {
     for (const value of [undefined, () => {}, Symbol('a'), { toJSON() {} }, JSON.parse('{"__proto__":1}')])
-      expect(errorOf(value).code).to.equal('INVALID');
+      expect(encodeErrorOf(value).code).to.equal('INVALID');
   });
 
   it('enforces the same nesting and item limits as protocol messages', () => {
     const nested = (depth: number): unknown => (depth === 0 ? 1 : { a: nested(depth - 1) });
     expect(roundTrip(nested(LIMITS.depth_max))).to.deep.equal(nested(LIMITS.depth_max));
-    expect(errorOf(nested(LIMITS.depth_max + 1)).code).to.equal('INVALID');
+    expect(encodeErrorOf(nested(LIMITS.depth_max + 1)).code).to.equal('INVALID');
     expect(roundTrip(Array(LIMITS.items_max - 1).fill(-1))).to.have.length(LIMITS.items_max - 1);
-    expect(errorOf(Array(LIMITS.items_max).fill(-1)).code).to.equal('TOO_BIG');
+    expect(encodeErrorOf(Array(LIMITS.items_max).fill(-1)).code).to.equal('TOO_BIG');
   });
 });

@@ -25,7 +25,7 @@ class FakeMachine {
     this.#awake_ms += ms;
   }
 
-  sleep(ms: number): void {
+  suspendFor(ms: number): void {
     this.#slept_ms += ms;
   }
 
@@ -46,7 +46,7 @@ describe('the monotonic clock that includes machine sleep', () => {
   it('includes the duration of a machine sleep in the first reading afterwards, and never overestimates it', () => {
     let passed = 0;
     for (const slept of [60_000, 200, 8 * 3_600_000]) {
-      machine.sleep(slept);
+      machine.suspendFor(slept);
       machine.runFor(3.4);
       passed += slept + 3.4;
       expect(machine.now() - start).to.be.within(passed - 20, passed);
@@ -59,7 +59,7 @@ describe('the monotonic clock that includes machine sleep', () => {
       machine.runFor(10);
     }
     expect(machine.now() - start).to.equal(20);
-    machine.sleep(5000);
+    machine.suspendFor(5000);
     expect(machine.now() - start).to.be.within(5000, 5020);
   });
 

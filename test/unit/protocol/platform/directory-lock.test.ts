@@ -21,9 +21,9 @@ const LOCKER_SCRIPT = `
 `;
 
 describe('directory lock', () => {
-  let home: string;
+  let tempRoot: string;
   let directory: string;
-  const lockers: ChildProcess[] = [];
+  const lockingProcesses: ChildProcess[] = [];
 
   /**
    * Starts a locking process that emulates `platform`, optionally under a `wrapper` command, and returns its output.
@@ -39,7 +39,7 @@ describe('directory lock', () => {
       platform,
     ];
     const locker = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] });
-    lockers.push(locker);
+    lockingProcesses.push(locker);
     const [line] = await once(locker.stdout, 'data');
     return String(line).trimEnd();
   }
@@ -50,21 +50,21 @@ describe('directory lock', () => {
   }
 
   async function killAll(): Promise<void> {
-    for (const locker of lockers.splice(0)) {
+    for (const locker of lockingProcesses.splice(0)) {
       locker.kill('SIGKILL');
       await once(locker, 'close');
     }
   }
 
   beforeEach(() => {
-    home = mkdtempSync(join(tmpdir(), 'folder-lock-'));
-    directory = join(home, 'data');
+    tempRoot = mkdtempSync(join(tmpdir(), 'folder-lock-'));
+    directory = join(tempRoot, 'data');
     mkdirSync(directory);
   });
 
   afterEach(async () => {
     await killAll();
-    rmSync(home, { recursive: true });
+    rmSync(tempRoot, { recursive: true });
   });
 
   it('admits one process at a time, and the next process as soon as the holder is killed', async () => {
@@ -83,15 +83,15 @@ describe('directory lock', () => {
 
   it('stays held while the holder is paused, even through a symlink or after a rename', async () => {
     expect(await tryLock(directory)).to.equal(true);
-    lockers[0]?.kill('SIGSTOP');
-    symlinkSync(directory, join(home, 'link'));
-    expect(await lockDirectory(join(home, 'link'), 'node')).to.equal(false);
-    renameSync(directory, join(home, 'renamed'));
-    expect(await lockDirectory(join(home, 'renamed'), 'node')).to.equal(false);
+    lockingProcesses[0]?.kill('SIGSTOP');
+    symlinkSync(directory, join(tempRoot, 'link'));
+    expect(await lockDirectory(join(tempRoot, 'link'), 'node')).to.equal(false);
+    renameSync(directory, join(tempRoot, 'renamed'));
+    expect(await lockDirectory(join(tempRoot, 'renamed'), 'node')).to.equal(false);
   });
 
   it("is not copied with the directory, and is independent of the directory's other locks", async () => {
-    const long = join(home, 'x'.repeat(150));
+    const long = join(tempRoot, 'x'.repeat(150));
     expect(await tryLock(directory)).to.equal(true);
     execFileSync('cp', ['-a', directory, long]);
     expect(await lockDirectory(long, 'node')).to.equal(true);
@@ -106,7 +106,7 @@ describe('directory lock', () => {
     const tryLock = (path: string) =>
       String(execFileSync(process.execPath, ['--input-type=module', '-e', program, path]));
     expect(tryLock(directory)).to.equal('true\n');
-    const copy = join(home, 'copy');
+    const copy = join(tempRoot, 'copy');
     cpSync(directory, copy, { recursive: true });
     expect([tryLock(directory), tryLock(copy)]).to.deep.equal(['true\n', 'true\n']);
     expect(readdirSync(copy), 'the lock number keeps increasing').to.deep.equal(['node.2.lock']);
@@ -114,7 +114,7 @@ describe('directory lock', () => {
 
   it('works on macOS for directory paths of any length', async () => {
     for (const length of [1, 40, 150]) {
-      const path = join(home, 'x'.repeat(length));
+      const path = join(tempRoot, 'x'.repeat(length));
       mkdirSync(path);
       expect([await tryLockOn('darwin', path), await tryLockOn('darwin', path)], path).to.deep.equal(['true', 'false']);
       await killAll();
@@ -151,7 +151,7 @@ describe('directory lock', () => {
       // Namespaces require root on Linux.
       this.skip();
     }
-    const mounted = join(home, 'mounted');
+    const mounted = join(tempRoot, 'mounted');
     mkdirSync(mounted);
     const mount = ['sh', '-c', 'mount --bind "$0" "$1" && shift && exec "$@"', directory, mounted];
     expect(await tryLock(directory)).to.equal(true);

@@ -4,7 +4,7 @@ import { flattenAggregateError } from '../../../../protocol/platform/real-env.js
 import { createResolver, type ResolverDependencies } from '../../../../protocol/platform/resolver.js';
 import { classifySocketError } from '../../../../protocol/wire/failure-cause.js';
 
-function errorOf(code: string, message = code): NodeJS.ErrnoException {
+function createErrnoError(code: string, message = code): NodeJS.ErrnoException {
   return Object.assign(new Error(message), { code });
 }
 
@@ -32,7 +32,7 @@ function resolverWithFakeDns() {
         null,
         addresses.map((address) => ({ address, family: 4 })),
       ),
-    fail: (code: string) => lookups.shift()?.done(errorOf(code), []),
+    fail: (code: string) => lookups.shift()?.done(createErrnoError(code), []),
     fireTimers() {
       for (const task of [...timers]) task();
     },
@@ -92,13 +92,13 @@ describe('DNS resolver', () => {
 describe('errors of outgoing sockets', () => {
   it('classifies each error code by cause', () => {
     const codes = ['ENOTFOUND', 'EAI_AGAIN', 'ECONNREFUSED', 'ETIMEDOUT', 'EHOSTUNREACH', 'CERT_HAS_EXPIRED', ''];
-    const causes = codes.map((code) => classifySocketError(errorOf(code)));
+    const causes = codes.map((code) => classifySocketError(createErrnoError(code)));
     expect(causes).to.deep.equal(['dns', 'dns', 'refused', 'timeout', 'network', 'certificate', 'certificate']);
   });
 
   it('combines the errors of all addresses of a host name into one message', () => {
     const error = flattenAggregateError(
-      new AggregateError([errorOf('ECONNREFUSED', 'one'), errorOf('ETIMEDOUT', 'two')]),
+      new AggregateError([createErrnoError('ECONNREFUSED', 'one'), createErrnoError('ETIMEDOUT', 'two')]),
     );
     expect(error).to.include({ message: 'one, two', code: 'ETIMEDOUT' });
   });

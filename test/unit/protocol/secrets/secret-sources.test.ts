@@ -10,9 +10,9 @@ import { type SecretSource, SecretStore } from '../../../../protocol/secrets/sec
 import { parseSecrets } from '../../../../protocol/secrets/secret-text.js';
 import { createLoginEnv } from '../../../../tui/config/login.js';
 
-const CLUSTER = { tls_name: 'concord', authorityId: Buffer.alloc(16, 7) };
-const SECRET = generateSecret('ann', CLUSTER).text;
-const NEXT_SECRET = generateSecret('ann', CLUSTER).text;
+const CLUSTER_IDENTITY = { tls_name: 'concord', authorityId: Buffer.alloc(16, 7) };
+const SECRET = generateSecret('ann', CLUSTER_IDENTITY).text;
+const NEXT_SECRET = generateSecret('ann', CLUSTER_IDENTITY).text;
 
 describe('parsing a secret', () => {
   const utf16 = (text: string) => Buffer.from(text, 'utf16le');
@@ -43,7 +43,7 @@ describe('parsing a secret', () => {
       [`CONCORD_SECRET=${SECRET}`, 'an assignment'],
       [SECRET.slice(0, -3), '40 characters after the slash'],
       [`10.0.0.1:7101/${SECRET}`, 'an invitation'],
-      [`${SECRET}\n${generateSecret('bob', CLUSTER).text}`, 'different users'],
+      [`${SECRET}\n${generateSecret('bob', CLUSTER_IDENTITY).text}`, 'different users'],
       [`secret ${SECRET}`, 'other text'],
       [Buffer.alloc(70_000), 'larger than 64 KiB'],
       [{ secret: SECRET }, 'got object'],

@@ -24,14 +24,14 @@ import { until } from '../../../support/until.js';
 
 type CertificateContents = Record<keyof PemFiles, string | Buffer>;
 
-const NAME = 'concord';
-const EXPIRED = { from: -9, days: -1 };
-const FUTURE = { from: 1 };
+const TLS_NAME = 'concord';
+const EXPIRED_VALIDITY = { from: -9, days: -1 };
+const FUTURE_VALIDITY = { from: 1 };
 const DAY_MS = 86_400_000;
 
 describe('certificate file validation', () => {
   const root = new TestCertificateAuthority('Root');
-  const validFiles = root.issueNodeCertificate(NAME);
+  const validFiles = root.issueNodeCertificate(TLS_NAME);
   let directory: string;
   before(() => {
     directory = mkdtempSync(join(tmpdir(), 'concord-validation-'));
@@ -50,22 +50,34 @@ describe('certificate file validation', () => {
     );
   const chainWithIntermediate = (options: CertificateOptions): PemFiles => {
     const issuer = new TestCertificateAuthority('Issuing', { ...options, issuer: root });
-    const files = issuer.issueNodeCertificate(NAME);
+    const files = issuer.issueNodeCertificate(TLS_NAME);
     return { ...files, cert: files.cert + issuer.ca, ca: root.ca };
   };
   const issuing = new TestCertificateAuthority('Issuing', { issuer: root });
-  const issued = issuing.issueNodeCertificate(NAME);
+  const issued = issuing.issueNodeCertificate(TLS_NAME);
   const createEncryptedKey = (type: 'pkcs8' | 'sec1') =>
     generateKeys().privateKey.export({ type, format: 'pem', cipher: 'aes-128-cbc', passphrase: 'secret' });
 
   const rejectedCases: Record<string, readonly [() => CertificateContents, RegExp]> = {
-    'an expired certificate': [() => root.issueNodeCertificate(NAME, EXPIRED), /cert expired at/],
-    'a certificate that is not yet valid': [() => root.issueNodeCertificate(NAME, FUTURE), /cert is not yet valid/],
-    'an expired intermediate': [() => chainWithIntermediate(EXPIRED), /intermediate certificate "CN=Issuing" expired/],
-    'an intermediate that is not yet valid': [() => chainWithIntermediate(FUTURE), /"CN=Issuing" is not yet valid/],
-    'an expired root': [() => ({ ...validFiles, ca: root.reissue(EXPIRED) }), /root certificate "CN=Root" expired/],
+    'an expired certificate': [() => root.issueNodeCertificate(TLS_NAME, EXPIRED_VALIDITY), /cert expired at/],
+    'a certificate that is not yet valid': [
+      () => root.issueNodeCertificate(TLS_NAME, FUTURE_VALIDITY),
+      /cert is not yet valid/,
+    ],
+    'an expired intermediate': [
+      () => chainWithIntermediate(EXPIRED_VALIDITY),
+      /intermediate certificate "CN=Issuing" expired/,
+    ],
+    'an intermediate that is not yet valid': [
+      () => chainWithIntermediate(FUTURE_VALIDITY),
+      /"CN=Issuing" is not yet valid/,
+    ],
+    'an expired root': [
+      () => ({ ...validFiles, ca: root.reissue(EXPIRED_VALIDITY) }),
+      /root certificate "CN=Root" expired/,
+    ],
     'an expired root next to its intermediate': [
-      () => ({ ...issued, ca: issuing.ca + root.reissue(EXPIRED) }),
+      () => ({ ...issued, ca: issuing.ca + root.reissue(EXPIRED_VALIDITY) }),
       /"CN=Root" expired/,
     ],
     'an issuer that is restricted to server authentication': [
@@ -85,16 +97,16 @@ describe('certificate file validation', () => {
       /name constraints/,
     ],
     'a key that is not permitted to sign': [
-      () => root.issueNodeCertificate(NAME, { usage: 'keyEncipherment' }),
+      () => root.issueNodeCertificate(TLS_NAME, { usage: 'keyEncipherment' }),
       /digitalSignature/,
     ],
     'a weak key': [
-      () => root.issueNodeCertificate(NAME, { keys: generateKeyPairSync('rsa', { modulusLength: 512 }) }),
+      () => root.issueNodeCertificate(TLS_NAME, { keys: generateKeyPairSync('rsa', { modulusLength: 512 }) }),
       /key in the chain is too weak/,
     ],
-    'a weak digest': [() => root.issueNodeCertificate(NAME, { digest: 'sha1' }), /weak digest/],
+    'a weak digest': [() => root.issueNodeCertificate(TLS_NAME, { digest: 'sha1' }), /weak digest/],
     'a curve that TLS 1.3 lacks': [
-      () => root.issueNodeCertificate(NAME, { keys: generateKeyPairSync('ec', { namedCurve: 'secp256k1' }) }),
+      () => root.issueNodeCertificate(TLS_NAME, { keys: generateKeyPairSync('ec', { namedCurve: 'secp256k1' }) }),
       /this type of key/,
     ],
     'an encrypted PKCS#8 key': [() => ({ ...validFiles, key: createEncryptedKey('pkcs8') }), /key is encrypted/],
@@ -128,7 +140,7 @@ describe('certificate file validation', () => {
   });
 
   it('ignores expired and short-lived copies of a CA certificate in any order, also when it computes the expiry date', async () => {
-    const copies = [EXPIRED, { days: 2 }, {}].flatMap((dates) => [
+    const copies = [EXPIRED_VALIDITY, { days: 2 }, {}].flatMap((dates) => [
       root.reissue(dates),
       issuing.reissue({ ...dates, issuer: root }),
     ]);
@@ -150,7 +162,7 @@ describe('certificate file validation', () => {
 
     it('keeps the working certificate if the new files are invalid, and reports the cause once', async () => {
       const { reloader, events } = startReloader();
-      writeFiles(root.issueNodeCertificate(NAME, EXPIRED));
+      writeFiles(root.issueNodeCertificate(TLS_NAME, EXPIRED_VALIDITY));
       await Promise.all([reloader.reload(), reloader.reload()]);
       expect(reloader.files).to.deep.equal(validFiles);
       expect(events).to.deep.equal([reloader.rejectionReason]);
@@ -161,7 +173,7 @@ describe('certificate file validation', () => {
 
     it('loads a not-yet-valid certificate automatically once it becomes valid @long', async () => {
       const { reloader, events } = startReloader();
-      const futureFiles = root.issueNodeCertificate(NAME, { from: 3000 / DAY_MS });
+      const futureFiles = root.issueNodeCertificate(TLS_NAME, { from: 3000 / DAY_MS });
       writeFiles(futureFiles);
       await reloader.reload();
       expect(events[0]).to.match(/not yet valid/);
@@ -171,7 +183,7 @@ describe('certificate file validation', () => {
     it('names the users that a certificate from another CA would lock out', () => {
       const [older, newer] = [
         parseCredentials(validFiles),
-        parseCredentials(new TestCertificateAuthority('Other').issueNodeCertificate(NAME)),
+        parseCredentials(new TestCertificateAuthority('Other').issueNodeCertificate(TLS_NAME)),
       ];
       const user = (...authorities: (Buffer | null)[]) => ({
         rights: [],
@@ -181,7 +193,7 @@ describe('certificate file validation', () => {
       });
       const users = Object.entries({ old: user(older.rootId), ready: user(newer.rootId, null), unknown: user(null) });
       expect(describeLockout(newer, older, users)).to.include({ count: 2, users: 'old, unknown' });
-      expect(describeLockout(parseCredentials(root.issueNodeCertificate(NAME)), older, users)).to.equal(null);
+      expect(describeLockout(parseCredentials(root.issueNodeCertificate(TLS_NAME)), older, users)).to.equal(null);
     });
   });
 });

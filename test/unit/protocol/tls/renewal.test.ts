@@ -13,11 +13,11 @@ import {
 import { createSelfSigned } from '../../../../protocol/tls/self-signed.js';
 import { TestCertificateAuthority } from '../../../support/certificate-authority.js';
 
-const old = createSelfSigned('concord');
-const next = createSelfSigned('concord');
+const oldFiles = createSelfSigned('concord');
+const newFiles = createSelfSigned('concord');
 
 /** True if every node trusts the certificate that each node presents. */
-function trustEachOther(nodes: readonly PemFiles[]): boolean {
+function hasMutualTrust(nodes: readonly PemFiles[]): boolean {
   const presented = nodes.map((files) => extractCertificates(parseCredentials(files).chain)[0]?.fingerprint256);
   return nodes.every(({ ca }) => {
     const trusted = extractCertificates(ca).map((item) => item.fingerprint256);
@@ -27,21 +27,21 @@ function trustEachOther(nodes: readonly PemFiles[]): boolean {
 
 describe('rotation of the shared certificate', () => {
   it('keeps all nodes trusting each other, and can resume from any interrupted state', () => {
-    const nodes: PemFiles[] = [old, old, old];
+    const nodes: PemFiles[] = [oldFiles, oldFiles, oldFiles];
     for (const step of RENEWAL_STEPS)
       for (const [i, files] of nodes.entries()) {
-        nodes[i] = applyRenewalStep(step, files, next);
-        expect(trustEachOther(nodes), `${step} on node ${i}`).to.equal(true);
-        expect(findNewestCertificate(nodes)).to.deep.equal({ cert: next.cert, key: next.key });
-        expect(nodes.every((item) => isStepApplied(step, item, next))).to.equal(i === 2);
+        nodes[i] = applyRenewalStep(step, files, newFiles);
+        expect(hasMutualTrust(nodes), `${step} on node ${i}`).to.equal(true);
+        expect(findNewestCertificate(nodes)).to.deep.equal({ cert: newFiles.cert, key: newFiles.key });
+        expect(nodes.every((item) => isStepApplied(step, item, newFiles))).to.equal(i === 2);
       }
-    expect(nodes).to.deep.equal([next, next, next]);
+    expect(nodes).to.deep.equal([newFiles, newFiles, newFiles]);
   });
 
   it("keeps a node's CA, certificate and key files consistent while they are replaced one at a time", () => {
-    let files: PemFiles = old;
+    let files: PemFiles = oldFiles;
     for (const step of RENEWAL_STEPS) {
-      const wanted = applyRenewalStep(step, files, next);
+      const wanted = applyRenewalStep(step, files, newFiles);
       for (const name of ['ca', 'cert', 'key'] as const) {
         files = { ...files, [name]: wanted[name] };
         expect(() => parseCredentials(files), `${step}, ${name}`).not.to.throw();
@@ -50,8 +50,8 @@ describe('rotation of the shared certificate', () => {
   });
 
   it('reports every step as done for a node that has finished the rotation', () => {
-    const done = RENEWAL_STEPS.reduce((files, step) => applyRenewalStep(step, files, next), old);
-    for (const step of RENEWAL_STEPS) expect(isStepApplied(step, done, next)).to.equal(true);
+    const done = RENEWAL_STEPS.reduce((files, step) => applyRenewalStep(step, files, newFiles), oldFiles);
+    for (const step of RENEWAL_STEPS) expect(isStepApplied(step, done, newFiles)).to.equal(true);
   });
 
   it('does not rotate a certificate that an external CA issued', () => {

@@ -8,7 +8,7 @@ import { TlsNetwork } from '../../../../protocol/tls/network.js';
 import { createSelfSigned } from '../../../../protocol/tls/self-signed.js';
 import { TestCertificateAuthority } from '../../../support/certificate-authority.js';
 import { describeEnvCompliance } from '../../../support/protocol/env-compliance.js';
-import { networkKnowing } from '../../../support/protocol/trusting-network.js';
+import { createTrustingNetwork } from '../../../support/protocol/trusting-network.js';
 
 const clusterCredentials = parseCredentials(createSelfSigned('concord'));
 
@@ -34,7 +34,7 @@ async function listenAndIdentify(network: Network): Promise<Listener> {
 }
 
 /** Connects to a listener and returns its response, or the reason that the connection closed. */
-function identify(network: Network, address: string, isAnonymous = false): Promise<string> {
+function queryAuthStatus(network: Network, address: string, isAnonymous = false): Promise<string> {
   return new Promise((resolve) => {
     const socket = network.connect(
       address,
@@ -70,9 +70,9 @@ describe('TLS listener', () => {
   it("authenticates a peer with the cluster's certificate as a node, unless the peer connects anonymously", async () => {
     const node = new TlsNetwork(clusterCredentials);
     const address = await open(node);
-    expect(await identify(node, address)).to.equal('a node');
-    expect(await identify(node, address, true)).to.equal('not a node');
-    expect(await identify(networkKnowing(clusterCredentials), address)).to.equal('not a node');
+    expect(await queryAuthStatus(node, address)).to.equal('a node');
+    expect(await queryAuthStatus(node, address, true)).to.equal('not a node');
+    expect(await queryAuthStatus(createTrustingNetwork(clusterCredentials), address)).to.equal('not a node');
   });
 
   it('does not authenticate a certificate from the same CA for a different name as a node', async () => {
@@ -83,7 +83,7 @@ describe('TLS listener', () => {
       const { cert, key: privateKey } = authority.issueNodeCertificate(name);
       // The client expects the cluster's name, but presents its own certificate.
       const outsider = new TlsNetwork({ ...known, name: 'concord.example', chain: cert, privateKey });
-      expect(await identify(outsider, address)).to.equal('not a node');
+      expect(await queryAuthStatus(outsider, address)).to.equal('not a node');
     }
   });
 
@@ -92,16 +92,16 @@ describe('TLS listener', () => {
     const { chain, privateKey } = parseCredentials(createSelfSigned(clusterCredentials.name));
     // The client trusts the cluster's certificate, which is public.
     const outsider = new TlsNetwork({ ...clusterCredentials, chain, privateKey });
-    expect(await identify(outsider, await open(node))).to.equal('not a node');
+    expect(await queryAuthStatus(outsider, await open(node))).to.equal('not a node');
   });
 
   it('is rejected by a client that expects a different cluster', async () => {
     const address = await open(new TlsNetwork(clusterCredentials));
     const other = new TlsNetwork(parseCredentials(createSelfSigned('concord')));
-    expect(await identify(other, address)).to.match(/self-signed|certificate/);
+    expect(await queryAuthStatus(other, address)).to.match(/self-signed|certificate/);
     const wiki = new TlsNetwork(parseCredentials(authority.issueNodeCertificate('wiki.example')));
-    const known = networkKnowing({ name: 'concord.example', ca: authority.ca });
-    expect(await identify(known, await open(wiki))).to.equal(
+    const known = createTrustingNetwork({ name: 'concord.example', ca: authority.ca });
+    expect(await queryAuthStatus(known, await open(wiki))).to.equal(
       "the server's certificate is not valid for cluster concord.example",
     );
   });
@@ -109,14 +109,18 @@ describe('TLS listener', () => {
   it('responds to a plaintext client with TLS_NEEDED, and a TLS client gets a clear error from a plaintext port', async () => {
     const address = await open(new TlsNetwork(clusterCredentials));
     const { network } = realEnv();
-    expect(await identify({ ...network, connect: connectSending(network, [0, 0, 0, 1]) }, address)).to.contain(
-      'TLS_NEEDED',
-    );
-    expect(await identify({ ...network, connect: connectSending(network, [0x47, 0x45]) }, address)).to.equal('closed');
+    expect(
+      await queryAuthStatus({ ...network, connect: connectWithFixedPayload(network, [0, 0, 0, 1]) }, address),
+    ).to.contain('TLS_NEEDED');
+    expect(
+      await queryAuthStatus({ ...network, connect: connectWithFixedPayload(network, [0x47, 0x45]) }, address),
+    ).to.equal('closed');
     const plain = net.createServer((socket) => socket.end(Buffer.from([0, 0, 0, 9, 1, 2, 3, 4, 5, 6, 7, 8, 9])));
     await new Promise<void>((resolve) => plain.listen(0, '127.0.0.1', resolve));
     const plainAddress = `127.0.0.1:${(plain.address() as net.AddressInfo).port}`;
-    expect(await identify(new TlsNetwork(clusterCredentials), plainAddress)).to.match(/^the node does not use TLS/);
+    expect(await queryAuthStatus(new TlsNetwork(clusterCredentials), plainAddress)).to.match(
+      /^the node does not use TLS/,
+    );
     plain.close();
   });
 
@@ -129,8 +133,8 @@ describe('TLS listener', () => {
     socket.write(Buffer.from('?'));
     while (echoed.length < 1) await new Promise((resolve) => setTimeout(resolve, 1));
     node.setCredentials(second);
-    expect(await identify(new TlsNetwork(second), address)).to.equal('a node');
-    expect(await identify(new TlsNetwork(first), address)).to.match(/self-signed|certificate/);
+    expect(await queryAuthStatus(new TlsNetwork(second), address)).to.equal('a node');
+    expect(await queryAuthStatus(new TlsNetwork(first), address)).to.match(/self-signed|certificate/);
     socket.write(Buffer.from('?'));
     while (echoed.length < 2) await new Promise((resolve) => setTimeout(resolve, 1));
     expect(echoed).to.deep.equal(['a node', 'a node']);
@@ -139,7 +143,7 @@ describe('TLS listener', () => {
 });
 
 /** Returns a `connect` function whose sockets send `bytes` instead of the data that is written to them. */
-function connectSending(network: Network, bytes: readonly number[]): Network['connect'] {
+function connectWithFixedPayload(network: Network, bytes: readonly number[]): Network['connect'] {
   return (address, handlers) => {
     const socket = network.connect(address, handlers);
     return { ...socket, write: () => socket.write(Buffer.from(bytes)) };

@@ -5,11 +5,11 @@ import { LIMITS } from '../../../../protocol/limits.js';
 import { dial } from '../../../../protocol/wire/connection.js';
 import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import {
-  answer,
+  CLIENT_MESSAGE,
   ConnectionFixture,
-  keepalive,
+  NODE_MESSAGE,
+  PEER_MESSAGE,
   RecordingHandlers,
-  vote,
 } from '../../../support/protocol/connection-fixture.js';
 import { ADDRESS, hello } from '../../../support/protocol/handshake-messages.js';
 
@@ -24,7 +24,7 @@ describe('connection', () => {
     it('coalesces all messages of one loop iteration into one socket write', () => {
       const end = fixture.connectRaw('client');
       end.chunks.length = 0;
-      for (let i = 0; i < 100; i++) fixture.server.connection?.send(answer);
+      for (let i = 0; i < 100; i++) fixture.server.connection?.send(NODE_MESSAGE);
       fixture.env.settle();
       expect(end.chunks).to.have.length(1);
       expect(end.received.filter((message) => message.kind === 'answer')).to.have.length(100);
@@ -39,8 +39,8 @@ describe('connection', () => {
       expect(fixture.server.events).to.deep.equal([]);
       connection.flush();
       fixture.env.settle();
-      connection.send(keepalive);
-      connection.send(keepalive);
+      connection.send(CLIENT_MESSAGE);
+      connection.send(CLIENT_MESSAGE);
       fixture.env.settle();
       expect(dirty).to.equal(2);
       expect(fixture.server.messages).to.deep.equal([]);
@@ -54,13 +54,13 @@ describe('connection', () => {
     it('returns false from send() before the handshake and after end()', () => {
       const owner = new RecordingHandlers();
       const connection = dial(fixture.env, ADDRESS, hello(), owner);
-      expect(connection.send(keepalive)).to.equal(false);
+      expect(connection.send(CLIENT_MESSAGE)).to.equal(false);
       fixture.env.settle();
-      expect(connection.send(keepalive)).to.equal(true);
+      expect(connection.send(CLIENT_MESSAGE)).to.equal(true);
       connection.end();
-      expect(connection.send(keepalive)).to.equal(false);
+      expect(connection.send(CLIENT_MESSAGE)).to.equal(false);
       fixture.env.settle();
-      expect(fixture.server.messages).to.deep.equal([keepalive]);
+      expect(fixture.server.messages).to.deep.equal([CLIENT_MESSAGE]);
     });
 
     it('throws for an oversized or unencodable message, and still sends later messages', () => {
@@ -78,9 +78,9 @@ describe('connection', () => {
       expect(() => connection?.send(unencodable))
         .to.throw(ConcordError)
         .with.property('code', 'INVALID');
-      connection?.send(keepalive);
+      connection?.send(CLIENT_MESSAGE);
       fixture.env.settle();
-      expect(fixture.server.messages).to.deep.equal([keepalive]);
+      expect(fixture.server.messages).to.deep.equal([CLIENT_MESSAGE]);
     });
   });
 
@@ -93,21 +93,21 @@ describe('connection', () => {
       for (let i = 0; i <= LIMITS.outgoing_bytes_pause / 1_000_000; i++) fixture.server.connection?.send(large);
       fixture.env.settle();
       expect(fixture.server.connection?.pendingBytes).to.be.above(LIMITS.outgoing_bytes_pause);
-      end.send(keepalive);
+      end.send(CLIENT_MESSAGE);
       fixture.env.settle();
       expect(fixture.server.messages).to.deep.equal([]);
       end.socket.resume();
       fixture.env.settle();
-      expect(fixture.server.messages).to.deep.equal([keepalive]);
+      expect(fixture.server.messages).to.deep.equal([CLIENT_MESSAGE]);
       expect(fixture.server.connection?.pendingBytes).to.equal(0);
     });
 
     it('never stops reading responses or peer messages, because both ends could deadlock', () => {
       const requests: WireMessage = { kind: 'command', correlation: 1, envelope: Buffer.alloc(1_000_000) };
-      const entries: WireMessage = { kind: 'append', ...raftFields, runs: [Buffer.alloc(1_000_000)] };
+      const entries: WireMessage = { kind: 'append', ...APPEND_FIELDS, runs: [Buffer.alloc(1_000_000)] };
       for (const [role, sent, reply] of [
-        ['client', requests, answer],
-        ['peer', entries, vote],
+        ['client', requests, NODE_MESSAGE],
+        ['peer', entries, PEER_MESSAGE],
       ] as const) {
         const owner = fixture.connect(role);
         fixture.serverSocket?.pause();
@@ -159,7 +159,7 @@ describe('connection', () => {
       owner.connection = dial(fixture.env, ADDRESS, hello(), Object.assign(owner, { onDrain }));
       fixture.env.settle();
       for (const message of [
-        keepalive,
+        CLIENT_MESSAGE,
         { kind: 'command', correlation: 1, envelope: Buffer.alloc(1_000_000) } as const,
       ]) {
         owner.events.length = 0;
@@ -174,14 +174,14 @@ describe('connection', () => {
     it('delivers no messages between pause() and resume()', () => {
       const end = fixture.connectRaw('client');
       fixture.server.connection?.pause();
-      end.send(keepalive);
+      end.send(CLIENT_MESSAGE);
       fixture.env.settle();
       expect(fixture.server.messages).to.deep.equal([]);
       fixture.server.connection?.resume();
       fixture.env.settle();
-      expect(fixture.server.messages).to.deep.equal([keepalive]);
+      expect(fixture.server.messages).to.deep.equal([CLIENT_MESSAGE]);
     });
   });
 });
 
-const raftFields = { group: 's0', term: 1, previousIndex: 0, previousTerm: 0, commit: 0 };
+const APPEND_FIELDS = { group: 's0', term: 1, previousIndex: 0, previousTerm: 0, commit: 0 };

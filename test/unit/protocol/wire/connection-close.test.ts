@@ -5,11 +5,11 @@ import { LIMITS } from '../../../../protocol/limits.js';
 import { accept, dial } from '../../../../protocol/wire/connection.js';
 import { MESSAGES } from '../../../../protocol/wire/messages.js';
 import {
-  answer,
+  CLIENT_MESSAGE,
   ConnectionFixture,
-  keepalive,
+  NODE_MESSAGE,
+  PEER_MESSAGE,
   RecordingHandlers,
-  vote,
 } from '../../../support/protocol/connection-fixture.js';
 import { ADDRESS, hello, welcome } from '../../../support/protocol/handshake-messages.js';
 
@@ -23,7 +23,7 @@ describe('connection', () => {
   describe('closing', () => {
     it('notifies each side exactly once, even if end() and destroy() are called repeatedly', () => {
       const client = fixture.connect();
-      client.connection?.send(keepalive);
+      client.connection?.send(CLIENT_MESSAGE);
       client.connection?.end();
       client.connection?.end();
       client.connection?.destroy();
@@ -36,10 +36,10 @@ describe('connection', () => {
 
     it('flushes pending messages before end() closes the connection', () => {
       const client = fixture.connect();
-      client.connection?.send(keepalive);
+      client.connection?.send(CLIENT_MESSAGE);
       client.connection?.end();
       fixture.env.settle();
-      expect(fixture.server.messages).to.deep.equal([keepalive]);
+      expect(fixture.server.messages).to.deep.equal([CLIENT_MESSAGE]);
     });
 
     it('closes immediately on destroy(), with the given error', () => {
@@ -96,7 +96,7 @@ describe('connection', () => {
 
     it('reports only the first reason if the connection is closed several times', () => {
       const end = fixture.connectRaw('client');
-      end.send(vote);
+      end.send(PEER_MESSAGE);
       fixture.env.settle();
       fixture.server.connection?.refuse('STOPPING');
       fixture.server.connection?.destroy();
@@ -117,8 +117,8 @@ describe('connection', () => {
       const atMessage = new RecordingHandlers();
       atMessage.onMessage = (connection) => connection.destroy();
       fixture.server.onReady = (connection) => {
-        connection.send(answer);
-        connection.send(answer);
+        connection.send(NODE_MESSAGE);
+        connection.send(NODE_MESSAGE);
       };
       dial(fixture.env, ADDRESS, hello(), atMessage);
       fixture.env.settle();

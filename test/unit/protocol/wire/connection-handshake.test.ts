@@ -4,7 +4,7 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { dial } from '../../../../protocol/wire/connection.js';
 import { MESSAGES, messageToArray, type WireMessage } from '../../../../protocol/wire/messages.js';
-import { ConnectionFixture, keepalive, RecordingHandlers } from '../../../support/protocol/connection-fixture.js';
+import { CLIENT_MESSAGE, ConnectionFixture, RecordingHandlers } from '../../../support/protocol/connection-fixture.js';
 import { hello, welcome } from '../../../support/protocol/handshake-messages.js';
 
 describe('connection', () => {
@@ -24,7 +24,7 @@ describe('connection', () => {
     });
 
     it('delivers the code and details of a rejected hello to the connecting side', () => {
-      fixture.judge = () => new ConcordError('WRONG_CLUSTER', 'this is another', { details: { cluster: 'other' } });
+      fixture.authorize = () => new ConcordError('WRONG_CLUSTER', 'this is another', { details: { cluster: 'other' } });
       const client = fixture.connect();
       expect(client.events).to.deep.equal(['close']);
       expect(client.reason?.by).to.equal('them');
@@ -36,7 +36,7 @@ describe('connection', () => {
 
     it('rejects a connection whose first message is not a hello', () => {
       const end = fixture.connectRaw();
-      end.send(keepalive);
+      end.send(CLIENT_MESSAGE);
       fixture.env.settle();
       expect(end.rejectionCode).to.equal('HELLO_EXPECTED');
       expect(end.closed).to.equal(true);
@@ -67,7 +67,7 @@ describe('connection', () => {
     });
 
     it('fails with VERSION if the welcome has another protocol version', () => {
-      fixture.judge = () => welcome({ protocol: 2 });
+      fixture.authorize = () => welcome({ protocol: 2 });
       const client = fixture.connect();
       expect(client.events).to.deep.equal(['close']);
       expect(client.reason?.error?.code).to.equal('VERSION');
@@ -114,7 +114,7 @@ describe('connection', () => {
 
     it('accepts messages in the same write as the hello, even if they exceed the hello size limit', () => {
       const end = fixture.connectRaw();
-      end.send(hello(), { kind: 'command', correlation: 1, envelope: Buffer.alloc(50_000) }, keepalive);
+      end.send(hello(), { kind: 'command', correlation: 1, envelope: Buffer.alloc(50_000) }, CLIENT_MESSAGE);
       fixture.env.settle();
       expect(fixture.server.events).to.deep.equal(['ready', 'command', 'keepalive']);
     });

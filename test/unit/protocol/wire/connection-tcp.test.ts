@@ -4,7 +4,7 @@ import type { Listener } from '../../../../protocol/platform/env.js';
 import { realEnv } from '../../../../protocol/platform/real-env.js';
 import { accept, dial } from '../../../../protocol/wire/connection.js';
 import { decodeMessage } from '../../../../protocol/wire/message-codec.js';
-import { keepalive, RecordingHandlers } from '../../../support/protocol/connection-fixture.js';
+import { CLIENT_MESSAGE, RecordingHandlers } from '../../../support/protocol/connection-fixture.js';
 import { hello, welcome } from '../../../support/protocol/handshake-messages.js';
 
 describe('connection over real TCP', () => {
@@ -79,6 +79,6 @@ describe('connection over real TCP', () => {
     server.connection?.destroy();
     await until(() => client.reasons.length === 1);
     expect(client.reason?.by).to.equal('network');
-    expect(connection.send(keepalive)).to.equal(false);
+    expect(connection.send(CLIENT_MESSAGE)).to.equal(false);
   });
 });

@@ -5,11 +5,11 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { FrameWriter } from '../../../../protocol/wire/frame.js';
 import { MESSAGES, messageToArray } from '../../../../protocol/wire/messages.js';
 import {
-  answer,
+  CLIENT_MESSAGE,
   ConnectionFixture,
-  keepalive,
+  NODE_MESSAGE,
+  PEER_MESSAGE,
   RecordingHandlers,
-  vote,
 } from '../../../support/protocol/connection-fixture.js';
 import { hello } from '../../../support/protocol/handshake-messages.js';
 import { anyMessage } from '../../../support/protocol/wire-arbitraries.js';
@@ -24,16 +24,16 @@ describe('connection', () => {
   describe('allowed messages per role', () => {
     it('delivers the messages that clients, nodes and peers are allowed to send', () => {
       const client = fixture.connect();
-      client.connection?.send(keepalive);
-      fixture.server.connection?.send(answer);
+      client.connection?.send(CLIENT_MESSAGE);
+      fixture.server.connection?.send(NODE_MESSAGE);
       fixture.env.settle();
-      expect([client.messages, fixture.server.messages]).to.deep.equal([[answer], [keepalive]]);
+      expect([client.messages, fixture.server.messages]).to.deep.equal([[NODE_MESSAGE], [CLIENT_MESSAGE]]);
       const peer = fixture.connect('peer');
-      peer.connection?.send(vote);
-      fixture.server.connection?.send(vote);
+      peer.connection?.send(PEER_MESSAGE);
+      fixture.server.connection?.send(PEER_MESSAGE);
       fixture.env.settle();
-      expect(peer.messages).to.deep.equal([vote]);
-      expect(fixture.server.messages).to.deep.equal([keepalive, vote]);
+      expect(peer.messages).to.deep.equal([PEER_MESSAGE]);
+      expect(fixture.server.messages).to.deep.equal([CLIENT_MESSAGE, PEER_MESSAGE]);
     });
 
     it("rejects a message that the sender's role must not send, without passing it to the handler", () => {
@@ -44,7 +44,7 @@ describe('connection', () => {
           fc.pre(sender !== role && !['ping', 'pong', 'refused'].includes(message.kind));
           fixture.server.messages.length = 0;
           const end = fixture.connectRaw(role);
-          end.send(message, keepalive);
+          end.send(message, CLIENT_MESSAGE);
           fixture.env.settle();
           expect(end.rejectionCode).to.equal('NOT_ALLOWED');
           expect(end.closed).to.equal(true);
@@ -55,7 +55,7 @@ describe('connection', () => {
 
     it('rejects a client-only message that a node sends to a client', () => {
       const client = fixture.connect();
-      fixture.server.connection?.send(keepalive);
+      fixture.server.connection?.send(CLIENT_MESSAGE);
       fixture.env.settle();
       expect(client.events).to.deep.equal(['ready', 'close']);
       expect(fixture.server.reason?.by).to.equal('them');
@@ -101,15 +101,15 @@ describe('connection', () => {
     it('decodes the same messages if the input arrives one byte at a time', () => {
       const end = fixture.connectRaw();
       const writer = new FrameWriter();
-      for (const message of [hello(), keepalive, keepalive]) writer.add(encode(messageToArray(message)));
+      for (const message of [hello(), CLIENT_MESSAGE, CLIENT_MESSAGE]) writer.add(encode(messageToArray(message)));
       for (const byte of writer.take() ?? []) end.socket.write(Buffer.from([byte]));
       fixture.env.settle();
-      expect(fixture.server.messages).to.deep.equal([keepalive, keepalive]);
+      expect(fixture.server.messages).to.deep.equal([CLIENT_MESSAGE, CLIENT_MESSAGE]);
     });
 
     it('ignores input that follows a rejected message', () => {
       const end = fixture.connectRaw('client');
-      end.send(vote, keepalive, keepalive);
+      end.send(PEER_MESSAGE, CLIENT_MESSAGE, CLIENT_MESSAGE);
       fixture.env.settle();
       expect(fixture.server.events).to.deep.equal(['ready', 'close']);
     });
@@ -135,7 +135,7 @@ describe('connection', () => {
         throw new TypeError('a bug in the handler');
       };
       const end = fixture.connectRaw('client');
-      end.send(keepalive);
+      end.send(CLIENT_MESSAGE);
       expect(() => fixture.env.settle()).to.throw(TypeError, 'a bug in the handler');
     });
   });

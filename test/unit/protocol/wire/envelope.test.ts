@@ -14,12 +14,12 @@ import {
 } from '../../../../protocol/wire/envelope.js';
 import { arbitraryBytes, arbitraryInteger, arbitraryText } from '../../../support/protocol/wire-arbitraries.js';
 
-const u53 = arbitraryInteger(Number.MAX_SAFE_INTEGER);
-const someEnvelope: fc.Arbitrary<Envelope> = fc.record({
+const arbitraryU53 = arbitraryInteger(Number.MAX_SAFE_INTEGER);
+const arbitraryEnvelope: fc.Arbitrary<Envelope> = fc.record({
   group: arbitraryText(LIMITS.group_length_max),
-  session: u53,
-  lane: u53,
-  confirmed: u53,
+  session: arbitraryU53,
+  lane: arbitraryU53,
+  confirmed: arbitraryU53,
   deadline_ms: arbitraryInteger(2 ** 32 - 1),
   name: fc.oneof(
     arbitraryText(LIMITS.name_length_max),
@@ -34,7 +34,7 @@ const someEnvelope: fc.Arbitrary<Envelope> = fc.record({
   ),
 });
 
-const asArray = (e: Envelope): unknown[] => [
+const envelopeToArray = (e: Envelope): unknown[] => [
   ENVELOPE_VERSION,
   e.group,
   e.session,
@@ -47,12 +47,12 @@ const asArray = (e: Envelope): unknown[] => [
   e.operation,
   e.body,
 ];
-const fields = tuple(u32, ...Object.values(ENVELOPE_FIELDS));
+const envelopeSchema = tuple(u32, ...Object.values(ENVELOPE_FIELDS));
 
 /** The reference decoder: uses the general codec, then validates the fields. */
-function decodeSlowly(bytes: Buffer): Envelope | 'refused' {
+function decodeWithCodec(bytes: Buffer): Envelope | 'refused' {
   try {
-    const [version, ...values] = fields.check(decode(bytes));
+    const [version, ...values] = envelopeSchema.check(decode(bytes));
     if (version !== ENVELOPE_VERSION) return 'refused';
     return Object.fromEntries(Object.keys(ENVELOPE_FIELDS).map((name, i) => [name, values[i]])) as unknown as Envelope;
   } catch {
@@ -60,7 +60,7 @@ function decodeSlowly(bytes: Buffer): Envelope | 'refused' {
   }
 }
 
-function decodeQuickly(bytes: Buffer): Envelope | 'refused' {
+function decodeWithFastPath(bytes: Buffer): Envelope | 'refused' {
   try {
     return decodeEnvelope(bytes);
   } catch (error) {
@@ -91,8 +91,10 @@ function encodeLongFormat(value: unknown): Buffer {
 describe('command envelope', () => {
   it('encodes to the same bytes as msgpack-lite', () => {
     fc.assert(
-      fc.property(someEnvelope, (e) => {
-        expect(encodeEnvelope(e).toString('hex')).to.equal(Buffer.from(msgpack.encode(asArray(e))).toString('hex'));
+      fc.property(arbitraryEnvelope, (e) => {
+        expect(encodeEnvelope(e).toString('hex')).to.equal(
+          Buffer.from(msgpack.encode(envelopeToArray(e))).toString('hex'),
+        );
       }),
       { numRuns: 500 },
     );
@@ -100,7 +102,7 @@ describe('command envelope', () => {
 
   it('round-trips through encode and decode', () => {
     fc.assert(
-      fc.property(someEnvelope, (e) => {
+      fc.property(arbitraryEnvelope, (e) => {
         expect(decodeEnvelope(encodeEnvelope(e))).to.deep.equal(e);
       }),
     );
@@ -108,9 +110,9 @@ describe('command envelope', () => {
 
   it('decodes the longer MessagePack formats that other encoders can produce', () => {
     fc.assert(
-      fc.property(someEnvelope, (e) => {
+      fc.property(arbitraryEnvelope, (e) => {
         const header = Buffer.from([0xdd, 0, 0, 0, 11]);
-        const bytes = Buffer.concat([header, ...asArray(e).map(encodeLongFormat)]);
+        const bytes = Buffer.concat([header, ...envelopeToArray(e).map(encodeLongFormat)]);
         expect(decodeEnvelope(bytes)).to.deep.equal(e);
       }),
     );
@@ -119,10 +121,10 @@ describe('command envelope', () => {
   it('decodes corrupt bytes with the same result as the general codec', () => {
     const corruptions = fc.array(fc.tuple(fc.nat(60), fc.integer({ min: 0, max: 255 })), { maxLength: 3 });
     fc.assert(
-      fc.property(someEnvelope, corruptions, (e, changes) => {
+      fc.property(arbitraryEnvelope, corruptions, (e, changes) => {
         const bytes = encodeEnvelope(e);
         for (const [at, value] of changes) if (at < bytes.length) bytes[at] = value;
-        expect(decodeQuickly(bytes)).to.deep.equal(decodeSlowly(bytes));
+        expect(decodeWithFastPath(bytes)).to.deep.equal(decodeWithCodec(bytes));
       }),
       { numRuns: 800 },
     );
@@ -137,11 +139,11 @@ describe('command envelope', () => {
       fc.constantFrom('x'.repeat(17), Buffer.alloc(LIMITS.body_bytes_max), Buffer.alloc(LIMITS.body_bytes_max + 1)),
     );
     fc.assert(
-      fc.property(someEnvelope, fc.nat(10), replacement, (e, at, value) => {
-        const items = asArray(e);
+      fc.property(arbitraryEnvelope, fc.nat(10), replacement, (e, at, value) => {
+        const items = envelopeToArray(e);
         items[at] = value;
         const bytes = Buffer.from(msgpack.encode(items));
-        expect(decodeQuickly(bytes)).to.deep.equal(decodeSlowly(bytes));
+        expect(decodeWithFastPath(bytes)).to.deep.equal(decodeWithCodec(bytes));
       }),
       { numRuns: 2000 },
     );
@@ -149,11 +151,11 @@ describe('command envelope', () => {
 
   it('rejects truncated input and input with a trailing byte', () => {
     fc.assert(
-      fc.property(someEnvelope, (e) => {
+      fc.property(arbitraryEnvelope, (e) => {
         const bytes = encodeEnvelope(e).subarray(0, 300);
         for (let length = 0; length < Math.min(bytes.length, 100); length++)
-          expect(decodeQuickly(bytes.subarray(0, length))).to.equal('refused');
-        expect(decodeQuickly(Buffer.concat([encodeEnvelope(e), Buffer.from([0])]))).to.equal('refused');
+          expect(decodeWithFastPath(bytes.subarray(0, length))).to.equal('refused');
+        expect(decodeWithFastPath(Buffer.concat([encodeEnvelope(e), Buffer.from([0])]))).to.equal('refused');
       }),
       { numRuns: 30 },
     );
@@ -170,12 +172,12 @@ describe('command envelope', () => {
       fence: '',
       principal: '',
     };
-    const items = asArray({ ...valid, operation: 16, body: encode([]) });
-    expect(decodeQuickly(encode(items))).to.not.equal('refused');
-    expect(decodeQuickly(encode([2, ...items.slice(1)]))).to.equal('refused');
-    expect(decodeQuickly(encode([...items, 0]))).to.equal('refused');
-    expect(decodeQuickly(encode(items.slice(0, 10)))).to.equal('refused');
-    expect(decodeQuickly(encode({ items }))).to.equal('refused');
+    const items = envelopeToArray({ ...valid, operation: 16, body: encode([]) });
+    expect(decodeWithFastPath(encode(items))).to.not.equal('refused');
+    expect(decodeWithFastPath(encode([2, ...items.slice(1)]))).to.equal('refused');
+    expect(decodeWithFastPath(encode([...items, 0]))).to.equal('refused');
+    expect(decodeWithFastPath(encode(items.slice(0, 10)))).to.equal('refused');
+    expect(decodeWithFastPath(encode({ items }))).to.equal('refused');
   });
 
   it('decodes the body as a view of the input buffer, and copies the other fields', () => {

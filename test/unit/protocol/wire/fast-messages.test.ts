@@ -17,11 +17,11 @@ import {
 import { messageFromArray, type WireMessage } from '../../../../protocol/wire/messages.js';
 import { arbitraryMessage } from '../../../support/protocol/wire-arbitraries.js';
 
-const BUFFERS = [0, 1, 24, 25, 254, 255, 256, 65_535, 65_536].map((length) => Buffer.alloc(length, 7));
-const INTEGERS = [0, 127, 128, 255, 256, 65_535, 65_536, 2 ** 32 - 1];
-const LARGE_INTEGERS = [...INTEGERS, 2 ** 32, Number.MAX_SAFE_INTEGER];
-const GROUPS = ['', 's0', 'x'.repeat(16), 'é'.repeat(16), '€'.repeat(16)];
-const BATCH_LISTS = [15, 16, LIMITS.runs_per_append_max].map((length) =>
+const BOUNDARY_BUFFERS = [0, 1, 24, 25, 254, 255, 256, 65_535, 65_536].map((length) => Buffer.alloc(length, 7));
+const U32_BOUNDARIES = [0, 127, 128, 255, 256, 65_535, 65_536, 2 ** 32 - 1];
+const U53_BOUNDARIES = [...U32_BOUNDARIES, 2 ** 32, Number.MAX_SAFE_INTEGER];
+const GROUP_NAMES = ['', 's0', 'x'.repeat(16), 'é'.repeat(16), '€'.repeat(16)];
+const ENTRY_BATCH_LISTS = [15, 16, LIMITS.runs_per_append_max].map((length) =>
   new Array<Buffer>(length).fill(Buffer.from('run')),
 );
 
@@ -35,58 +35,61 @@ const fastPathMessage: fc.Arbitrary<WireMessage> = fc.oneof(
   arbitraryMessage('chunk_write'),
   fc.record({
     kind: fc.constant('answer' as const),
-    correlation: fc.constantFrom(...INTEGERS),
-    value: fc.constantFrom(...BUFFERS),
+    correlation: fc.constantFrom(...U32_BOUNDARIES),
+    value: fc.constantFrom(...BOUNDARY_BUFFERS),
   }),
   fc.record({
     kind: fc.constant('command' as const),
-    correlation: fc.constantFrom(...INTEGERS),
-    envelope: fc.constantFrom(...BUFFERS),
+    correlation: fc.constantFrom(...U32_BOUNDARIES),
+    envelope: fc.constantFrom(...BOUNDARY_BUFFERS),
   }),
   fc.record({
     kind: fc.constant('read' as const),
-    correlation: fc.constantFrom(...INTEGERS),
-    deadline_ms: fc.constantFrom(...INTEGERS),
-    group: fc.constantFrom(...GROUPS),
+    correlation: fc.constantFrom(...U32_BOUNDARIES),
+    deadline_ms: fc.constantFrom(...U32_BOUNDARIES),
+    group: fc.constantFrom(...GROUP_NAMES),
     name: fc.constantFrom('', 'jobs', '€'.repeat(LIMITS.name_length_max)),
     fence: fc.constantFrom('', 'lock:7'),
-    operation: fc.constantFrom(...INTEGERS),
-    body: fc.constantFrom(...BUFFERS),
+    operation: fc.constantFrom(...U32_BOUNDARIES),
+    body: fc.constantFrom(...BOUNDARY_BUFFERS),
   }),
   fc.record({
     kind: fc.constant('reply' as const),
-    correlation: fc.constantFrom(...INTEGERS),
-    group: fc.constantFrom(...GROUPS),
-    term: fc.constantFrom(...LARGE_INTEGERS),
-    index: fc.constantFrom(...LARGE_INTEGERS),
+    correlation: fc.constantFrom(...U32_BOUNDARIES),
+    group: fc.constantFrom(...GROUP_NAMES),
+    term: fc.constantFrom(...U53_BOUNDARIES),
+    index: fc.constantFrom(...U53_BOUNDARIES),
     ok: fc.boolean(),
-    result: fc.constantFrom(...BUFFERS),
+    result: fc.constantFrom(...BOUNDARY_BUFFERS),
   }),
   fc.record({
     kind: fc.constant('append' as const),
-    group: fc.constantFrom(...GROUPS),
-    term: fc.constantFrom(...LARGE_INTEGERS),
-    previousIndex: fc.constantFrom(...LARGE_INTEGERS),
-    previousTerm: fc.constantFrom(...LARGE_INTEGERS),
-    commit: fc.constantFrom(...LARGE_INTEGERS),
-    runs: fc.oneof(fc.array(fc.constantFrom(...BUFFERS), { maxLength: 3 }), fc.constantFrom(...BATCH_LISTS)),
+    group: fc.constantFrom(...GROUP_NAMES),
+    term: fc.constantFrom(...U53_BOUNDARIES),
+    previousIndex: fc.constantFrom(...U53_BOUNDARIES),
+    previousTerm: fc.constantFrom(...U53_BOUNDARIES),
+    commit: fc.constantFrom(...U53_BOUNDARIES),
+    runs: fc.oneof(
+      fc.array(fc.constantFrom(...BOUNDARY_BUFFERS), { maxLength: 3 }),
+      fc.constantFrom(...ENTRY_BATCH_LISTS),
+    ),
   }),
   fc.record({
     kind: fc.constant('append_reply' as const),
-    group: fc.constantFrom(...GROUPS),
-    term: fc.constantFrom(...LARGE_INTEGERS),
+    group: fc.constantFrom(...GROUP_NAMES),
+    term: fc.constantFrom(...U53_BOUNDARIES),
     rejected: fc.boolean(),
-    match: fc.constantFrom(...LARGE_INTEGERS),
-    hintIndex: fc.constantFrom(...LARGE_INTEGERS),
-    hintTerm: fc.constantFrom(...LARGE_INTEGERS),
+    match: fc.constantFrom(...U53_BOUNDARIES),
+    hintIndex: fc.constantFrom(...U53_BOUNDARIES),
+    hintTerm: fc.constantFrom(...U53_BOUNDARIES),
     repairing: fc.boolean(),
   }),
 );
 
-const APPEND = { kind: 'append' as const, group: 's0', term: 1, previousIndex: 1, previousTerm: 1, commit: 1 };
+const APPEND_FIELDS = { kind: 'append' as const, group: 's0', term: 1, previousIndex: 1, previousTerm: 1, commit: 1 };
 
 /** Returns the bodies of the frames that the writer has buffered. */
-function bodiesOf(writer: FrameWriter): Buffer[] {
+function takeFrameBodies(writer: FrameWriter): Buffer[] {
   const bodies: Buffer[] = [];
   new FrameDecoder(LIMITS.frame_bytes_max).push(writer.take() ?? Buffer.alloc(0), (body) => bodies.push(body));
   return bodies;
@@ -108,7 +111,7 @@ describe('fast-path message encoding', () => {
         const writer = new FrameWriter();
         for (const message of messages) addMessage(writer, message);
         const expected = messages.map((message) => Buffer.from(encodeMessage(message)));
-        expect(bodiesOf(writer)).to.deep.equal(expected);
+        expect(takeFrameBodies(writer)).to.deep.equal(expected);
       }),
     );
   });
@@ -161,7 +164,7 @@ describe('fast-path message encoding', () => {
     const largest = Buffer.from(encodeMessage(command(LIMITS.envelope_bytes_max)));
     expect(decodeFast(largest)).to.have.property('kind', 'command');
     expect(decodeFast(Buffer.from(encodeMessage(command(LIMITS.envelope_bytes_max + 1))))).to.equal(undefined);
-    const append = (length: number) => ({ ...APPEND, runs: new Array<Buffer>(length).fill(Buffer.from('run')) });
+    const append = (length: number) => ({ ...APPEND_FIELDS, runs: new Array<Buffer>(length).fill(Buffer.from('run')) });
     expect(decodeFast(Buffer.from(encodeMessage(append(LIMITS.runs_per_append_max))))).to.have.property(
       'kind',
       'append',
@@ -180,8 +183,8 @@ describe('fast-path message encoding', () => {
     addMessage(writer, { ...reply, result: Buffer.from([1]) });
     expect(() => addMessage(writer, tooBig)).to.throw(ConcordError);
     addMessage(writer, { ...reply, result: Buffer.from([2]) });
-    expect(bodiesOf(writer).map((body) => body.at(-1))).to.deep.equal([1, 2]);
-    expect(() => addMessage(writer, { ...APPEND, runs: [Buffer.alloc(LIMITS.frame_bytes_max)] })).to.throw(
+    expect(takeFrameBodies(writer).map((body) => body.at(-1))).to.deep.equal([1, 2]);
+    expect(() => addMessage(writer, { ...APPEND_FIELDS, runs: [Buffer.alloc(LIMITS.frame_bytes_max)] })).to.throw(
       ConcordError,
     );
     expect(writer.bytes).to.equal(0);

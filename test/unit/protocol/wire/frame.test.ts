@@ -8,12 +8,12 @@ import type { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { FrameDecoder, FrameWriter } from '../../../../protocol/wire/frame.js';
 
-const header = (length: number): Buffer => {
+const encodeHeader = (length: number): Buffer => {
   const bytes = Buffer.alloc(4);
   bytes.writeUInt32BE(length);
   return bytes;
 };
-const frame = (body: Buffer): Buffer => Buffer.concat([header(body.length), body]);
+const encodeFrame = (body: Buffer): Buffer => Buffer.concat([encodeHeader(body.length), body]);
 
 /** Pushes the chunks into a new decoder, and returns the decoded bodies and the last error. */
 function decodeChunks(chunks: readonly Buffer[], limit = 1000): { bodies: Buffer[]; fault: ConcordError | null } {
@@ -42,7 +42,7 @@ describe('frame decoder', () => {
     const lengths = fc.array(fc.integer({ min: 1, max: 50 }), { minLength: 1 });
     fc.assert(
       fc.property(bodies, lengths, (sent, chunkLengths) => {
-        const decoded = decodeChunks(splitIntoChunks(Buffer.concat(sent.map(frame)), chunkLengths));
+        const decoded = decodeChunks(splitIntoChunks(Buffer.concat(sent.map(encodeFrame)), chunkLengths));
         expect(decoded.fault).to.equal(null);
         expect(decoded.bodies).to.deep.equal(sent);
       }),
@@ -51,45 +51,45 @@ describe('frame decoder', () => {
 
   it('decodes the same bodies if the stream arrives one byte at a time', () => {
     const sent = [Buffer.from('a'), Buffer.alloc(999, 7), Buffer.from('end')];
-    expect(decodeChunks(splitIntoChunks(Buffer.concat(sent.map(frame)), [1])).bodies).to.deep.equal(sent);
+    expect(decodeChunks(splitIntoChunks(Buffer.concat(sent.map(encodeFrame)), [1])).bodies).to.deep.equal(sent);
   });
 
   it('emits no body before its last byte has arrived', () => {
-    const bytes = frame(Buffer.from('body'));
+    const bytes = encodeFrame(Buffer.from('body'));
     for (let length = 0; length < bytes.length; length++)
       expect(decodeChunks([bytes.subarray(0, length)]).bodies, `${length} bytes`).to.deep.equal([]);
     expect(decodeChunks([bytes]).bodies).to.have.length(1);
   });
 
   it('accepts a body at the size limit, and rejects a larger frame from its header alone', () => {
-    expect(decodeChunks([frame(Buffer.alloc(1000))]).bodies).to.have.length(1);
-    const oversized = decodeChunks([header(1001)]);
+    expect(decodeChunks([encodeFrame(Buffer.alloc(1000))]).bodies).to.have.length(1);
+    const oversized = decodeChunks([encodeHeader(1001)]);
     expect(oversized.fault?.code).to.equal('FRAME_TOO_BIG');
     expect(oversized.bodies).to.deep.equal([]);
   });
 
   it('rejects an oversized frame whose header arrives one byte at a time', () => {
-    expect(decodeChunks(splitIntoChunks(header(0xffff_ffff), [1])).fault?.code).to.equal('FRAME_TOO_BIG');
+    expect(decodeChunks(splitIntoChunks(encodeHeader(0xffff_ffff), [1])).fault?.code).to.equal('FRAME_TOO_BIG');
   });
 
   it('rejects a frame of length 0', () => {
-    expect(decodeChunks([header(0)]).fault?.code).to.equal('BAD_FRAME');
+    expect(decodeChunks([encodeHeader(0)]).fault?.code).to.equal('BAD_FRAME');
   });
 
   it('emits the bodies before an error, none after it, and returns the same error for later input', () => {
     const decoder = new FrameDecoder(10);
     const decoded: Buffer[] = [];
-    const bytes = Buffer.concat([frame(Buffer.from('good')), header(11), frame(Buffer.from('late'))]);
+    const bytes = Buffer.concat([encodeFrame(Buffer.from('good')), encodeHeader(11), encodeFrame(Buffer.from('late'))]);
     const fault = decoder.push(bytes, (body) => decoded.push(body));
     expect(fault?.code).to.equal('FRAME_TOO_BIG');
-    expect(decoder.push(frame(Buffer.from('later')), (body) => decoded.push(body))).to.equal(fault);
+    expect(decoder.push(encodeFrame(Buffer.from('later')), (body) => decoded.push(body))).to.equal(fault);
     expect(decoded.map(String)).to.deep.equal(['good']);
   });
 
   it('applies a size limit that the callback has raised to the next frame, even within the same chunk', () => {
     const decoder = new FrameDecoder(5);
     const decoded: number[] = [];
-    const fault = decoder.push(Buffer.concat([frame(Buffer.alloc(5)), frame(Buffer.alloc(50))]), (body) => {
+    const fault = decoder.push(Buffer.concat([encodeFrame(Buffer.alloc(5)), encodeFrame(Buffer.alloc(50))]), (body) => {
       decoder.limit = 50;
       decoded.push(body.length);
     });
@@ -102,7 +102,7 @@ describe('frame decoder', () => {
       fc.property(bodies, fc.integer({ min: 1, max: 40 }), (sent, length) => {
         const decoder = new FrameDecoder(1000);
         const decoded: Buffer[] = [];
-        for (const chunk of splitIntoChunks(Buffer.concat(sent.map(frame)), [length])) {
+        for (const chunk of splitIntoChunks(Buffer.concat(sent.map(encodeFrame)), [length])) {
           decoder.push(chunk, (body) => decoded.push(body));
           // Sockets reuse this memory for the next chunk.
           chunk.fill(0);
@@ -113,7 +113,7 @@ describe('frame decoder', () => {
   });
 
   it('offers a body that is entirely within one chunk to the in-place reader, and copies other bodies', () => {
-    const bytes = Buffer.concat(['short', 'long one', 'last'].map((text) => frame(Buffer.from(text))));
+    const bytes = Buffer.concat(['short', 'long one', 'last'].map((text) => encodeFrame(Buffer.from(text))));
     const events: string[] = [];
     const readInPlace = (chunk: Buffer, start: number, end: number) => {
       const text = chunk.toString('latin1', start, end);
@@ -131,7 +131,7 @@ describe('frame decoder', () => {
     const before = process.memoryUsage().arrayBuffers;
     const decoders = Array.from({ length: 64 }, () => new FrameDecoder(LIMITS.frame_bytes_max));
     for (const decoder of decoders)
-      decoder.push(Buffer.concat([header(LIMITS.frame_bytes_max), Buffer.from('x')]), () => {});
+      decoder.push(Buffer.concat([encodeHeader(LIMITS.frame_bytes_max), Buffer.from('x')]), () => {});
     const bytesPerDecoder = (process.memoryUsage().arrayBuffers - before) / decoders.length;
     expect(bytesPerDecoder).to.be.below(LIMITS.frame_bytes_max / 8);
   });
@@ -147,7 +147,7 @@ describe('frame decoder', () => {
       return bytes;
     };
     try {
-      for (const chunk of splitIntoChunks(frame(body), [64])) decoder.push(chunk, () => {});
+      for (const chunk of splitIntoChunks(encodeFrame(body), [64])) decoder.push(chunk, () => {});
     } finally {
       Buffer.prototype.copy = copy;
     }
@@ -165,11 +165,11 @@ describe('frame writer', () => {
     const first = flush('one');
     const second = flush('two');
     expect([first, second].map(String)).to.deep.equal(
-      [frame(Buffer.from('one')), frame(Buffer.from('two'))].map(String),
+      [encodeFrame(Buffer.from('one')), encodeFrame(Buffer.from('two'))].map(String),
     );
     writer.reuse();
     const third = flush('and three');
-    expect(third).to.deep.equal(frame(Buffer.from('and three')));
+    expect(third).to.deep.equal(encodeFrame(Buffer.from('and three')));
     expect([third.buffer === second.buffer, third.buffer === first.buffer]).to.deep.equal([true, false]);
   });
 
@@ -190,14 +190,15 @@ describe('frame writer', () => {
     const writer = new FrameWriter();
     const first = flush(1, writer);
     flush(2);
-    expect(first.equals(frame(Buffer.alloc(20_000, 1))), 'a buffer that is still in flight is unchanged').to.equal(
-      true,
-    );
+    expect(
+      first.equals(encodeFrame(Buffer.alloc(20_000, 1))),
+      'a buffer that is still in flight is unchanged',
+    ).to.equal(true);
     writer.reuse();
     writer.reuse();
     const [second, third] = [flush(3), flush(4)];
     expect([second.buffer === first.buffer, third.buffer === first.buffer]).to.deep.equal([true, false]);
-    expect(second.equals(frame(Buffer.alloc(20_000, 3)))).to.equal(true);
+    expect(second.equals(encodeFrame(Buffer.alloc(20_000, 3)))).to.equal(true);
   });
 
   it('pools at most 8 large buffers, and no very large buffer', () => {
@@ -220,7 +221,7 @@ describe('frame writer', () => {
         const writer = new FrameWriter();
         for (const body of sent) writer.add(body);
         const bytes = writer.take();
-        expect(bytes ?? Buffer.alloc(0)).to.deep.equal(Buffer.concat(sent.map(frame)));
+        expect(bytes ?? Buffer.alloc(0)).to.deep.equal(Buffer.concat(sent.map(encodeFrame)));
       }),
     );
   });
@@ -243,7 +244,7 @@ describe('frame writer', () => {
     const first = writer.take();
     writer.add(Buffer.from('other'));
     writer.take();
-    expect(first).to.deep.equal(frame(Buffer.from('first')));
+    expect(first).to.deep.equal(encodeFrame(Buffer.from('first')));
   });
 
   it('passes a large payload through without copying it, in order with the other frames', () => {
@@ -254,7 +255,7 @@ describe('frame writer', () => {
       writer.add(before);
       writer.addZeroCopy(before, long, after);
       writer.add(after);
-      const expected = Buffer.concat([before, Buffer.concat([before, long, after]), after].map(frame));
+      const expected = Buffer.concat([before, Buffer.concat([before, long, after]), after].map(encodeFrame));
       expect(writer.bytes).to.equal(expected.length);
       const parts = writer.takeParts();
       expect(Buffer.concat(parts)).to.deep.equal(expected);
@@ -269,6 +270,6 @@ describe('frame writer', () => {
     expect(() => writer.add(Buffer.alloc(LIMITS.frame_bytes_max + 1)))
       .to.throw()
       .with.property('code', 'FRAME_TOO_BIG');
-    expect(writer.take()).to.deep.equal(frame(Buffer.from('good')));
+    expect(writer.take()).to.deep.equal(encodeFrame(Buffer.from('good')));
   });
 });

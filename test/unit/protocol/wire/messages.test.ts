@@ -19,10 +19,10 @@ import {
 } from '../../../../protocol/wire/messages.js';
 import { anyMessage, arbitraryMessage, arbitraryValue } from '../../../support/protocol/wire-arbitraries.js';
 
-const KINDS = Object.keys(MESSAGES) as MessageName[];
+const MESSAGE_KINDS = Object.keys(MESSAGES) as MessageName[];
 
 describe('protocol message schema', () => {
-  for (const kind of KINDS)
+  for (const kind of MESSAGE_KINDS)
     it(`round-trips a ${kind} message`, () => {
       fc.assert(
         fc.property(arbitraryMessage(kind), (message) => {
@@ -89,7 +89,7 @@ describe('protocol message schema', () => {
 
   it('returns a message or throws FieldError for arbitrary field values', () => {
     fc.assert(
-      fc.property(fc.array(arbitraryValue), fc.constantFrom(...KINDS), (values, kind) => {
+      fc.property(fc.array(arbitraryValue), fc.constantFrom(...MESSAGE_KINDS), (values, kind) => {
         try {
           const message = messageFromArray([MESSAGES[kind].number, ...values]);
           expect(message.kind).to.equal(kind);

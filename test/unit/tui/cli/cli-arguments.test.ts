@@ -8,7 +8,7 @@ import { parseCommand } from '../../../../tui/commands/parser/index.js';
 import { DEFAULT_OPTIONS, faultModeOf, type GlobalOptions } from '../../../../tui/config/global-options.js';
 import { WITH_LOCK_DEFAULTS } from '../../../../tui/tools/with-lock/options.js';
 
-interface Invocation {
+interface ActionInvocation {
   readonly action: string;
   readonly lines: readonly string[];
   readonly options: GlobalOptions;
@@ -18,8 +18,8 @@ interface Invocation {
 let errorOutput = '';
 
 /** Runs the CLI with stub actions, and returns the one action that the arguments select. */
-async function concord(...args: string[]): Promise<Invocation> {
-  const invocations: Invocation[] = [];
+async function runCli(...args: string[]): Promise<ActionInvocation> {
+  const invocations: ActionInvocation[] = [];
   const stubAction =
     (action: string) =>
     async (...actionArgs: [GlobalOptions] | [readonly string[], GlobalOptions]): Promise<number> => {
@@ -49,13 +49,13 @@ async function concord(...args: string[]): Promise<Invocation> {
   };
   expect(await runProgram(args, () => '1.2.3', actions, writeError)).to.equal(7);
   expect(invocations).to.have.length(1);
-  return invocations[0] as Invocation;
+  return invocations[0] as ActionInvocation;
 }
 
 describe('concord command line', () => {
   it('starts the TUI or line mode if no command is given', async () => {
-    expect(await concord()).to.deep.equal({ action: 'interact', lines: [], options: DEFAULT_OPTIONS });
-    const { options } = await concord(
+    expect(await runCli()).to.deep.equal({ action: 'interact', lines: [], options: DEFAULT_OPTIONS });
+    const { options } = await runCli(
       '--temp',
       '--json',
       '--connect',
@@ -75,7 +75,7 @@ describe('concord command line', () => {
   });
 
   it('parses the fault injection options --faults and --faults-hold-writes', async () => {
-    const faults = async (...args: string[]) => faultModeOf((await concord(...args)).options);
+    const faults = async (...args: string[]) => faultModeOf((await runCli(...args)).options);
     expect(await faults()).to.equal(undefined);
     expect(await faults('--faults')).to.equal('on');
     expect(await faults('up', '--faults')).to.equal('on');
@@ -83,29 +83,29 @@ describe('concord command line', () => {
   });
 
   it('parses --config and --data for the local cluster', async () => {
-    const { options } = await concord('--config', 'a.yaml', 'size', '--data', '/data');
+    const { options } = await runCli('--config', 'a.yaml', 'size', '--data', '/data');
     expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, config: 'a.yaml', data: '/data' });
   });
 
   it('accepts options both before and after a subcommand', async () => {
-    const before = await concord('--connect', 'a:1', '--json', 'log', '5', '--from', '3', '@n2');
-    const after = await concord('log', '5', '--connect', 'a:1', '--from', '3', '@n2', '--json');
+    const before = await runCli('--connect', 'a:1', '--json', 'log', '5', '--from', '3', '@n2');
+    const after = await runCli('log', '5', '--connect', 'a:1', '--from', '3', '@n2', '--json');
     expect(before).to.deep.equal(after);
     expect(before.lines).to.deep.equal(['log 5 --from 3 @n2']);
     expect(before.options).to.deep.include({ connect: ['a:1'], json: true });
-    expect((await concord('--no-follow', 'size', '--temp')).options).to.deep.include({ follow: false, temp: true });
-    expect((await concord('quit')).lines).to.deep.equal(['exit']);
+    expect((await runCli('--no-follow', 'size', '--temp')).options).to.deep.include({ follow: false, temp: true });
+    expect((await runCli('quit')).lines).to.deep.equal(['exit']);
   });
 
   it('sets an explicit timeout for a long-running command such as `remove` only if --timeout is given', async () => {
-    expect((await concord('remove', 'n4', '--timeout', '20s')).options).to.deep.include({ explicitTimeout: 20_000 });
-    expect((await concord('--timeout', '20s', 'remove', 'n4')).options).to.deep.include({ explicitTimeout: 20_000 });
-    expect((await concord('remove', 'n4')).options).not.to.have.property('explicitTimeout');
+    expect((await runCli('remove', 'n4', '--timeout', '20s')).options).to.deep.include({ explicitTimeout: 20_000 });
+    expect((await runCli('--timeout', '20s', 'remove', 'n4')).options).to.deep.include({ explicitTimeout: 20_000 });
+    expect((await runCli('remove', 'n4')).options).not.to.have.property('explicitTimeout');
   });
 
   it('passes values to the command parser unchanged', async () => {
     const value = async (...args: string[]) => {
-      const { lines } = await concord('enqueue', ...args);
+      const { lines } = await runCli('enqueue', ...args);
       return (parseCommand(lines[0] ?? '').arguments as { x: unknown }).x;
     };
     expect(await value('-5')).to.equal(-5);
@@ -118,8 +118,8 @@ describe('concord command line', () => {
   });
 
   it('accepts a whole command as a single shell argument', async () => {
-    expect((await concord('enqueue(5)', '--json')).lines).to.deep.equal(['enqueue(5)']);
-    expect((await concord('nonsense')).lines).to.deep.equal(['nonsense']);
+    expect((await runCli('enqueue(5)', '--json')).lines).to.deep.equal(['enqueue(5)']);
+    expect((await runCli('nonsense')).lines).to.deep.equal(['nonsense']);
   });
 
   it('parses the arguments of `exec` as several commands or as one split command', () => {
@@ -132,13 +132,13 @@ describe('concord command line', () => {
   });
 
   it('accepts global options for `exec`, `up` and `down`', async () => {
-    const exec = await concord('exec', 'dequeue', '--wait', '5s', '--json');
+    const exec = await runCli('exec', 'dequeue', '--wait', '5s', '--json');
     expect([exec.lines, exec.options.json]).to.deep.equal([['dequeue --wait 5s'], true]);
-    expect(await concord('up', '--json')).to.deep.include({
+    expect(await runCli('up', '--json')).to.deep.include({
       action: 'up',
       options: { ...DEFAULT_OPTIONS, json: true },
     });
-    expect(await concord('down')).to.deep.include({ action: 'down' });
+    expect(await runCli('down')).to.deep.include({ action: 'down' });
   });
 
   it('accepts benchmark options for `bench` in addition to global options', async () => {
@@ -156,37 +156,37 @@ describe('concord command line', () => {
       '--queues',
       '16',
     ];
-    const { action, lines, options } = await concord(...queue);
+    const { action, lines, options } = await runCli(...queue);
     expect([action, lines]).to.deep.equal(['bench', ['queue']]);
     const benchOptions = { inFlight: [1, 64], clients: 2, profile: true, slowDisk: 2, queues: 16 };
     expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, ...benchOptions });
-    expect((await concord('bench', 'failover', '--trials', '3')).options).to.deep.equal({
+    expect((await runCli('bench', 'failover', '--trials', '3')).options).to.deep.equal({
       ...DEFAULT_OPTIONS,
       trials: 3,
     });
-    expect((await concord('bench', 'idle', '--seconds', '3')).lines).to.deep.equal(['idle']);
-    expect((await concord('--connect', 'a:1', 'bench', 'queue')).options).to.deep.equal({
+    expect((await runCli('bench', 'idle', '--seconds', '3')).lines).to.deep.equal(['idle']);
+    expect((await runCli('--connect', 'a:1', 'bench', 'queue')).options).to.deep.equal({
       ...DEFAULT_OPTIONS,
       connect: ['a:1'],
     });
   });
 
   it('accepts files and a JUnit report path for `drill`', async () => {
-    const { action, lines, options } = await concord('drill', 'a.yaml', 'b.yaml', '--junit', 'x.xml', '--json');
+    const { action, lines, options } = await runCli('drill', 'a.yaml', 'b.yaml', '--junit', 'x.xml', '--json');
     expect([action, lines]).to.deep.equal(['drill', ['a.yaml', 'b.yaml']]);
     expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, junit: 'x.xml', recordings: '.' });
   });
 
   it("treats --raw as a global option before the command, and as the command's flag after it", async () => {
-    expect(await concord('--raw', 'read', 'k')).to.deep.include({
+    expect(await runCli('--raw', 'read', 'k')).to.deep.include({
       lines: ['read k'],
       options: { ...DEFAULT_OPTIONS, raw: true },
     });
-    expect(await concord('read', 'k', '--raw')).to.deep.include({ lines: ['read k --raw'], options: DEFAULT_OPTIONS });
+    expect(await runCli('read', 'k', '--raw')).to.deep.include({ lines: ['read k --raw'], options: DEFAULT_OPTIONS });
   });
 
   it('accepts files, --set variables and --check for `run`', async () => {
-    const { action, lines, options } = await concord(
+    const { action, lines, options } = await runCli(
       'run',
       '--set',
       'n=5',
@@ -204,12 +204,12 @@ describe('concord command line', () => {
         ['x', 'a b=c'],
       ]),
     });
-    expect((await concord('--json', 'run', 'b.yaml', '--check')).options).to.deep.include({ json: true, check: true });
+    expect((await runCli('--json', 'run', 'b.yaml', '--check')).options).to.deep.include({ json: true, check: true });
   });
 
   it('accepts a lock, options, and a program with its own flags for `with-lock`', async () => {
     const args = ['with-lock', 'build', '--wait', '5s', '--mode', 's', '--', 'make', '-j2', '--', '--json'];
-    const { action, lines, options } = await concord('--connect', 'a:1', ...args);
+    const { action, lines, options } = await runCli('--connect', 'a:1', ...args);
     expect([action, lines]).to.deep.equal(['with-lock', ['build', 'make', '-j2', '--', '--json']]);
     expect(options).to.deep.equal({
       ...DEFAULT_OPTIONS,
@@ -222,7 +222,7 @@ describe('concord command line', () => {
 
   it('uses the last value if a duration option of `with-lock` is repeated', async () => {
     const flags = ['--wait', '--hold', '--delay', '--kill-after'].flatMap((flag) => [flag, '1s', flag, '2s']);
-    const { options } = await concord('with-lock', 'build', ...flags, '--', 'make');
+    const { options } = await runCli('with-lock', 'build', ...flags, '--', 'make');
     expect(options).to.include({ wait: 2000, hold: 2000, delay: 2000, killAfter: 2000 });
   });
 
@@ -258,7 +258,7 @@ describe('concord command line', () => {
       ['run', 'a.yaml', '--set', '5=n'],
       ['run', 'a.yaml', '--set', 'n=hex:0'],
     ]) {
-      const error = await concord(...args).catch((caught: unknown) => caught);
+      const error = await runCli(...args).catch((caught: unknown) => caught);
       expect(error, args.join(' ')).to.be.instanceOf(CommanderError).and.have.property('exitCode', 1);
     }
     expect(errorOutput)

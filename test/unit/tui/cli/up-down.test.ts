@@ -9,7 +9,7 @@ import type { LocalNode } from '../../../../tui/supervisor/types.js';
 import { FakeSupervisor } from '../../../support/tui/command-fakes.js';
 
 /** Options with a missing configuration file, so that these tests never start or stop a cluster. */
-const MISSING_CONFIG = { ...DEFAULT_OPTIONS, config: '/nonexistent/local.yaml', json: true };
+const MISSING_CONFIG_OPTIONS = { ...DEFAULT_OPTIONS, config: '/nonexistent/local.yaml', json: true };
 
 /** Runs the command and returns its error and exit code. */
 async function runForError(command: typeof up, options: Partial<GlobalOptions>): Promise<[ReplyError, number]> {
@@ -20,7 +20,7 @@ async function runForError(command: typeof up, options: Partial<GlobalOptions>):
       done();
     },
   });
-  const code = await command({ ...MISSING_CONFIG, ...options }, new OutputWriter(out));
+  const code = await command({ ...MISSING_CONFIG_OPTIONS, ...options }, new OutputWriter(out));
   return [JSON.parse(text).error, code];
 }
 

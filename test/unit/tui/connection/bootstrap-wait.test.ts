@@ -1,6 +1,6 @@
 /** Tests which CLI commands wait until a new cluster has finished bootstrapping. */
 import { expect } from 'chai';
-import { createContext, FakeCluster, FakeSupervisor, runLine } from '../../../support/tui/command-fakes.js';
+import { createCommandContext, FakeCluster, FakeSupervisor, runLine } from '../../../support/tui/command-fakes.js';
 
 describe('CLI commands while a new cluster bootstraps', () => {
   /** Creates a fake cluster whose nodes report term 0 for the first `polls` status requests. */
@@ -16,7 +16,7 @@ describe('CLI commands while a new cluster bootstraps', () => {
 
   it('delays a data command until the cluster has bootstrapped', async () => {
     const cluster = bootstrappingCluster(6);
-    expect(await runLine(createContext(cluster), 'enqueue 5')).to.include({ ok: true });
+    expect(await runLine(createCommandContext(cluster), 'enqueue 5')).to.include({ ok: true });
     expect(cluster.requests.at(-1)).to.include({ name: 'queue.enqueue' });
     expect(pollCountOf(cluster)).to.be.at.least(6);
   });
@@ -24,7 +24,7 @@ describe('CLI commands while a new cluster bootstraps', () => {
   it('delays killing a node until the cluster has bootstrapped, because bootstrap needs every node', async () => {
     const cluster = bootstrappingCluster(6);
     const supervisor = new FakeSupervisor();
-    await runLine(createContext(cluster, supervisor), 'kill n1');
+    await runLine(createCommandContext(cluster, supervisor), 'kill n1');
     expect(pollCountOf(cluster)).to.be.at.least(6);
     expect(supervisor.requests).to.deep.equal([['kill', 'n1']]);
   });
@@ -32,7 +32,7 @@ describe('CLI commands while a new cluster bootstraps', () => {
   it('starts a node without waiting for the bootstrap', async () => {
     const cluster = bootstrappingCluster(Number.POSITIVE_INFINITY);
     const supervisor = new FakeSupervisor();
-    await runLine(createContext(cluster, supervisor), 'start n1');
+    await runLine(createCommandContext(cluster, supervisor), 'start n1');
     expect(supervisor.requests).to.deep.equal([['start', 'n1']]);
     expect(pollCountOf(cluster)).to.equal(0);
   });

@@ -16,17 +16,17 @@ import { SimulatedTime } from '../../../simulation/time.js';
 import { STUB_HOST, STUB_PEERS } from '../../../support/cache/backup-replication-stubs.js';
 import { ClusterMapFixture } from '../../../support/services/cluster-map-fixture.js';
 import {
-  createContext,
+  createCommandContext,
   FakeCluster,
   runForErrorCode,
   runForResult,
   runLine,
-  statusWithout,
+  statusWithNodesDown,
 } from '../../../support/tui/command-fakes.js';
 import { addressOf, groupState, leaderState, statusEvent } from '../../../support/tui/fake-cluster.js';
 import { HeadlessScreen } from '../../../support/tui/headless-screen.js';
 
-const FIVE = ['n1', 'n2', 'n3', 'n4', 'n5'];
+const FIVE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
 describe('the settings `replicas` and `zone`', () => {
   const configWith = (...flags: string[]) =>
@@ -51,7 +51,7 @@ describe('the settings `replicas` and `zone`', () => {
 
 describe('the zone of a member on the cluster map', () => {
   it('can be set only for a member, and is deleted when the member is removed', () => {
-    const c = new ClusterMapFixture().bootstrap(1).place(['s0', 1, ['n1', 'n2'], '']);
+    const c = new ClusterMapFixture().bootstrap(1).placeShards(['s0', 1, ['n1', 'n2'], '']);
     const client = c.group.openSession();
     const set = (id: string, zone: string) => client.run('member.zone', [id, zone]).status;
     expect([set('n3', 'a'), set('n3', 'a'), set('n3', 'a b'), set('n9', 'a')]).to.deep.equal([
@@ -120,18 +120,18 @@ describe('failure tolerance reported by `status`', () => {
 
   function clusterStatusOf({
     shard,
-    c = FIVE.join(' '),
+    c = FIVE_NODES.join(' '),
     replicas = 3,
     zones = '-----',
     down = '',
   }: ToleranceScenario): ClusterStatus {
-    const members = FIVE.map((id, i) => ({ id, ...(zones[i] !== '-' && { zone: zones[i] }) }));
+    const members = FIVE_NODES.map((id, i) => ({ id, ...(zones[i] !== '-' && { zone: zones[i] }) }));
     const groups = { c: groupState({ voters: c.split(' ') }), s0: groupState({ voters: shard.split(' ') }) };
     const state = { replicas, members, groups } as unknown as NodeState;
     return {
       cluster: 'demo',
       groups: ['c', 's0'],
-      members: FIVE.map((id) => ({
+      members: FIVE_NODES.map((id) => ({
         id,
         address: '',
         condition: '',
@@ -141,13 +141,13 @@ describe('failure tolerance reported by `status`', () => {
     };
   }
 
-  function lines(scenario: ToleranceScenario): string[] {
-    const nodes = FIVE.map((id, i) => ({ id, zone: scenario.zones?.[i]?.replace('-', '') || null }));
+  function toleranceLines(scenario: ToleranceScenario): string[] {
+    const nodes = FIVE_NODES.map((id, i) => ({ id, zone: scenario.zones?.[i]?.replace('-', '') || null }));
     return formatToleranceLines(computeTolerance(clusterStatusOf(scenario)), nodes);
   }
 
   it('reports that five nodes with three replicas survive one failure, and suggests `replicas 5`', () => {
-    expect(lines({ shard: 'n1 n2 n3' })).to.deep.equal([
+    expect(toleranceLines({ shard: 'n1 n2 n3' })).to.deep.equal([
       'survives 1 node failure (5 nodes, replication factor 3); to survive 2, run `concord replicas 5`',
       'zone failures are not covered: no node has the `zone` setting',
       'cache writes with `memory` durability survive 1 node failure',
@@ -155,10 +155,10 @@ describe('failure tolerance reported by `status`', () => {
   });
 
   it('is based on the actual voters, not on the replication factor or the zone settings', () => {
-    expect(lines({ shard: 'n1 n2 n3', replicas: 5 })[0]).to.match(
+    expect(toleranceLines({ shard: 'n1 n2 n3', replicas: 5 })[0]).to.match(
       /^survives 1 node failure .*once the replicas have moved/,
     );
-    expect(lines({ shard: FIVE.join(' '), replicas: 5 })[0]).to.equal(
+    expect(toleranceLines({ shard: FIVE_NODES.join(' '), replicas: 5 })[0]).to.equal(
       'survives 2 node failures (5 nodes, replication factor 5)',
     );
     const zoneFailures = (shard: string, c: string) =>
@@ -167,13 +167,13 @@ describe('failure tolerance reported by `status`', () => {
     expect([
       zoneFailures(onePerZone, onePerZone),
       zoneFailures('n1 n2 n4', onePerZone),
-      zoneFailures(onePerZone, FIVE.join(' ')),
+      zoneFailures(onePerZone, FIVE_NODES.join(' ')),
     ]).to.deep.equal([1, 0, 0]);
   });
 
   it('reports the remaining tolerance separately while nodes are down', () => {
     const toleranceWith = (down: string) =>
-      computeTolerance(clusterStatusOf({ shard: FIVE.join(' '), replicas: 5, down }));
+      computeTolerance(clusterStatusOf({ shard: FIVE_NODES.join(' '), replicas: 5, down }));
     expect(['', 'n1', 'n1 n2', 'n1 n2 n3'].map((down) => toleranceWith(down).node_failures_left)).to.deep.equal([
       2,
       1,
@@ -184,29 +184,34 @@ describe('failure tolerance reported by `status`', () => {
   });
 
   it('reports an outage instead of a tolerance while there is no quorum', () => {
-    expect(lines({ shard: 'n1 n2 n3', down: 'n1 n2 n3' }).join())
+    expect(toleranceLines({ shard: 'n1 n2 n3', down: 'n1 n2 n3' }).join())
       .to.contain('too many nodes are down')
       .and.not.contain('survive');
   });
 
   it('accounts for files, which need a majority of all members', () => {
     const scenario = { shard: 'n1 n2 n3', c: 'n1 n2 n3', down: 'n4 n5' };
-    expect(lines(scenario).at(-1)).to.equal('with the nodes that are up now, survives no further node failure');
+    expect(toleranceLines(scenario).at(-1)).to.equal(
+      'with the nodes that are up now, survives no further node failure',
+    );
   });
 
   it('names the nodes without a zone, and the number of zones needed', () => {
-    expect(lines({ shard: 'n1 n3 n5', zones: 'aabb-' })[1]).to.contain('no zone is set on n5');
-    expect(lines({ shard: 'n1 n2 n5', zones: 'aaabb' })[1]).to.contain('spread the nodes over 3 zones');
+    expect(toleranceLines({ shard: 'n1 n3 n5', zones: 'aabb-' })[1]).to.contain('no zone is set on n5');
+    expect(toleranceLines({ shard: 'n1 n2 n5', zones: 'aaabb' })[1]).to.contain('spread the nodes over 3 zones');
   });
 
   it("matches the TUI's health summary with five replicas", () => {
-    const members = FIVE.map((id) => ({ id, address: addressOf(id), connected: true, leaving: false }));
-    const states = FIVE.map((id) => {
-      const replica = id === 'n1' ? leaderState(id, { voters: FIVE }) : groupState({ voters: FIVE });
+    const members = FIVE_NODES.map((id) => ({ id, address: addressOf(id), connected: true, leaving: false }));
+    const states = FIVE_NODES.map((id) => {
+      const replica = id === 'n1' ? leaderState(id, { voters: FIVE_NODES }) : groupState({ voters: FIVE_NODES });
       return statusEvent(id, { c: replica, s0: replica }, { members });
     });
     const healthSummary = (running: number) => {
-      const processes = FIVE.map((id, i): [string, 'running' | 'killed'] => [id, i < running ? 'running' : 'killed']);
+      const processes = FIVE_NODES.map((id, i): [string, 'running' | 'killed'] => [
+        id,
+        i < running ? 'running' : 'killed',
+      ]);
       const { label, texts } = summarizeHealth(
         new HeadlessScreen().observe(...states).setProcesses(...processes).state,
       );
@@ -223,7 +228,7 @@ describe('failure tolerance reported by `status`', () => {
 
 describe('the command `replicas`', () => {
   const context = (response: unknown) =>
-    createContext(new FakeCluster({ 'shard.replicas': response, status: statusWithout() }));
+    createCommandContext(new FakeCluster({ 'shard.replicas': response, status: statusWithNodesDown() }));
 
   it('is classified as a write if a replication factor is given, and as a read otherwise', () => {
     expect([parseCommand('replicas').effect, parseCommand('replicas 5').effect]).to.deep.equal(['reads', 'changes']);

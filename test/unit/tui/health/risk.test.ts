@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { describeGroups, describeRisk } from '../../../../tui/health/risk.js';
 
-const shards = (...numbers: number[]) => numbers.map((number) => `s${number}`);
+const shardNames = (...numbers: number[]) => numbers.map((number) => `s${number}`);
 
 /** Returns Raft groups that lose their quorum if any of the `critical` nodes fails. */
 function groupsAtRisk(critical: readonly string[], ...ids: string[]): { id: string; critical: readonly string[] }[] {
@@ -13,7 +13,7 @@ describe('summary of the risk from one more node failure', () => {
   it('omits node names if the failure of any remaining node would cause an outage', () => {
     const both = groupsAtRisk(['n1', 'n2'], 'c', 's0');
     expect(describeRisk(both, ['n1', 'n2'], 2)).to.equal('one more failure stops locks (c), queues (s0)');
-    const all = groupsAtRisk(['n1', 'n2'], 'c', ...shards(...Array(32).keys()));
+    const all = groupsAtRisk(['n1', 'n2'], 'c', ...shardNames(...Array(32).keys()));
     expect(describeRisk(all, ['n1', 'n2'], 33)).to.equal('one more failure stops all 33 groups');
     expect(describeRisk(all.slice(1), ['n1', 'n2'], 33)).to.equal(
       'one more failure stops 32 groups (s0 s1 and 30 more)',
@@ -32,8 +32,8 @@ describe('summary of the risk from one more node failure', () => {
 
   it('counts the Raft groups at risk per node, worst first, and omits group names in the short form', () => {
     const many = [
-      ...groupsAtRisk(['n2', 'n10'], ...shards(0, 1, 2)),
-      ...groupsAtRisk(['n2', 'n4'], ...shards(3, 4)),
+      ...groupsAtRisk(['n2', 'n10'], ...shardNames(0, 1, 2)),
+      ...groupsAtRisk(['n2', 'n4'], ...shardNames(3, 4)),
       ...groupsAtRisk(['n10', 'n4'], 's5'),
     ];
     expect(describeRisk(many, ['n2', 'n4', 'n10'], 33)).to.equal(
@@ -46,7 +46,7 @@ describe('summary of the risk from one more node failure', () => {
 
   it('lists at most four nodes and summarizes the rest', () => {
     const many = Array.from({ length: 9 }, (_, nth) =>
-      groupsAtRisk([`n${nth + 1}`], ...shards(...Array(9 - nth).keys())),
+      groupsAtRisk([`n${nth + 1}`], ...shardNames(...Array(9 - nth).keys())),
     ).flat();
     expect(describeRisk(many, ['n1'], 33, true)).to.equal(
       'losing n1 stops 9 groups, n2 stops 8, n3 stops 7, n4 stops 6, others stop up to 5',

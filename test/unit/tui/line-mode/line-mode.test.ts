@@ -13,10 +13,10 @@ import { renderJson, renderMetadata, renderText } from '../../../../tui/line-mod
 import { type LineModeOptions, runLines } from '../../../../tui/line-mode/run-lines.js';
 import {
   bodyOf,
-  createContext,
+  createCommandContext,
   FakeCluster,
   type RecordedRequest,
-  statusWithout,
+  statusWithNodesDown,
   untilCancelled,
 } from '../../../support/tui/command-fakes.js';
 
@@ -36,7 +36,7 @@ interface LineModeResult {
 }
 
 /** Runs `lines` in line mode. A test can simulate Ctrl-C by passing `onInterrupt` in `overrides`. */
-async function run(
+async function runLineMode(
   cluster: FakeCluster | ConcordError,
   lines: LineModeOptions['lines'],
   overrides: Partial<LineModeOptions> = {},
@@ -53,7 +53,7 @@ async function run(
     interactive: false,
     showsMetadata: false,
     isTty: false,
-    context: createContext(cluster),
+    context: createCommandContext(cluster),
     onInterrupt: () => () => {},
     ...overrides,
   });
@@ -67,7 +67,7 @@ function createQueueCluster(): FakeCluster {
     'queue.enqueue': (request: RecordedRequest) => bodies.push(bodyOf(request)),
     'queue.dequeue': () => (bodies.length === 0 ? null : [1, encode(bodies.shift())]),
     'queue.size': () => bodies.length,
-    status: statusWithout(),
+    status: statusWithNodesDown(),
   });
 }
 
@@ -216,7 +216,7 @@ describe('exit code', () => {
 
 describe('line mode', () => {
   it('replies to the commands in order, with one JSON object per line', async () => {
-    const { out, notes, code } = await run(createQueueCluster(), ['enqueue(5)', 'enqueue(7)', 'dequeue'], {
+    const { out, notes, code } = await runLineMode(createQueueCluster(), ['enqueue(5)', 'enqueue(7)', 'dequeue'], {
       json: true,
     });
     const replies = out
@@ -241,36 +241,39 @@ describe('line mode', () => {
         return --running;
       },
     });
-    expect(await run(cluster, ['size', 'size', 'size'])).to.deep.include({ out: '0\n0\n0\n' });
+    expect(await runLineMode(cluster, ['size', 'size', 'size'])).to.deep.include({ out: '0\n0\n0\n' });
   });
 
   it('skips empty lines and comments', async () => {
-    expect(await run(createQueueCluster(), ['', '# enqueue 5', '  ', 'size'])).to.deep.include({ out: '0\n', code: 0 });
+    expect(await runLineMode(createQueueCluster(), ['', '# enqueue 5', '  ', 'size'])).to.deep.include({
+      out: '0\n',
+      code: 0,
+    });
   });
 
   it('prints only the unescaped value for a command with --raw', async () => {
     const cluster = createQueueCluster();
     const roundTrip = async (value: string, line = 'dequeue --raw') => {
-      const { out, notes, code } = await run(cluster, [`enqueue ${value} --json`, line]);
+      const { out, notes, code } = await runLineMode(cluster, [`enqueue ${value} --json`, line]);
       return [out.split('\n').slice(1).join('\n'), notes, code];
     };
     expect(await roundTrip('"two words"')).to.deep.equal(['two words\n', '', 0]);
     expect(await roundTrip('"\\u001b[2J\\ttab\\nline"')).to.deep.equal(['\u001b[2J\ttab\nline\n', '', 0]);
     expect(await roundTrip('hex:6869')).to.deep.equal(['hi', '', 0]);
     expect(await roundTrip('{a: 1}')).to.deep.equal(['{"a":1}\n', '', 0]);
-    expect(await run(cluster, ['dequeue --raw'])).to.deep.equal({ out: '', notes: '', code: EXIT.failed });
-    expect(await run(cluster, ['dequeue --raw --json'])).to.deep.include({ code: EXIT.usage });
-    expect(await run(cluster, ['dequeue --raw'], { json: true })).to.deep.include({ code: EXIT.usage });
+    expect(await runLineMode(cluster, ['dequeue --raw'])).to.deep.equal({ out: '', notes: '', code: EXIT.failed });
+    expect(await runLineMode(cluster, ['dequeue --raw --json'])).to.deep.include({ code: EXIT.usage });
+    expect(await runLineMode(cluster, ['dequeue --raw'], { json: true })).to.deep.include({ code: EXIT.usage });
   });
 
   it('prints raw values for every line with the global raw option, and other replies unchanged', async () => {
-    const { out, code } = await run(createQueueCluster(), ['enqueue "two words"', 'dequeue'], { raw: true });
+    const { out, code } = await runLineMode(createQueueCluster(), ['enqueue "two words"', 'dequeue'], { raw: true });
     expect({ out, code }).to.deep.equal({ out: 'queue default  id 1\ntwo words\n', code: 0 });
   });
 
   it('escapes control characters and binary in raw output to a terminal', async () => {
     const cluster = createQueueCluster();
-    const { out } = await run(
+    const { out } = await runLineMode(
       cluster,
       ['enqueue "\\u001b[2J\\nb" --json', 'enqueue hex:00ff --json', 'dequeue --raw', 'dequeue --raw'],
       { isTty: true },
@@ -279,7 +282,12 @@ describe('line mode', () => {
   });
 
   it('prints a note if a number is stored differently from how it was typed', async () => {
-    const { out, notes } = await run(createQueueCluster(), ['enqueue 3.10', 'enqueue 72225e2', 'dequeue', 'dequeue']);
+    const { out, notes } = await runLineMode(createQueueCluster(), [
+      'enqueue 3.10',
+      'enqueue 72225e2',
+      'dequeue',
+      'dequeue',
+    ]);
     expect(out.split('\n').slice(2)).to.deep.equal(['3.1', '"72225e2"', '']);
     expect(notes).to.equal('3.10 is stored as the number 3.1; to store a string, quote it: "3.10"\n');
   });
@@ -292,7 +300,7 @@ describe('line mode', () => {
       'queue.consume': [[1, body, 1, 0]],
     });
     const isUntruncated = async (line: string, isTty: boolean) =>
-      (await run(cluster, [line], { isTty })).out.includes('THE END');
+      (await runLineMode(cluster, [line], { isTty })).out.includes('THE END');
     expect([await isUntruncated('peek jobs', true), await isUntruncated('peek jobs', false)]).to.deep.equal([
       false,
       true,
@@ -304,7 +312,7 @@ describe('line mode', () => {
   });
 
   it('continues after a failure, and exits with the code of the worst failure', async () => {
-    const { out, notes, code } = await run(createQueueCluster(), ['size', 'size @n9', 'nonsense', 'size']);
+    const { out, notes, code } = await runLineMode(createQueueCluster(), ['size', 'size @n9', 'nonsense', 'size']);
     expect(out, 'only the results').to.equal('0\n0\n');
     expect(notes.split('\n').map((line) => line.split(':')[0])).to.deep.equal([
       'error UNKNOWN_NODE',
@@ -315,25 +323,27 @@ describe('line mode', () => {
   });
 
   it('stops at the first failure with stopOnError', async () => {
-    const { out, code } = await run(createQueueCluster(), ['size', 'size @n9', 'size'], { stopOnError: true });
+    const { out, code } = await runLineMode(createQueueCluster(), ['size', 'size @n9', 'size'], { stopOnError: true });
     expect(out).to.equal('0\n');
     expect(code).to.equal(EXIT.failed);
   });
 
   it('stops reading input at the exit command', async () => {
-    expect(await run(createQueueCluster(), ['size', '-1', 'size'])).to.deep.include({ out: '0\n', code: 0 });
+    expect(await runLineMode(createQueueCluster(), ['size', '-1', 'size'])).to.deep.include({ out: '0\n', code: 0 });
     expect(
-      (await run(createQueueCluster(), ['exit', 'size'], { json: true })).out.trimEnd().split('\n'),
+      (await runLineMode(createQueueCluster(), ['exit', 'size'], { json: true })).out.trimEnd().split('\n'),
     ).to.have.length(1);
   });
 
   it('replies in JSON to a single command with --json', async () => {
-    const { out } = await run(createQueueCluster(), ['size', 'size --json']);
+    const { out } = await runLineMode(createQueueCluster(), ['size', 'size --json']);
     expect(out.split('\n')[1]).to.match(/^{"command":"size --json","ok":true,"result":0,/);
   });
 
   it('replies to every command even if the cluster is unreachable', async () => {
-    const { out, code } = await run(new ConcordError('UNREACHABLE'), ['size', 'help log', 'size'], { json: true });
+    const { out, code } = await runLineMode(new ConcordError('UNREACHABLE'), ['size', 'help log', 'size'], {
+      json: true,
+    });
     const replies = out
       .trimEnd()
       .split('\n')
@@ -351,7 +361,7 @@ describe('line mode', () => {
         return untilCancelled(request);
       },
     });
-    const { notes, code } = await run(cluster, ['dequeue --wait 1h', 'size'], {
+    const { notes, code } = await runLineMode(cluster, ['dequeue --wait 1h', 'size'], {
       onInterrupt: (listener) => {
         interrupt = listener;
         return () => {};
@@ -364,7 +374,7 @@ describe('line mode', () => {
   it('exits on an interrupt while waiting for input', async () => {
     let interrupt = () => {};
     const idleInput = new PassThrough();
-    const running = run(createQueueCluster(), splitLines(idleInput, 100), {
+    const running = runLineMode(createQueueCluster(), splitLines(idleInput, 100), {
       onInterrupt: (listener) => {
         interrupt = listener;
         return () => {};
@@ -384,7 +394,7 @@ describe('line mode', () => {
         return untilCancelled(request);
       },
     });
-    const { out, notes, code } = await run(cluster, ['dequeue --wait 1h', 'size'], {
+    const { out, notes, code } = await runLineMode(cluster, ['dequeue --wait 1h', 'size'], {
       interactive: true,
       showsMetadata: true,
       onInterrupt: (listener) => {
@@ -416,13 +426,13 @@ describe('line mode', () => {
     });
     const out = new OutputWriter(failing);
     const cluster = createQueueCluster();
-    expect(await run(cluster, ['size', 'size', 'size'], { out })).to.include({ code: 0, notes: '' });
+    expect(await runLineMode(cluster, ['size', 'size', 'size'], { out })).to.include({ code: 0, notes: '' });
     return { out, cluster };
   }
 
   it('reports an error if the input cannot be read', async () => {
     const broken = new PassThrough();
-    const running = run(createQueueCluster(), splitLines(broken, 100));
+    const running = runLineMode(createQueueCluster(), splitLines(broken, 100));
     broken.destroy(new Error('EIO'));
     expect(await running).to.deep.equal({ code: EXIT.failed, out: '', notes: 'cannot read the input: EIO\n' });
   });

@@ -29,17 +29,17 @@ const [CTRL_A, CTRL_C, CTRL_D, CTRL_O, CTRL_R, CTRL_U, BACKSPACE] = [
   '\u0015',
   '\u007f',
 ];
-const paste = (text: string) => `\u001b[200~${text}\u001b[201~`;
+const bracketedPaste = (text: string) => `\u001b[200~${text}\u001b[201~`;
 
 /** Simulates a user at the keyboard. Commands that start with `wait` run until they are cancelled or finished. */
 class TuiDriver {
-  readonly executed: string[] = [];
+  readonly executedLines: string[] = [];
   readonly savedHistory: string[] = [];
-  readonly copied: string[] = [];
+  readonly copiedTexts: string[] = [];
   exitCount = 0;
   /** The nodes that stop when the TUI exits. */
   nodesToStop: readonly string[] = [];
-  readonly #finishers: (() => void)[] = [];
+  readonly #finishCallbacks: (() => void)[] = [];
   readonly recording = new Recording();
   readonly clock = new FakeClock();
   readonly store: ScreenStore = new ReducerStore(
@@ -81,7 +81,7 @@ class TuiDriver {
       quit,
       repaint() {},
       suspend() {},
-      copy: (text) => this.copied.push(text) > 0,
+      copy: (text) => this.copiedTexts.push(text) > 0,
       scrollRange,
     });
     this.store.dispatch({ kind: 'edit', command: { do: 'load', history } });
@@ -99,7 +99,7 @@ class TuiDriver {
 
   /** Completes the oldest pending `wait` command. */
   async finishCommand(): Promise<this> {
-    this.#finishers.shift()?.();
+    this.#finishCallbacks.shift()?.();
     await new Promise(setImmediate);
     return this;
   }
@@ -117,10 +117,10 @@ class TuiDriver {
   }
 
   #execute(line: string, signal: AbortSignal): Promise<Reply> {
-    this.executed.push(line);
+    this.executedLines.push(line);
     if (!line.startsWith('wait')) return Promise.resolve(okReply(line, line === 'dequeue' ? 'a b' : 41));
     return new Promise((resolve) => {
-      this.#finishers.push(() => resolve(okReply(line, 41)));
+      this.#finishCallbacks.push(() => resolve(okReply(line, 41)));
       signal.addEventListener('abort', () => resolve(errorReply(line, 'CANCELLED')), { once: true });
     });
   }
@@ -133,14 +133,14 @@ function confirmationFor(line: string) {
 describe('TUI command entry', () => {
   it('runs a command and adds it to the history', async () => {
     const tui = await new TuiDriver().type('log', ENTER);
-    expect([tui.executed, tui.savedHistory, tui.line]).to.deep.equal([['log'], ['log'], '']);
+    expect([tui.executedLines, tui.savedHistory, tui.line]).to.deep.equal([['log'], ['log'], '']);
     expect(tui.output).to.deep.equal(['done log']);
     expect(tui.state.session.id).to.equal(12);
   });
 
   it('processes a burst of input in order without losing keys', async () => {
     const tui = await new TuiDriver().type(`hel`, `loabc${ENTER}second${BACKSPACE}${BACKSPACE}é👩‍💻${BACKSPACE}`);
-    expect([tui.executed, tui.line]).to.deep.equal([['helloabc'], 'secoé']);
+    expect([tui.executedLines, tui.line]).to.deep.equal([['helloabc'], 'secoé']);
   });
 
   it('runs commands sequentially', async () => {
@@ -152,18 +152,18 @@ describe('TUI command entry', () => {
 
   it('ignores a blank line', async () => {
     const tui = await new TuiDriver().type(ENTER, '   ', ENTER);
-    expect([tui.executed, tui.output, tui.savedHistory]).to.deep.equal([[], [], []]);
+    expect([tui.executedLines, tui.output, tui.savedHistory]).to.deep.equal([[], [], []]);
   });
 
   it('ignores a comment line, as batch files and pipes do', async () => {
     const tui = await new TuiDriver().type(`# starts the three nodes${ENTER}`);
-    expect([tui.executed, tui.output]).to.deep.equal([[], []]);
+    expect([tui.executedLines, tui.output]).to.deep.equal([[], []]);
   });
 
   it('rejects further commands when the command queue is full', async () => {
     const tui = await new TuiDriver().type(`wait${ENTER}`, `log${ENTER}`.repeat(SCREEN_LIMITS.queued_lines_max + 5));
     await tui.type(CTRL_C);
-    expect(tui.executed).to.deep.equal(['wait']);
+    expect(tui.executedLines).to.deep.equal(['wait']);
     expect(tui.output.at(-1)).to.match(/^Too many commands/);
   });
 });
@@ -190,7 +190,7 @@ describe('queued TUI commands', () => {
       ['running wait'],
     ]);
     await tui.finishCommand();
-    expect(tui.executed).to.deep.equal(['wait']);
+    expect(tui.executedLines).to.deep.equal(['wait']);
   });
 });
 
@@ -238,14 +238,14 @@ describe('rewind with F9', () => {
     expect(tui.line).to.equal('');
     expect(tui.state.past?.at, 'jumps back to the last event').to.equal(7000);
     await tui.type('size', ENTER);
-    expect([tui.executed, tui.state.past?.at], 'run now').to.deep.equal([['size'], 7000]);
+    expect([tui.executedLines, tui.state.past?.at], 'run now').to.deep.equal([['size'], 7000]);
   });
 });
 
 describe('copying with ^O', () => {
   it('copies the latest result, without quotes if it is a string', async () => {
     const tui = await new TuiDriver().type(`log${ENTER}`, CTRL_O, `dequeue${ENTER}`, CTRL_O);
-    expect(tui.copied).to.deep.equal(['41', 'a b']);
+    expect(tui.copiedTexts).to.deep.equal(['41', 'a b']);
     expect(tui.output.at(-1)).to.equal('sent 3 B to the clipboard (your terminal must allow OSC 52)');
   });
 });
@@ -253,7 +253,7 @@ describe('copying with ^O', () => {
 describe('^C in the TUI', () => {
   it('cancels the running command and reports the queued commands as dropped', async () => {
     const tui = await new TuiDriver().type(`wait${ENTER}log${ENTER}half a line`, CTRL_C);
-    expect(tui.executed).to.deep.equal(['wait']);
+    expect(tui.executedLines).to.deep.equal(['wait']);
     expect(tui.output).to.deep.equal(['done wait', 'dropped log']);
     expect(tui.line).to.equal('half a line');
   });
@@ -315,33 +315,33 @@ describe('quitting the TUI', () => {
 
   it('quits on the `exit` command', async () => {
     const tui = await new TuiDriver().type(`exit${ENTER}`);
-    expect([tui.exitCount, tui.executed]).to.deep.equal([1, []]);
+    expect([tui.exitCount, tui.executedLines]).to.deep.equal([1, []]);
   });
 });
 
 describe('confirmation prompts', () => {
   it('prompts before a destructive command, and runs it on y', async () => {
     const tui = await new TuiDriver().type(`kill n1${ENTER}`);
-    expect([tui.executed, tui.state.question?.text]).to.deep.equal([[], 'sure?']);
+    expect([tui.executedLines, tui.state.question?.text]).to.deep.equal([[], 'sure?']);
     await tui.type('y');
-    expect([tui.executed, tui.state.question]).to.deep.equal([['kill n1 --yes'], null]);
+    expect([tui.executedLines, tui.state.question]).to.deep.equal([['kill n1 --yes'], null]);
     expect(tui.output).to.deep.equal(['done kill n1']);
   });
 
   it('drops the command on n, Esc or ^C', async () => {
     for (const declineKey of ['n', ESC, CTRL_C]) {
       const tui = await new TuiDriver().type(`kill n1${ENTER}`, declineKey);
-      expect([tui.executed, tui.output]).to.deep.equal([[], ['dropped kill n1']]);
+      expect([tui.executedLines, tui.output]).to.deep.equal([[], ['dropped kill n1']]);
     }
   });
 
   it('shows multiple prompts one at a time', async () => {
-    const tui = await new TuiDriver().type(`wait${ENTER}kill n1${ENTER}`, paste('log\nnodes'));
+    const tui = await new TuiDriver().type(`wait${ENTER}kill n1${ENTER}`, bracketedPaste('log\nnodes'));
     await tui.finishCommand();
     expect(tui.state.question?.text).to.equal('Run 2 pasted lines?');
     await tui.type('n');
     expect(tui.state.question?.text).to.equal('sure?');
-    expect((await tui.type('y')).executed).to.deep.equal(['wait', 'kill n1 --yes']);
+    expect((await tui.type('y')).executedLines).to.deep.equal(['wait', 'kill n1 --yes']);
   });
 
   it('blocks queued commands until the prompt is answered', async () => {
@@ -349,36 +349,36 @@ describe('confirmation prompts', () => {
     await tui.finishCommand();
     expect(tui.output).to.deep.equal(['done wait', 'queued kill n1', 'queued log']);
     await tui.type('y');
-    expect(tui.executed).to.deep.equal(['wait', 'kill n1 --yes', 'log']);
+    expect(tui.executedLines).to.deep.equal(['wait', 'kill n1 --yes', 'log']);
   });
 });
 
 describe('pasting', () => {
   it('inserts a single pasted line into the input without running it', async () => {
-    const tui = await new TuiDriver().type('enqueue(', paste('a\tb\n'), ')');
-    expect([tui.line, tui.executed]).to.deep.equal(['enqueue(a b)', []]);
+    const tui = await new TuiDriver().type('enqueue(', bracketedPaste('a\tb\n'), ')');
+    expect([tui.line, tui.executedLines]).to.deep.equal(['enqueue(a b)', []]);
   });
 
   it('asks for confirmation before running several pasted lines in order', async () => {
-    const tui = await new TuiDriver().type('en', paste('queue(1)\n\nlog\nnodes'));
-    expect([tui.executed, tui.state.question?.text]).to.deep.equal([[], 'Run 3 pasted lines?']);
+    const tui = await new TuiDriver().type('en', bracketedPaste('queue(1)\n\nlog\nnodes'));
+    expect([tui.executedLines, tui.state.question?.text]).to.deep.equal([[], 'Run 3 pasted lines?']);
     await tui.type('y');
-    expect([tui.executed, tui.line]).to.deep.equal([['enqueue(1)', 'log', 'nodes'], '']);
+    expect([tui.executedLines, tui.line]).to.deep.equal([['enqueue(1)', 'log', 'nodes'], '']);
   });
 
   it('runs nothing and keeps the typed text if the user declines', async () => {
-    const tui = await new TuiDriver().type('en', paste('queue(1)\nlog'), 'n');
-    expect([tui.executed, tui.line]).to.deep.equal([[], 'en']);
+    const tui = await new TuiDriver().type('en', bracketedPaste('queue(1)\nlog'), 'n');
+    expect([tui.executedLines, tui.line]).to.deep.equal([[], 'en']);
   });
 
   it('asks for separate confirmation of each destructive pasted command', async () => {
-    const tui = await new TuiDriver().type(paste('log\nkill n1\nnodes'), 'y');
-    expect(tui.executed).to.deep.equal(['log']);
-    expect((await tui.type('y')).executed).to.deep.equal(['log', 'kill n1 --yes', 'nodes']);
+    const tui = await new TuiDriver().type(bracketedPaste('log\nkill n1\nnodes'), 'y');
+    expect(tui.executedLines).to.deep.equal(['log']);
+    expect((await tui.type('y')).executedLines).to.deep.equal(['log', 'kill n1 --yes', 'nodes']);
   });
 
   it('truncates a paste of one megabyte', async () => {
-    const tui = await new TuiDriver().type(paste('x'.repeat(1_000_000)));
+    const tui = await new TuiDriver().type(bracketedPaste('x'.repeat(1_000_000)));
     expect(tui.line).to.have.lengthOf(16_384);
     expect(tui.output.at(-1)).to.match(/^Input truncated/);
   });
@@ -389,11 +389,11 @@ describe('tab completion', () => {
     const tui = await new TuiDriver().type('e', TAB);
     expect(tui.state.editor.completion?.candidates).to.have.lengthOf(2);
     await tui.type(TAB, TAB, ENTER);
-    expect([tui.line, tui.executed, tui.state.editor.completion]).to.deep.equal(['exit', [], null]);
+    expect([tui.line, tui.executedLines, tui.state.editor.completion]).to.deep.equal(['exit', [], null]);
   });
 
   it('runs the input line on Enter if no candidate is selected', async () => {
-    expect((await new TuiDriver().type('e', TAB, ENTER)).executed).to.deep.equal(['e']);
+    expect((await new TuiDriver().type('e', TAB, ENTER)).executedLines).to.deep.equal(['e']);
   });
 
   it('filters candidates as the user types, and closes on Esc', async () => {
@@ -418,7 +418,7 @@ describe('command history navigation', () => {
   });
 
   it('runs the ^R search match on Enter, and restores the typed text on ^C', async () => {
-    expect((await new TuiDriver(['log 5', 'nodes']).type(CTRL_R, 'lo', ENTER)).executed).to.deep.equal(['log 5']);
+    expect((await new TuiDriver(['log 5', 'nodes']).type(CTRL_R, 'lo', ENTER)).executedLines).to.deep.equal(['log 5']);
     expect((await new TuiDriver(['log 5']).type('x', CTRL_R, 'lo', CTRL_C)).line).to.equal('x');
   });
 });

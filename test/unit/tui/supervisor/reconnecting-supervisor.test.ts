@@ -8,7 +8,7 @@ import type { AttachedSupervisor, LocalNode, NodeAction } from '../../../../tui/
 class FakeSupervisor implements AttachedSupervisor {
   readonly cluster = 'local';
   isDisconnected = false;
-  hasLeft = false;
+  isDetached = false;
   readonly isLastAttached = true;
   nodes: readonly LocalNode[];
   readonly #listeners = new Set<(nodes: readonly LocalNode[]) => void>();
@@ -30,7 +30,7 @@ class FakeSupervisor implements AttachedSupervisor {
   }
 
   async detach(): Promise<void> {
-    this.hasLeft = true;
+    this.isDetached = true;
   }
 
   die(): void {
@@ -66,7 +66,7 @@ describe('CLI after its supervisor exits', () => {
     expect(pids).to.deep.equal([null, 2]);
     expect(await supervisor.control('kill', 'n1')).to.include({ pid: 2, reason: 'kill' });
     await supervisor.detach();
-    expect(second.hasLeft).to.equal(true);
+    expect(second.isDetached).to.equal(true);
   });
 
   it('starts a new supervisor for the `start` command, but not for other commands', async () => {

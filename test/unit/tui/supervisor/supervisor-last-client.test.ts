@@ -10,25 +10,25 @@ import type { AttachedSupervisor } from '../../../../tui/supervisor/types.js';
 describe('last CLI attached to a supervisor', () => {
   const directory = mkdtempSync(join(tmpdir(), 'concord-last-'));
   const path = join(directory, 'socket');
-  let isStaying = false;
+  let keepsNodesRunning = false;
   const control = async () => {
     throw new Error('there are no nodes');
   };
   const host = { cluster: 'local', nodes: () => [], control, add: control, forget: control };
-  const terminals = new SupervisorServer(
+  const server = new SupervisorServer(
     {
       ...host,
       keepNodesRunning: () => {
-        isStaying = true;
+        keepsNodesRunning = true;
       },
-      shouldKeepNodesRunning: () => isStaying,
+      shouldKeepNodesRunning: () => keepsNodesRunning,
     },
     () => false,
   );
-  before(() => terminals.listen(path));
+  before(() => server.listen(path));
   after(() => {
-    terminals.stopAccepting();
-    terminals.closeConnections();
+    server.stopAccepting();
+    server.closeConnections();
     rmSync(directory, { recursive: true });
   });
 
@@ -39,7 +39,7 @@ describe('last CLI attached to a supervisor', () => {
   }
 
   /** Resolves once the supervisor reports the given value of `last`. */
-  function waitForLast(supervisor: AttachedSupervisor, last: boolean): Promise<void> {
+  function waitForLastAttached(supervisor: AttachedSupervisor, last: boolean): Promise<void> {
     return new Promise((resolve) => {
       const check = () => {
         if (supervisor.isLastAttached === last) resolve();
@@ -54,12 +54,12 @@ describe('last CLI attached to a supervisor', () => {
     expect(first.isLastAttached).to.equal(true);
     const second = await attach();
     expect(second.isLastAttached).to.equal(false);
-    await waitForLast(first, false);
+    await waitForLastAttached(first, false);
     await second.detach();
-    await waitForLast(first, true);
+    await waitForLastAttached(first, true);
     const up = await attach(true);
     await up.detach();
-    await waitForLast(first, false);
+    await waitForLastAttached(first, false);
     await first.detach();
   });
 });

@@ -11,7 +11,7 @@ class FakeTerminal extends EventEmitter implements TerminalOutput {
   columns: number;
   rows: number;
   readonly writes: string[] = [];
-  full = false;
+  isBufferFull = false;
 
   constructor(columns = 20, rows = 4) {
     super();
@@ -21,7 +21,7 @@ class FakeTerminal extends EventEmitter implements TerminalOutput {
 
   write(text: string): boolean {
     this.writes.push(text);
-    return !this.full;
+    return !this.isBufferFull;
   }
 
   resize(columns: number, rows: number): void {
@@ -128,14 +128,14 @@ describe('terminal frame painting', () => {
 
   it('waits for a slow terminal to drain, then paints only the newest frame', () => {
     const { terminal, clock, out, paint } = createFixture();
-    terminal.full = true;
+    terminal.isBufferFull = true;
     paint('one');
     out.write('two');
     clock.advance(1000);
     out.write('three');
     clock.advance(1000);
     expect(terminal.writes).to.have.lengthOf(1);
-    terminal.full = false;
+    terminal.isBufferFull = false;
     terminal.emit('drain');
     clock.advance(100);
     expect(terminal.writes).to.have.lengthOf(2);

@@ -122,13 +122,13 @@ describe('text width in terminal cells', () => {
   });
 
   it('splits only the visible part of a long text into graphemes', () => {
-    const look = createTheme({ ascii: false, colour: false });
+    const theme = createTheme({ ascii: false, colour: false });
     const long = '漢é'.repeat(8000);
     const { editor } = initialScreenState('demo', false, 0);
     const prompt = (cursor: number) =>
-      promptRow({ ...editor, line: { ...editor.line, text: long, cursor } }, 'auto', '', 40, look);
+      promptRow({ ...editor, line: { ...editor.line, text: long, cursor } }, 'auto', '', 40, theme);
     const rows = [
-      () => fitRow([span('> '), span(long)], 40, look),
+      () => fitRow([span('> '), span(long)], 40, theme),
       () => prompt(long.length).row,
       () => prompt(0).row,
       () => prompt(4000).row,

@@ -16,7 +16,7 @@ class CountingStore {
   readonly rows = new InMemoryRows();
   reads = 0;
   /** Number of rows that scans have read. */
-  scanned = 0;
+  scannedRowCount = 0;
   readonly #budget: ReadBudget;
 
   constructor(budget = new ReadBudget(1 << 20)) {
@@ -31,13 +31,13 @@ class CountingStore {
         this.reads++;
         return this.rows.get(key);
       },
-      scanAfter: (after: Buffer) => this.#behind(after),
+      scanAfter: (after: Buffer) => this.#countedScanAfter(after),
     };
   }
 
-  *#behind(after: Buffer) {
+  *#countedScanAfter(after: Buffer) {
     for (const row of this.rows.scanAfter(after)) {
-      this.scanned++;
+      this.scannedRowCount++;
       yield row;
     }
   }
@@ -155,7 +155,7 @@ describe('paged table (rows kept in the state store)', () => {
     for (let i = 0; i < 200; i++) table.put(`${i}`, i);
     fixture.checkpoint();
     for (let first = table.first(); first !== undefined; first = table.first()) table.delete(first[0]);
-    expect(fixture.store.scanned).to.be.at.most(2 * 200);
+    expect(fixture.store.scannedRowCount).to.be.at.most(2 * 200);
   });
 
   it('continues a scan after the last returned row, even if the table changed during the scan', () => {

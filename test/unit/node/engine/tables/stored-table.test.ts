@@ -13,11 +13,14 @@ import { u32 } from '../../../../../protocol/encoding/fields.js';
 import { loadRows, StrictTables, unpackRows } from '../../../../support/services/strict-tables.js';
 
 /** A value that is modified in place. */
-interface Box {
+interface MutableBox {
   n: number;
 }
 
-const BOX_FORMAT: RowCodec<unknown, Box> = { pack: ({ n }) => n, unpack: (packed) => ({ n: u32.check(packed) }) };
+const BOX_FORMAT: RowCodec<unknown, MutableBox> = {
+  pack: ({ n }) => n,
+  unpack: (packed) => ({ n: u32.check(packed) }),
+};
 
 /**
  * Creates one table, with helpers that list a checkpoint view's rows as '+key' for a write and '-key' for a deletion.

@@ -9,13 +9,13 @@ import {
   tupleKey,
 } from '../../../../../node/engine/tables/table-keys.js';
 
-const number = fc.oneof(
+const anyKeyNumber = fc.oneof(
   fc.nat(3),
   fc.maxSafeNat(),
   fc.constantFrom(255, 256, 2 ** 32 - 1, 2 ** 32, 2 ** 52 + 5, Number.MAX_SAFE_INTEGER),
 );
 /** Strings of arbitrary UTF-16 code units, often with a common prefix. */
-const string = fc.oneof(
+const anyKeyString = fc.oneof(
   fc
     .array(fc.constantFrom(0, 1, 2, 0x61, 0x7f, 0x80, 0x7ff, 0x800, 0xd800, 0xdc00, 0xe000, 0xffff), { maxLength: 4 })
     .map((units) => String.fromCharCode(...units)),
@@ -37,26 +37,26 @@ function assertOrderPreserved<K>(format: KeyCodec<K>, key: fc.Arbitrary<K>): voi
 
 describe('row key encoding', () => {
   it('preserves order and round-trips for numbers', () => {
-    assertOrderPreserved(numberKey, number);
+    assertOrderPreserved(numberKey, anyKeyNumber);
   });
 
   it('preserves order and round-trips for strings, including lone surrogates and NUL characters', () => {
-    assertOrderPreserved(stringKey, string);
+    assertOrderPreserved(stringKey, anyKeyString);
   });
 
   it('preserves order and round-trips for pairs of numbers', () => {
-    assertOrderPreserved(pairKey, fc.tuple(number, number));
+    assertOrderPreserved(pairKey, fc.tuple(anyKeyNumber, anyKeyNumber));
   });
 
   it('preserves order and round-trips for tuples that contain strings', () => {
-    assertOrderPreserved(tupleKey('string', 'number'), fc.tuple(string, number));
-    assertOrderPreserved(tupleKey('string', 'string', 'number'), fc.tuple(string, string, number));
-    assertOrderPreserved(tupleKey('number', 'number', 'string'), fc.tuple(number, number, string));
+    assertOrderPreserved(tupleKey('string', 'number'), fc.tuple(anyKeyString, anyKeyNumber));
+    assertOrderPreserved(tupleKey('string', 'string', 'number'), fc.tuple(anyKeyString, anyKeyString, anyKeyNumber));
+    assertOrderPreserved(tupleKey('number', 'number', 'string'), fc.tuple(anyKeyNumber, anyKeyNumber, anyKeyString));
   });
 
   it("never encodes a string as a prefix of another string's encoding", () => {
     fc.assert(
-      fc.property(string, string, (a, b) => {
+      fc.property(anyKeyString, anyKeyString, (a, b) => {
         const [bytesA, bytesB] = [stringKey.encode(a), stringKey.encode(b)];
         expect(bytesB.subarray(0, bytesA.length).equals(bytesA)).to.equal(a === b);
       }),
@@ -79,7 +79,7 @@ describe('row key encoding', () => {
       fc.property(
         fc.oneof(
           fc.uint8Array({ maxLength: 14 }),
-          fc.tuple(number, string).map((key) => format.encode(key)),
+          fc.tuple(anyKeyNumber, anyKeyString).map((key) => format.encode(key)),
         ),
         fc.nat(13),
         fc.nat(255),

@@ -37,9 +37,9 @@ class ReferenceTable<K, V> {
   }
 }
 
-type Step<K> = ['put' | 'delete' | 'get', K] | ['scan', K | undefined, K | undefined];
+type TableStep<K> = ['put' | 'delete' | 'get', K] | ['scan', K | undefined, K | undefined];
 
-function steps<K>(key: fc.Arbitrary<K>): fc.Arbitrary<Step<K>[]> {
+function anyTableSteps<K>(key: fc.Arbitrary<K>): fc.Arbitrary<TableStep<K>[]> {
   const optionalKey = fc.option(key, { nil: undefined });
   const step = fc.oneof(
     { weight: 6, arbitrary: fc.tuple(fc.constant('put' as const), key) },
@@ -52,7 +52,7 @@ function steps<K>(key: fc.Arbitrary<K>): fc.Arbitrary<Step<K>[]> {
 
 function assertMatchesModel<K>(compare: Compare<K>, key: fc.Arbitrary<K>): void {
   fc.assert(
-    fc.property(steps(key), (list) => {
+    fc.property(anyTableSteps(key), (list) => {
       const table = createIndex<K, number>(compare);
       const model = new ReferenceTable<K, number>(compare);
       list.forEach((step, i) => {

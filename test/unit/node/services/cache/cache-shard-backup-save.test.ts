@@ -8,7 +8,7 @@ import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import { HOLD_STATE, TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
 
-const [OWNER, BACKUP, OTHER] = [1, 2, 3];
+const [OWNER_SESSION, BACKUP_SESSION, OTHER_SESSION] = [1, 2, 3];
 
 describe('cache line that its backup replica persists with `line.save`', () => {
   const record = (text: string, version: number): [Buffer, number, number, []] => [encode(text), version, 0, []];
@@ -19,11 +19,13 @@ describe('cache line that its backup replica persists with `line.save`', () => {
    */
   function setUpOwnedLine() {
     const shard = new TestReplica(createShardMachine('s0'));
-    const [grant] = shard.execute(OWNER, 1, 'line.take', [TAKE_MODE.X, BACKUP], { name: 'city' }) as [number];
+    const [grant] = shard.execute(OWNER_SESSION, 1, 'line.take', [TAKE_MODE.X, BACKUP_SESSION], { name: 'city' }) as [
+      number,
+    ];
     const flush = (lane: number, text: string, version: number, keep: number = HOLD_STATE.E) =>
-      shard.execute(OWNER, lane, 'line.give', [['city', grant, keep, BACKUP, record(text, version)]]);
-    const save = (lane: number, text: string, version: number, owner = OWNER) =>
-      shard.execute(BACKUP, lane, 'line.save', [owner, [['city', record(text, version)]]]);
+      shard.execute(OWNER_SESSION, lane, 'line.give', [['city', grant, keep, BACKUP_SESSION, record(text, version)]]);
+    const save = (lane: number, text: string, version: number, owner = OWNER_SESSION) =>
+      shard.execute(BACKUP_SESSION, lane, 'line.save', [owner, [['city', record(text, version)]]]);
     const findLine = () => (shard.query('line.find', [], 'city') as number[]).slice(0, 3);
     return { shard, flush, save, findLine };
   }
@@ -31,8 +33,8 @@ describe('cache line that its backup replica persists with `line.save`', () => {
   it('leaves ownership with the owner, which may still be alive', () => {
     const { shard, save, findLine } = setUpOwnedLine();
     expect(save(1, 'second', 2)).to.equal(1);
-    expect(findLine()).to.deep.equal([2, 2, OWNER]);
-    expect(shard.execute(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' })).to.equal('PENDING');
+    expect(findLine()).to.deep.equal([2, 2, OWNER_SESSION]);
+    expect(shard.execute(OTHER_SESSION, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' })).to.equal('PENDING');
   });
 
   it('applies a newer flush from the owner after ignoring an older flush', () => {
@@ -40,7 +42,7 @@ describe('cache line that its backup replica persists with `line.save`', () => {
     save(1, 'second', 2);
     expect(flush(2, 'first', 1)).to.deep.equal([true]);
     expect(flush(3, 'third', 3, HOLD_STATE.I)).to.deep.equal([true]);
-    const [, , [value, version]] = shard.execute(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
+    const [, , [value, version]] = shard.execute(OTHER_SESSION, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
       0,
       0,
       [Buffer, number],
@@ -52,7 +54,7 @@ describe('cache line that its backup replica persists with `line.save`', () => {
     const { shard, flush, save } = setUpOwnedLine();
     save(1, 'second', 2);
     flush(2, 'first', 1, HOLD_STATE.I);
-    const [, , [value, version]] = shard.execute(OTHER, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
+    const [, , [value, version]] = shard.execute(OTHER_SESSION, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
       0,
       0,
       [Buffer, number],
@@ -62,8 +64,8 @@ describe('cache line that its backup replica persists with `line.save`', () => {
 
   it('ignores a save that does not come from the backup replica, or that names another owner', () => {
     const { shard, save, findLine } = setUpOwnedLine();
-    expect(shard.execute(OTHER, 1, 'line.save', [OWNER, [['city', record('x', 9)]]])).to.equal(0);
-    expect(save(1, 'x', 9, OTHER)).to.equal(0);
+    expect(shard.execute(OTHER_SESSION, 1, 'line.save', [OWNER_SESSION, [['city', record('x', 9)]]])).to.equal(0);
+    expect(save(1, 'x', 9, OTHER_SESSION)).to.equal(0);
     expect(findLine()[0]).to.equal(0);
   });
 });

@@ -14,11 +14,11 @@ import { rebuildingTable } from '../../../../support/services/rebuilding-table.j
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 
-const KEY = 'city';
-const SESSIONS = [1, 2, 3, 4];
-const EPOCH = 1_000_000;
+const CACHE_KEY = 'city';
+const SESSION_SLOTS = [1, 2, 3, 4];
+const START_TIME_MS = 1_000_000;
 
-type Step =
+type CacheStep =
   | { readonly do: 'ask'; readonly of: number; readonly asked: LineRequest }
   | {
       readonly do: 'give';
@@ -37,8 +37,8 @@ type Step =
   /** The majority's wall clock is `ahead` ms ahead of the time that the shard has counted. */
   | { readonly do: 'date'; readonly ahead: number };
 
-const session = fc.constantFrom(...SESSIONS);
-const backup = fc.constantFrom(0, 0, ...SESSIONS);
+const session = fc.constantFrom(...SESSION_SLOTS);
+const backup = fc.constantFrom(0, 0, ...SESSION_SLOTS);
 const value = fc.option(fc.nat(9), { nil: null });
 const asked: fc.Arbitrary<LineRequest> = fc.oneof(
   { weight: 3, arbitrary: fc.record({ kind: fc.constantFrom('S' as const, 'E' as const, 'X' as const), backup }) },
@@ -50,7 +50,7 @@ const asked: fc.Arbitrary<LineRequest> = fc.oneof(
   }),
   fc.constant<LineRequest>({ kind: 'read' }),
 );
-const step: fc.Arbitrary<Step> = fc.oneof(
+const step: fc.Arbitrary<CacheStep> = fc.oneof(
   { weight: 5, arbitrary: fc.record({ do: fc.constant('ask' as const), of: session, asked }) },
   {
     weight: 6,
@@ -97,75 +97,79 @@ function decodeOutcome(outcome: unknown): unknown {
 class ShardAndModel {
   readonly real: TestReplica;
   readonly model = new CacheLineModel();
-  readonly #lanes = new Map<number, number>();
+  readonly #lastSequenceBySession = new Map<number, number>();
   /**
    * Current session ID of each of the four slots. IDs are never reused, so a slot gets a new ID when its session ends.
    */
-  readonly #ids = new Map(SESSIONS.map((item) => [item, item]));
+  readonly #sessionIdBySlot = new Map(SESSION_SLOTS.map((item) => [item, item]));
   #nextSessionId = 5;
   /** Wall-clock time at cluster time 0, or 0 before the first timestamp entry. */
   #wallOffset = 0;
-  #moved = 0;
+  #lastClockJumpIndex = 0;
 
   constructor(real: TestReplica) {
     this.real = real;
   }
 
-  idOf(of: number): number {
-    return this.#ids.get(of) ?? 0;
+  sessionIdOf(of: number): number {
+    return this.#sessionIdBySlot.get(of) ?? 0;
   }
 
-  applyStep(item: Step): void {
+  applyStep(item: CacheStep): void {
     const { real, model } = this;
     if (item.do === 'wait') real.time += item.ms;
     if (item.do === 'date' && this.#wallOffset > 0 && item.ahead > 0) {
       this.#wallOffset += item.ahead;
-      this.#moved = real.index + 1;
+      this.#lastClockJumpIndex = real.index + 1;
     }
-    if (item.do === 'date') this.#wallOffset ||= EPOCH;
-    model.beginEntry(real.index + 1, real.time + Math.max(0, this.#wallOffset - EPOCH), this.#moved);
+    if (item.do === 'date') this.#wallOffset ||= START_TIME_MS;
+    model.beginEntry(
+      real.index + 1,
+      real.time + Math.max(0, this.#wallOffset - START_TIME_MS),
+      this.#lastClockJumpIndex,
+    );
     switch (item.do) {
       case 'ask':
-        this.#submit(this.idOf(item.of), item.asked);
+        this.#submit(this.sessionIdOf(item.of), item.asked);
         break;
       case 'give': {
-        const id = this.idOf(item.of);
+        const id = this.sessionIdOf(item.of);
         const held = model.holds.find((hold) => hold.session === id)?.grant ?? 1;
         const grant = item.stale ? held - 1 : held;
         const record =
           item.value === undefined ? null : ([item.value, Math.max(1, model.version + item.ahead)] as const);
         const payload = record === null ? null : ([encodeValue(record[0]), record[1], 0, []] as const);
-        const backupId = this.idOf(item.backup);
+        const backupId = this.sessionIdOf(item.backup);
         const applied = real.run(id, this.#nextSequence(id), 'line.give', [
-          [KEY, grant, item.keep, backupId, payload as never],
+          [CACHE_KEY, grant, item.keep, backupId, payload as never],
         ]);
-        this.#expectMatch(applied, [model.give(id, grant, item.keep, backupId, record)]);
+        this.#expectMatch(applied, [model.relinquish(id, grant, item.keep, backupId, record)]);
         break;
       }
       case 'save': {
-        const [id, owner] = [this.idOf(item.of), this.idOf(item.owner)];
+        const [id, owner] = [this.sessionIdOf(item.of), this.sessionIdOf(item.owner)];
         const record = [8, model.version + item.ahead] as const;
-        const payload = [KEY, [encode(8), record[1], 0, []]] as const;
+        const payload = [CACHE_KEY, [encode(8), record[1], 0, []]] as const;
         const applied = real.run(id, this.#nextSequence(id), 'line.save', [owner, [payload as never]]);
         this.#expectMatch(applied, model.save(id, owner, record));
         break;
       }
       case 'recover': {
-        const [id, owner] = [this.idOf(item.of), this.idOf(item.owner)];
+        const [id, owner] = [this.sessionIdOf(item.of), this.sessionIdOf(item.owner)];
         const record = [7, model.version + item.ahead] as const;
-        const payload = [KEY, [encode(7), record[1], 0, []]] as const;
+        const payload = [CACHE_KEY, [encode(7), record[1], 0, []]] as const;
         const applied = real.run(id, this.#nextSequence(id), 'line.recover', [owner, true, [payload as never]]);
         this.#expectMatch(applied, model.recover(id, owner, record));
         break;
       }
       case 'sweep': {
-        const ended = item.sessions.map((of) => this.idOf(of));
+        const ended = item.sessions.map((of) => this.sessionIdOf(of));
         // The leader sweeps a session without a lane in this shard only if the shard is waiting for that session to
         // end.
         const known = new Set(real.machine.sessions());
         const applied = real.apply(encodeSweepEntry(1_000_000 + real.index, ended));
-        model.sweep(ended.filter((id) => known.has(id)));
-        for (const of of item.sessions) this.#ids.set(of, this.#nextSessionId++);
+        model.removeSessions(ended.filter((id) => known.has(id)));
+        for (const of of item.sessions) this.#sessionIdBySlot.set(of, this.#nextSessionId++);
         this.#expectMatch(applied, undefined);
         break;
       }
@@ -189,7 +193,7 @@ class ShardAndModel {
   #submit(id: number, request: LineRequest): void {
     const { real, model } = this;
     const lane = this.#nextSequence(id);
-    const target = { name: KEY };
+    const target = { name: CACHE_KEY };
     const applied =
       request.kind === 'read'
         ? real.run(id, lane, 'line.read', [], target)
@@ -205,14 +209,14 @@ class ShardAndModel {
               ],
               target,
             )
-          : real.run(id, lane, 'line.take', [TAKE_MODE[request.kind], this.idOf(request.backup)], target);
-    const resolved = 'backup' in request ? { ...request, backup: this.idOf(request.backup) } : request;
+          : real.run(id, lane, 'line.take', [TAKE_MODE[request.kind], this.sessionIdOf(request.backup)], target);
+    const resolved = 'backup' in request ? { ...request, backup: this.sessionIdOf(request.backup) } : request;
     this.#expectMatch(applied, model.submit(id, lane, resolved));
   }
 
   #nextSequence(id: number): number {
-    const lane = (this.#lanes.get(id) ?? 0) + 1;
-    this.#lanes.set(id, lane);
+    const lane = (this.#lastSequenceBySession.get(id) ?? 0) + 1;
+    this.#lastSequenceBySession.set(id, lane);
     return lane;
   }
 
@@ -228,7 +232,7 @@ class ShardAndModel {
         : ['orphan', notice.session, notice.orphan[0]],
     );
     expect(payload).to.deep.equal(model.notifications);
-    const row = real.query('line.find', [], KEY) as unknown[] | null;
+    const row = real.query('line.find', [], CACHE_KEY) as unknown[] | null;
     if (row === null) expect(model.state).to.deep.equal([0, 0, 0, [], 0]);
     else {
       expect(row.slice(1, 6)).to.deep.equal(model.state);

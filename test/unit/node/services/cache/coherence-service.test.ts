@@ -14,20 +14,20 @@ import { responseOf, TestReplica } from '../../../../support/services/test-repli
 /** Session IDs of three caches, and of a client that writes through the Raft log. */
 const [N1, N2, N3, CLIENT] = [1, 2, 3, 4] as const;
 
-type LineRecord = NonNullable<ArgumentOf<'line.give'>[number][4]>;
+type FlushedRecord = NonNullable<ArgumentOf<'line.give'>[number][4]>;
 
 describe('cache lines in a shard', () => {
   let shard: TestReplica;
-  let lanes: Map<number, number>;
+  let lastSequenceBySession: Map<number, number>;
 
   beforeEach(() => {
     shard = new TestReplica(createShardMachine('s0'));
-    lanes = new Map();
+    lastSequenceBySession = new Map();
   });
 
   const nextSequence = (session: number): number => {
-    lanes.set(session, (lanes.get(session) ?? 0) + 1);
-    return lanes.get(session) ?? 0;
+    lastSequenceBySession.set(session, (lastSequenceBySession.get(session) ?? 0) + 1);
+    return lastSequenceBySession.get(session) ?? 0;
   };
   const take = (session: number, mode: keyof typeof TAKE_MODE, backup = 0, key = 'city') =>
     shard.run(session, nextSequence(session), 'line.take', [TAKE_MODE[mode], backup], { name: key });
@@ -35,7 +35,7 @@ describe('cache lines in a shard', () => {
     session: number,
     grant: number,
     keep: keyof typeof HOLD_STATE,
-    record: LineRecord | null = null,
+    record: FlushedRecord | null = null,
     backup = 0,
   ) => shard.run(session, nextSequence(session), 'line.give', [['city', grant, HOLD_STATE[keep], backup, record]]);
   const write = (content: unknown, condition: ArgumentOf<'line.write'>[2] = null, expire_ms = 0, name = 'city') => {
@@ -49,7 +49,7 @@ describe('cache lines in a shard', () => {
     const [bytes] = shard.execute(CLIENT, nextSequence(CLIENT), 'line.read', [], { name: key }) as [Buffer | null];
     return bytes === null ? null : decode(bytes);
   };
-  const recordOf = (text: string, version: number): LineRecord => [encode(text), version, 0, []];
+  const recordOf = (text: string, version: number): FlushedRecord => [encode(text), version, 0, []];
 
   it("grants the first reader exclusive access, then shares the owner's written value with later readers", () => {
     expect(responseOf(take(N1, 'E').outcome)).to.deep.equal([1, HOLD_STATE.E, [null, 0, 0, []], 0]);

@@ -22,58 +22,66 @@ import { TestReplica } from '../../../../support/services/test-replica.js';
 
 describe('cluster map', () => {
   it('is empty until the cluster is bootstrapped, and ignores a second bootstrap', () => {
-    const c = new ClusterMapFixture();
-    expect([c.map.info, c.map.changedIndex, [...c.map.placements()]]).to.deep.equal([undefined, 0, []]);
-    c.bootstrap(32, 3);
-    const { info } = c.map;
+    const fixture = new ClusterMapFixture();
+    expect([fixture.map.info, fixture.map.changedIndex, [...fixture.map.placements()]]).to.deep.equal([
+      undefined,
+      0,
+      [],
+    ]);
+    fixture.bootstrap(32, 3);
+    const { info } = fixture.map;
     expect(info).to.deep.equal({
       cluster: 'test#1',
       shards: 32,
       copies: 3,
       initialMembers: INITIAL_MEMBERS,
-      changedIndex: c.index,
+      changedIndex: fixture.index,
     });
-    c.bootstrap(8, 2, ['n4']);
-    expect(c.map.info).to.deep.equal(info);
-    expect(c.memberStates()).to.deep.equal(['n1 member', 'n2 member', 'n3 member']);
+    fixture.bootstrap(8, 2, ['n4']);
+    expect(fixture.map.info).to.deep.equal(info);
+    expect(fixture.memberStates()).to.deep.equal(['n1 member', 'n2 member', 'n3 member']);
   });
 
   it('ignores a bootstrap with no members, shards or replicas, or with more than 64 shards', () => {
-    const c = new ClusterMapFixture();
-    c.bootstrap(0).bootstrap(65).bootstrap(4, 0).bootstrap(4, 3, []);
-    expect([c.map.info, c.memberStates(), [...c.map.placements()]]).to.deep.equal([undefined, [], []]);
-    expect([...c.bootstrap(64).map.placements()]).to.have.length(64);
+    const fixture = new ClusterMapFixture();
+    fixture.bootstrap(0).bootstrap(65).bootstrap(4, 0).bootstrap(4, 3, []);
+    expect([fixture.map.info, fixture.memberStates(), [...fixture.map.placements()]]).to.deep.equal([
+      undefined,
+      [],
+      [],
+    ]);
+    expect([...fixture.bootstrap(64).map.placements()]).to.have.length(64);
   });
 
   it('records the log index of its last change, and keeps that index when restored from stored rows', () => {
-    const c = new ClusterMapFixture().bootstrap();
+    const fixture = new ClusterMapFixture().bootstrap();
     const changes = [
-      () => c.join('n4'),
-      () => c.place(['s0', 1, ['n1', 'n4'], '']),
-      () => c.settle('s0', 2),
-      () => c.leave('n4'),
-      () => c.place(['s0', 2, ['n1'], '']),
-      () => c.completeRemoval('n4'),
+      () => fixture.join('n4'),
+      () => fixture.placeShards(['s0', 1, ['n1', 'n4'], '']),
+      () => fixture.settlePlacement('s0', 2),
+      () => fixture.leave('n4'),
+      () => fixture.placeShards(['s0', 2, ['n1'], '']),
+      () => fixture.completeRemoval('n4'),
     ];
     for (const change of changes) {
       change();
-      expect(c.map.changedIndex).to.equal(c.index);
-      c.group.wait(1);
-      expect(c.map.changedIndex).to.equal(c.index - 1);
+      expect(fixture.map.changedIndex).to.equal(fixture.index);
+      fixture.group.wait(1);
+      expect(fixture.map.changedIndex).to.equal(fixture.index - 1);
     }
-    expect(restoreFrom(c.group.tables).cluster.changedIndex).to.equal(c.map.changedIndex);
+    expect(restoreFrom(fixture.group.tables).cluster.changedIndex).to.equal(fixture.map.changedIndex);
   });
 
   it('rejects a read sent as a command, a command sent as a read, and malformed arguments', () => {
-    const c = new ClusterMapFixture().bootstrap();
-    const client = c.group.openSession();
+    const fixture = new ClusterMapFixture().bootstrap();
+    const client = fixture.group.openSession();
     expect(client.run('member.list', []).status).to.equal('INVALID');
     expect(client.run('shard.map', []).status).to.equal('INVALID');
     expect(client.run('member.join', ['n4'] as never).status).to.equal('INVALID');
     expect(client.run('member.leave', [] as never).status).to.equal('INVALID');
-    expect(c.group.c.query('member.leave', ['n1'])).to.equal('INVALID');
+    expect(fixture.group.c.query('member.leave', ['n1'])).to.equal('INVALID');
     for (const name of ['member.list', 'shard.map'] as const)
-      expect(c.group.c.query(name, [1] as never)).to.equal('INVALID');
+      expect(fixture.group.c.query(name, [1] as never)).to.equal('INVALID');
   });
 
   it('marks member.join as needing disk space, but not member.leave', () => {
@@ -98,11 +106,11 @@ describe('cluster map', () => {
       fc.property(mapSteps, (steps) => {
         const { machine, cluster } = createCoordinationMachine();
         const incarnations = new Map<string, string>();
-        let before = contentsOf(cluster);
+        let before = clusterMapContents(cluster);
         mapEntries(steps).forEach((entry, i) => {
           const changedBefore = cluster.changedIndex;
           machine.applyEntry(entry, { index: i + 1, term: 1, time: 0 });
-          const now = contentsOf(cluster);
+          const now = clusterMapContents(cluster);
           const isUnchanged = JSON.stringify(now) === JSON.stringify(before);
           expect(cluster.changedIndex, 'the change index advances only if the map changed').to.equal(
             isUnchanged ? changedBefore : i + 1,
@@ -149,7 +157,7 @@ describe('cluster map', () => {
         for (const { machine, cluster } of [perturbed, restarted]) {
           expect(machine.fingerprint()).to.equal(plain.machine.fingerprint());
           expect(machine.resourceUsage()).to.deep.equal(plain.machine.resourceUsage());
-          expect(contentsOf(cluster)).to.deep.equal(contentsOf(plain.cluster));
+          expect(clusterMapContents(cluster)).to.deep.equal(clusterMapContents(plain.cluster));
         }
       }),
       { numRuns: 50 },
@@ -165,6 +173,6 @@ function restoreFrom(tables: Tables): CoordinationMachine {
   return coordination;
 }
 
-function contentsOf(cluster: CoordinationMachine['cluster']) {
+function clusterMapContents(cluster: CoordinationMachine['cluster']) {
   return { members: [...cluster.members()], placements: [...cluster.placements()] };
 }

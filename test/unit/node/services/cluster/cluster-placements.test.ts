@@ -4,76 +4,82 @@ import { encodeSettledEntry } from '../../../../../node/engine/log-entries.js';
 import { ClusterMapFixture } from '../../../../support/services/cluster-map-fixture.js';
 
 describe('shard placement', () => {
-  let c: ClusterMapFixture;
+  let fixture: ClusterMapFixture;
 
   beforeEach(() => {
-    c = new ClusterMapFixture().bootstrap(4);
-    c.join('n4');
+    fixture = new ClusterMapFixture().bootstrap(4);
+    fixture.join('n4');
   });
 
   it('places every shard on all initial members at bootstrap', () => {
-    expect([...c.map.placements()].map(({ group }) => group)).to.deep.equal(['s0', 's1', 's2', 's3']);
-    for (const group of ['s0', 's3']) expect(c.describePlacement(group)).to.equal('n1 n2 n3, epoch 1, settled');
+    expect([...fixture.map.placements()].map(({ group }) => group)).to.deep.equal(['s0', 's1', 's2', 's3']);
+    for (const group of ['s0', 's3']) expect(fixture.describePlacement(group)).to.equal('n1 n2 n3, epoch 1, settled');
   });
 
   it("moves a shard, and marks the move as complete (settled) once the shard's Raft configuration matches", () => {
-    c.place(['s1', 1, ['n4', 'n2', 'n1'], 'n4']);
-    expect(c.describePlacement('s1')).to.equal('n1 n2 n4, led by n4, epoch 2');
-    expect(c.describePlacement('s0'), 'another shard').to.equal('n1 n2 n3, epoch 1, settled');
-    expect(c.settle('s1', 2).describePlacement('s1')).to.equal('n1 n2 n4, led by n4, epoch 2, settled');
+    fixture.placeShards(['s1', 1, ['n4', 'n2', 'n1'], 'n4']);
+    expect(fixture.describePlacement('s1')).to.equal('n1 n2 n4, led by n4, epoch 2');
+    expect(fixture.describePlacement('s0'), 'another shard').to.equal('n1 n2 n3, epoch 1, settled');
+    expect(fixture.settlePlacement('s1', 2).describePlacement('s1')).to.equal('n1 n2 n4, led by n4, epoch 2, settled');
   });
 
   it("does not start a new move if only a shard's preferred leader changes", () => {
-    expect(c.place(['s1', 1, ['n3', 'n2', 'n1'], 'n2']).describePlacement('s1')).to.equal(
+    expect(fixture.placeShards(['s1', 1, ['n3', 'n2', 'n1'], 'n2']).describePlacement('s1')).to.equal(
       'n1 n2 n3, led by n2, epoch 2, settled',
     );
-    c.place(['s1', 2, ['n1', 'n2'], 'n2']);
+    fixture.placeShards(['s1', 2, ['n1', 'n2'], 'n2']);
     expect(
-      c.place(['s1', 3, ['n1', 'n2'], '']).describePlacement('s1'),
+      fixture.placeShards(['s1', 3, ['n1', 'n2'], '']).describePlacement('s1'),
       'a leader change does not settle the shard either',
     ).to.equal('n1 n2, epoch 4');
   });
 
   it('ignores a change that is based on a placement version (epoch) other than the current one', () => {
-    c.place(['s1', 1, ['n1', 'n2', 'n4'], '']);
-    c.place(['s1', 1, ['n1'], ''], ['s1', 3, ['n1'], ''], ['s2', 1, ['n1'], '']);
+    fixture.placeShards(['s1', 1, ['n1', 'n2', 'n4'], '']);
+    fixture.placeShards(['s1', 1, ['n1'], ''], ['s1', 3, ['n1'], ''], ['s2', 1, ['n1'], '']);
     expect(
-      [c.describePlacement('s1'), c.describePlacement('s2')],
+      [fixture.describePlacement('s1'), fixture.describePlacement('s2')],
       'the other changes in the entry still apply',
     ).to.deep.equal(['n1 n2 n4, epoch 2', 'n1, epoch 2']);
-    expect(c.settle('s1', 1).describePlacement('s1'), 'a stale epoch does not settle the shard').to.equal(
-      'n1 n2 n4, epoch 2',
-    );
+    expect(
+      fixture.settlePlacement('s1', 1).describePlacement('s1'),
+      'a stale epoch does not settle the shard',
+    ).to.equal('n1 n2 n4, epoch 2');
   });
 
   it('ignores a change that equals the current placement', () => {
-    const { changedIndex } = c.map;
-    c.place(['s1', 1, ['n1', 'n2', 'n3'], '']).settle('s1', 1);
-    expect(c.describePlacement('s1')).to.equal('n1 n2 n3, epoch 1, settled');
-    expect(c.map.changedIndex).to.equal(changedIndex);
+    const { changedIndex } = fixture.map;
+    fixture.placeShards(['s1', 1, ['n1', 'n2', 'n3'], '']).settlePlacement('s1', 1);
+    expect(fixture.describePlacement('s1')).to.equal('n1 n2 n3, epoch 1, settled');
+    expect(fixture.map.changedIndex).to.equal(changedIndex);
   });
 
   it('ignores a change that includes a leaving, removed or unknown node', () => {
-    c.join('n5');
-    c.leave('n5');
-    for (const id of ['n5', 'n9']) c.place(['s1', 1, ['n1', 'n2', id], '']);
-    c.completeRemoval('n5');
-    c.place(['s1', 1, ['n1', 'n2', 'n5'], '']);
-    expect(c.describePlacement('s1')).to.equal('n1 n2 n3, epoch 1, settled');
+    fixture.join('n5');
+    fixture.leave('n5');
+    for (const id of ['n5', 'n9']) fixture.placeShards(['s1', 1, ['n1', 'n2', id], '']);
+    fixture.completeRemoval('n5');
+    fixture.placeShards(['s1', 1, ['n1', 'n2', 'n5'], '']);
+    expect(fixture.describePlacement('s1')).to.equal('n1 n2 n3, epoch 1, settled');
   });
 
   it('lets a replica stay on a leaving node, but never adds a replica to one', () => {
-    c.leave('n3');
-    expect(c.place(['s1', 1, ['n1', 'n3', 'n4'], 'n3']).describePlacement('s1')).to.equal(
+    fixture.leave('n3');
+    expect(fixture.placeShards(['s1', 1, ['n1', 'n3', 'n4'], 'n3']).describePlacement('s1')).to.equal(
       'n1 n3 n4, led by n3, epoch 2',
     );
-    expect(c.place(['s1', 2, ['n1', 'n4'], '']).describePlacement('s1')).to.equal('n1 n4, epoch 3');
-    expect(c.place(['s1', 3, ['n1', 'n3'], '']).describePlacement('s1')).to.equal('n1 n4, epoch 3');
+    expect(fixture.placeShards(['s1', 2, ['n1', 'n4'], '']).describePlacement('s1')).to.equal('n1 n4, epoch 3');
+    expect(fixture.placeShards(['s1', 3, ['n1', 'n3'], '']).describePlacement('s1')).to.equal('n1 n4, epoch 3');
   });
 
   it('requires at least one replica and a leader among the replicas, and drops duplicate replicas', () => {
-    c.place(['s1', 1, [], ''], ['s2', 1, ['n1', 'n2'], 'n3'], ['s3', 1, ['n1', 'n1'], 'n1'], ['s4', 1, ['n1'], '']);
-    expect(['s1', 's2', 's3', 's4'].map((group) => c.describePlacement(group))).to.deep.equal([
+    fixture.placeShards(
+      ['s1', 1, [], ''],
+      ['s2', 1, ['n1', 'n2'], 'n3'],
+      ['s3', 1, ['n1', 'n1'], 'n1'],
+      ['s4', 1, ['n1'], ''],
+    );
+    expect(['s1', 's2', 's3', 's4'].map((group) => fixture.describePlacement(group))).to.deep.equal([
       'n1 n2 n3, epoch 1, settled',
       'n1 n2 n3, epoch 1, settled',
       'n1, led by n1, epoch 2',
@@ -82,8 +88,8 @@ describe('shard placement', () => {
   });
 
   it('returns all placements from the shard.map read', () => {
-    c.place(['s1', 1, ['n1', 'n4'], 'n4']);
-    expect(c.group.c.query('shard.map', [])).to.deep.equal([
+    fixture.placeShards(['s1', 1, ['n1', 'n4'], 'n4']);
+    expect(fixture.group.c.query('shard.map', [])).to.deep.equal([
       ['s0', ['n1', 'n2', 'n3'], '', 1, true],
       ['s1', ['n1', 'n4'], 'n4', 2, false],
       ['s2', ['n1', 'n2', 'n3'], '', 1, true],
@@ -92,15 +98,15 @@ describe('shard placement', () => {
   });
 
   it('marks the moves of several shards as complete in one log entry', () => {
-    c.place(['s0', 1, ['n1'], ''], ['s1', 1, ['n1'], '']);
-    c.applyEntry(
+    fixture.placeShards(['s0', 1, ['n1'], ''], ['s1', 1, ['n1'], '']);
+    fixture.applyEntry(
       encodeSettledEntry([
         ['s0', 2],
         ['s9', 1],
         ['s1', 2],
       ]),
     );
-    expect([c.describePlacement('s0'), c.describePlacement('s1')]).to.deep.equal([
+    expect([fixture.describePlacement('s0'), fixture.describePlacement('s1')]).to.deep.equal([
       'n1, epoch 2, settled',
       'n1, epoch 2, settled',
     ]);

@@ -12,23 +12,23 @@ import { createCoordinationMachine } from '../../../../../node/state-machine/cre
 import { fileMajoritySize } from '../../../../../protocol/schema/primitives/replication.js';
 import { FILE_SERVICE } from '../../../../../protocol/schema/services/files.js';
 import { INITIAL_MEMBERS, testMember } from '../../../../support/services/cluster-map-fixture.js';
-import { openEntry } from '../../../../support/services/entry-arbitraries.js';
+import { openSessionEntry } from '../../../../support/services/entry-arbitraries.js';
 import { FileGroup, hashOfText } from '../../../../support/services/file-group.js';
 import { rebuildingTable } from '../../../../support/services/rebuilding-table.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { commandEnvelope, TestReplica } from '../../../../support/services/test-replica.js';
 
-const HOUR = 3_600_000;
+const HOUR_MS = 3_600_000;
 
 describe('file metadata', () => {
   it('puts, finds, lists and removes files, and assigns a new version number to each change', () => {
     const c = new FileGroup();
     expect([c.put('a/x', 'one'), c.put('b', 'two'), c.put('a/y', 'three')]).to.deep.equal([[1], [2], [3]]);
-    expect(c.find('a/x', 'one')).to.equal('version 1 of 3 bytes on n1 n2 n3');
+    expect(c.describeFile('a/x', 'one')).to.equal('version 1 of 3 bytes on n1 n2 n3');
     expect(c.list()).to.deep.equal(['a/x', 'a/y', 'b']);
     expect(c.list('a/', 1)).to.deep.equal(['a/x', 'a/y']);
     expect(c.remove('a/x')).to.deep.equal([4]);
-    expect([c.find('a/x', 'one'), c.list('a/')]).to.deep.equal([undefined, ['a/y']]);
+    expect([c.describeFile('a/x', 'one'), c.list('a/')]).to.deep.equal([undefined, ['a/y']]);
     expect([c.remove('a/x'), c.remove('c')]).to.deep.equal(['NO_SUCH_FILE', 'NO_SUCH_FILE']);
     expect(c.put('a/x', 'four')).to.deep.equal([5]);
   });
@@ -48,9 +48,12 @@ describe('file metadata', () => {
     const c = new FileGroup({ files: { ...FILE_LIMITS, versions_max: 3 } });
     for (const text of ['1', '22', '333', '4444']) c.put('x', text);
     expect(c.versions('x')).to.deep.equal(['4 of 4 bytes', '3 of 3 bytes', '2 of 2 bytes']);
-    expect([c.find('x', '22', 2), c.find('x', '1', 1)]).to.deep.equal(['version 2 of 2 bytes on n1 n2 n3', undefined]);
+    expect([c.describeFile('x', '22', 2), c.describeFile('x', '1', 1)]).to.deep.equal([
+      'version 2 of 2 bytes on n1 n2 n3',
+      undefined,
+    ]);
     expect([c.revert('x', 1), c.revert('y', 2), c.revert('x', 2)]).to.deep.equal(['NO_SUCH_FILE', 'NO_SUCH_FILE', [5]]);
-    expect(c.find('x', '22')).to.equal('version 5 of 2 bytes on n1 n2 n3');
+    expect(c.describeFile('x', '22')).to.equal('version 5 of 2 bytes on n1 n2 n3');
   });
 
   it("keeps a version's content type and attributes for as long as the version exists, including after a move", () => {
@@ -75,38 +78,38 @@ describe('file metadata', () => {
   });
 
   it('can restore a removed file during the retention period, and forgets it afterwards', () => {
-    const c = new FileGroup({ files: { ...FILE_LIMITS, files_max: 1, removed_ms: HOUR } });
+    const c = new FileGroup({ files: { ...FILE_LIMITS, files_max: 1, removed_ms: HOUR_MS } });
     c.put('x', 'one');
     c.remove('x');
     expect(c.versions('x')).to.deep.equal(['2 removed', '1 of 3 bytes']);
     expect(c.put('y', 'two')).to.equal('FILE_LIMIT');
-    c.map.group.wait(HOUR - 1);
+    c.map.group.wait(HOUR_MS - 1);
     expect(c.revert('x', 1)).to.deep.equal([3]);
-    c.map.group.wait(HOUR);
-    expect(c.find('x', 'one')).to.equal('version 3 of 3 bytes on n1 n2 n3');
+    c.map.group.wait(HOUR_MS);
+    expect(c.describeFile('x', 'one')).to.equal('version 3 of 3 bytes on n1 n2 n3');
     c.remove('x');
-    c.map.group.wait(HOUR);
+    c.map.group.wait(HOUR_MS);
     expect([c.versions('x'), c.put('y', 'two')]).to.deep.equal([[], [5]]);
   });
 
   it("counts cluster downtime towards a file's age and a removed file's retention period", () => {
-    const c = new FileGroup({ files: { ...FILE_LIMITS, removed_ms: 10 * HOUR } });
+    const c = new FileGroup({ files: { ...FILE_LIMITS, removed_ms: 10 * HOUR_MS } });
     const { group } = c.map;
     const setWallTime = (wall: number) => c.map.applyEntry(encodeTimestampEntry(wall, false));
     c.put('old', 'stored by a release without timestamps');
-    group.wait(HOUR);
-    setWallTime(1000 * HOUR);
+    group.wait(HOUR_MS);
+    setWallTime(1000 * HOUR_MS);
     c.put('x', 'one');
     c.put('y', 'two');
     c.remove('y');
-    expect([c.age('old'), c.age('x'), c.age('y', 3)]).to.deep.equal([HOUR, 0, 0]);
+    expect([c.ageOf('old'), c.ageOf('x'), c.ageOf('y', 3)]).to.deep.equal([HOUR_MS, 0, 0]);
     // Simulates nine hours of cluster downtime.
-    setWallTime(1009 * HOUR);
-    expect([c.age('old'), c.age('x')]).to.deep.equal([10 * HOUR, 9 * HOUR]);
+    setWallTime(1009 * HOUR_MS);
+    expect([c.ageOf('old'), c.ageOf('x')]).to.deep.equal([10 * HOUR_MS, 9 * HOUR_MS]);
     expect(c.versions('y')).to.deep.equal(['4 removed', '3 of 3 bytes']);
     // Chunks that were staged before the downtime are still accepted.
-    expect(c.put('z', 'three', { stagedAgo_ms: HOUR / 4 })).to.deep.equal([5]);
-    setWallTime(1010 * HOUR);
+    expect(c.put('z', 'three', { stagedAgo_ms: HOUR_MS / 4 })).to.deep.equal([5]);
+    setWallTime(1010 * HOUR_MS);
     expect(c.versions('y')).to.deep.equal([]);
   });
 
@@ -120,7 +123,10 @@ describe('file metadata', () => {
       'INVALID',
     ]);
     expect(c.move('x', 'y', 2)).to.deep.equal([4]);
-    expect([c.find('x', 'one'), c.find('y', 'one')]).to.deep.equal([undefined, 'version 4 of 3 bytes on n1 n2 n3']);
+    expect([c.describeFile('x', 'one'), c.describeFile('y', 'one')]).to.deep.equal([
+      undefined,
+      'version 4 of 3 bytes on n1 n2 n3',
+    ]);
     expect([c.versions('x'), c.versions('y')]).to.deep.equal([
       ['3 removed', '1 of 3 bytes'],
       ['4 of 3 bytes', '2 of 3 bytes'],
@@ -159,7 +165,7 @@ describe('file metadata', () => {
     c.put('y', 'two', { holders: ['n1', 'n2'] });
     expect(c.reportHeldVersions('n3', 2, 1)).to.equal(true);
     expect(c.reportHeldVersions('n2', 1, 1)).to.equal(true);
-    expect([c.find('x', 'one'), c.find('y', 'two')]).to.deep.equal([
+    expect([c.describeFile('x', 'one'), c.describeFile('y', 'two')]).to.deep.equal([
       'version 1 of 3 bytes on n1',
       'version 2 of 3 bytes on n1 n2 n3',
     ]);
@@ -169,7 +175,7 @@ describe('file metadata', () => {
 
   it("reports a version as garbage once it exceeds the version limit or its file's retention period ends", () => {
     const discarded: number[] = [];
-    const limits = { files: { ...FILE_LIMITS, versions_max: 2, removed_ms: HOUR } };
+    const limits = { files: { ...FILE_LIMITS, versions_max: 2, removed_ms: HOUR_MS } };
     const { machine } = createCoordinationMachine(new Tables(), limits, undefined, ({ number }) =>
       discarded.push(number),
     );
@@ -178,7 +184,7 @@ describe('file metadata', () => {
     for (const lane of [1, 2, 3]) c.run(1, lane, 'file.put', ['x', hashOfText('x'), 1, null, null, 0, [], null]);
     expect(discarded).to.deep.equal([1]);
     c.run(1, 4, 'file.remove', ['x', null]);
-    c.advance(HOUR - 1);
+    c.advance(HOUR_MS - 1);
     expect(discarded).to.deep.equal([1]);
     c.advance(1);
     expect(discarded).to.deep.equal([1, 3, 2]);
@@ -223,7 +229,7 @@ describe('file metadata', () => {
             return [encodeCommandEntry(envelope), ms] as const;
           });
           const setupEntries = [
-            openEntry('cli', 10_000),
+            openSessionEntry('cli', 10_000),
             encodeBootstrapEntry('test#1', 4, 3, INITIAL_MEMBERS.map(testMember)),
           ];
           const all = [...setupEntries.map((entry) => [entry, 0] as const), ...entries];

@@ -24,7 +24,7 @@ type CycleLink =
    */
   | { readonly by: 'line'; readonly front: LockMode; readonly asked: LockMode };
 
-const conflictingModes = fc.constantFrom<[LockMode, LockMode][]>(
+const anyConflictingModes = fc.constantFrom<[LockMode, LockMode][]>(
   ['x', 's'],
   ['x', 'u'],
   ['x', 'x'],
@@ -32,17 +32,22 @@ const conflictingModes = fc.constantFrom<[LockMode, LockMode][]>(
   ['u', 'x'],
   ['s', 'x'],
 );
-const hold = conflictingModes.map(([held, asked]): CycleLink => ({ by: 'hold', held, asked }));
-const conversion = fc.constantFrom('s' as const, 'u' as const).map((held): CycleLink => ({ by: 'conversion', held }));
-const line = conflictingModes.map(([front, asked]): CycleLink => ({ by: 'line', front, asked }));
+const anyHoldLink = anyConflictingModes.map(([held, asked]): CycleLink => ({ by: 'hold', held, asked }));
+const anyConversionLink = fc
+  .constantFrom('s' as const, 'u' as const)
+  .map((held): CycleLink => ({ by: 'conversion', held }));
+const anyWaitQueueLink = anyConflictingModes.map(([front, asked]): CycleLink => ({ by: 'line', front, asked }));
 /**
  * The last owner has no queued request yet when others start waiting, so the last link must be a hold or a conversion.
  */
-const waitCycle = fc.integer({ min: 2, max: 6 }).chain((length) =>
+const anyWaitCycle = fc.integer({ min: 2, max: 6 }).chain((length) =>
   fc.record({
     links: fc.tuple(
-      fc.array(fc.oneof(hold, conversion, line), { minLength: length - 1, maxLength: length - 1 }),
-      fc.oneof(hold, conversion),
+      fc.array(fc.oneof(anyHoldLink, anyConversionLink, anyWaitQueueLink), {
+        minLength: length - 1,
+        maxLength: length - 1,
+      }),
+      fc.oneof(anyHoldLink, anyConversionLink),
     ),
     /** The order in which the owners take their initial locks. The last owner is the youngest. */
     ages: fc.shuffledSubarray([...Array(length).keys()], { minLength: length }),
@@ -57,7 +62,7 @@ describe('deadlock detection', () => {
   it('fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests', () => {
     let deadlockCount = 0;
     fc.assert(
-      fc.property(waitCycle, ({ links: [first, last], ages, sessions, converts, spare }) => {
+      fc.property(anyWaitCycle, ({ links: [first, last], ages, sessions, converts, spare }) => {
         const links = [...first, last];
         const { length } = links;
         const group = new LockGroup();
@@ -122,7 +127,7 @@ describe('deadlock detection', () => {
           done.add(next);
           releaseAll(next);
         }
-        expect(group.usage()).to.deep.equal({});
+        expect(group.resourceUsage()).to.deep.equal({});
         deadlockCount += group.locks.counts.deadlocks;
       }),
       { numRuns: 1000 },
@@ -164,7 +169,7 @@ describe('deadlock detection', () => {
       const older = a.acquire('blue', { wait: 1000 });
       expect([younger.status, older.status]).to.deep.equal(['DEADLOCK', 'PENDING']);
       b.release('blue');
-      expect(older.status).to.deep.equal([['blue', 3, group.lock('blue')?.token]]);
+      expect(older.status).to.deep.equal([['blue', 3, group.findLock('blue')?.token]]);
     });
 
     it('immediately grants a request that was queued only behind the victim', () => {
@@ -173,7 +178,7 @@ describe('deadlock detection', () => {
       const closing = a.acquire('green:s', { wait: 1000 });
       expect(victim.status).to.equal('DEADLOCK');
       expect(closing.outcome, 'not pending first').to.have.property('form', 'result');
-      expect(group.lock('green')?.holders).to.deep.equal([`${a.session}/1 s`]);
+      expect(group.findLock('green')?.holders).to.deep.equal([`${a.session}/1 s`]);
     });
 
     it('does not report a deadlock if an owner waits behind its own request', () => {
@@ -245,7 +250,7 @@ describe('deadlock detection', () => {
       ]);
       expect(a.acquire('red').status, 'also for an acquire that does not wait').to.equal('DEADLOCK');
       a.release('red');
-      expect(first.status).to.deep.equal(['red', 3, group.lock('red')?.token]);
+      expect(first.status).to.deep.equal(['red', 3, group.findLock('red')?.token]);
     });
 
     it('avoids an upgrade deadlock if the future writer first acquires the lock in update mode (u)', () => {

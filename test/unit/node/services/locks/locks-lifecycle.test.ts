@@ -12,7 +12,7 @@ describe('lock lifecycle', () => {
     ({ group, a, b, c } = createThreeSessions());
   });
 
-  const holders = (name: string): string[] => group.lock(name)?.holders ?? [];
+  const holders = (name: string): string[] => group.findLock(name)?.holders ?? [];
 
   describe('multi-lock request', () => {
     it('grants all locks atomically, and lists them in request order', () => {
@@ -52,7 +52,7 @@ describe('lock lifecycle', () => {
       b.acquire('k:s');
       const nonHolder = c.acquire('k', { wait: 1000 });
       const upgrade = a.convert('k', { wait: 1000 });
-      expect(group.lock('k')?.queue).to.deep.equal([`${a.session}/1 x`, `${c.session}/1 x`]);
+      expect(group.findLock('k')?.queue).to.deep.equal([`${a.session}/1 x`, `${c.session}/1 x`]);
       b.release('k');
       expect(upgrade.status).to.deep.equal(['k', 3, group.c.index]);
       a.release('k');
@@ -91,7 +91,7 @@ describe('lock lifecycle', () => {
       group.wait(100);
       expect([upgrade.status, other.status]).to.deep.equal(['NOT_HOLDER', 'NOT_HOLDER']);
       b.release('k');
-      expect(group.usage()).to.deep.equal({ lock_news: 1 });
+      expect(group.resourceUsage()).to.deep.equal({ lock_news: 1 });
     });
   });
 
@@ -112,7 +112,7 @@ describe('lock lifecycle', () => {
       group.wait(50);
       a.acquire('k', { hold: 1000 });
       group.wait(50);
-      expect(group.lock('k')).to.equal(null);
+      expect(group.findLock('k')).to.equal(null);
     });
 
     it('measures the limit from the grant, not from the request', () => {
@@ -123,7 +123,7 @@ describe('lock lifecycle', () => {
       group.wait(99);
       expect(holders('k')).to.deep.equal([`${b.session}/1 x`]);
       group.wait(1);
-      expect(group.lock('k')).to.equal(null);
+      expect(group.findLock('k')).to.equal(null);
     });
   });
 
@@ -150,7 +150,7 @@ describe('lock lifecycle', () => {
       expect(holders('k'), 'the revocation applied to the previous holder').to.deep.equal([`${b.session}/1 x`]);
       c.revoke('k', 100);
       group.wait(100);
-      expect(group.lock('k')).to.equal(null);
+      expect(group.findLock('k')).to.equal(null);
       expect((b.pollEvents(2).status as unknown[][]).map(([, kind]) => kind)).to.deep.equal([LOCK_EVENT_KINDS.revoked]);
     });
 
@@ -173,7 +173,7 @@ describe('lock lifecycle', () => {
       group.expire(a, b);
       expect([own.status, next.token]).to.deep.equal(['PENDING', group.c.index]);
       expect(holders('one')).to.deep.equal([`${c.session}/1 x`]);
-      expect(group.lock('two')).to.equal(null);
+      expect(group.findLock('two')).to.equal(null);
       expect(group.locks.counts.holdsLostWithSession).to.equal(2);
     });
 
@@ -247,7 +247,7 @@ describe('lock lifecycle', () => {
       }
       expect((session.pollEvents().status as unknown[][]).map(([, , , lock]) => lock)).to.deep.equal(['b', 'c']);
       limited.expire(session);
-      expect(limited.usage()).to.deep.equal({});
+      expect(limited.resourceUsage()).to.deep.equal({});
     });
   });
 

@@ -12,7 +12,7 @@ import {
 } from '../../../../support/services/lock-fixture.js';
 import { LockModel } from '../../../../support/services/lock-model.js';
 
-type Step =
+type LockStep =
   | {
       readonly do: 'ask';
       readonly party: number;
@@ -37,25 +37,29 @@ type Step =
   | { readonly do: 'end'; readonly parties: number[] }
   | { readonly do: 'nothing' };
 
-const LOCKS = ['a', 'b', 'c', 'd', 'e', 'f', 'g'];
+const LOCK_NAMES = ['a', 'b', 'c', 'd', 'e', 'f', 'g'];
 const party = fc.nat(3);
 const owner = fc.constantFrom(1, 1, 2);
-const lock = fc.constantFrom(...LOCKS.slice(0, 3));
+const lock = fc.constantFrom(...LOCK_NAMES.slice(0, 3));
 const mode = fc.constantFrom(1, 1, 2, 3, 3);
-const requestedLocks = fc.uniqueArray(fc.tuple(lock, mode), { minLength: 1, maxLength: 3, selector: ([name]) => name });
-const ask = fc.record({
+const anyRequestedLocks = fc.uniqueArray(fc.tuple(lock, mode), {
+  minLength: 1,
+  maxLength: 3,
+  selector: ([name]) => name,
+});
+const anyAcquireStep = fc.record({
   do: fc.constant('ask' as const),
   party,
   owner,
-  locks: requestedLocks,
+  locks: anyRequestedLocks,
   wait: fc.constantFrom(0, 5, 30, 30, 100),
   hold: fc.constantFrom(0, 0, 0, 8),
   delay: fc.constantFrom(0, 0, 6),
   birth: fc.constantFrom(0, 0, 0, 5, 1000),
   convert: fc.constantFrom(false, false, false, true),
 });
-const step: fc.Arbitrary<Step> = fc.oneof(
-  { weight: 12, arbitrary: ask },
+const step: fc.Arbitrary<LockStep> = fc.oneof(
+  { weight: 12, arbitrary: anyAcquireStep },
   {
     weight: 6,
     arbitrary: fc.record({
@@ -76,15 +80,15 @@ const step: fc.Arbitrary<Step> = fc.oneof(
       parties: fc.uniqueArray(party, { minLength: 1, maxLength: 2 }),
     }),
   },
-  { weight: 1, arbitrary: fc.constant<Step>({ do: 'nothing' }) },
+  { weight: 1, arbitrary: fc.constant<LockStep>({ do: 'nothing' }) },
 );
 /** Many owners that only acquire and wait, which produces dense wait-for graphs. */
-const contendedSteps = fc.array(
+const anyContendedSteps = fc.array(
   fc.record({
     do: fc.constant('ask' as const),
     party,
     owner: fc.integer({ min: 1, max: 5 }),
-    locks: fc.uniqueArray(fc.tuple(fc.constantFrom(...LOCKS), mode), {
+    locks: fc.uniqueArray(fc.tuple(fc.constantFrom(...LOCK_NAMES), mode), {
       minLength: 1,
       maxLength: 3,
       selector: ([name]) => name,
@@ -98,7 +102,7 @@ const contendedSteps = fc.array(
   { maxLength: 100, size: 'max' },
 );
 /** Each step is paired with the delay before it, in ms. */
-const steps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 1, 3, 7)), { maxLength: 120, size: 'max' });
+const anyTimedSteps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 1, 3, 7)), { maxLength: 120, size: 'max' });
 
 /** Applies each step to both the real lock service and the model, and compares the results. */
 class ServiceAndModel {
@@ -106,14 +110,14 @@ class ServiceAndModel {
   readonly model = new LockModel();
   readonly sessions: LockSession[] = [];
   /** Commands that returned PENDING and have not settled yet. */
-  readonly pending = new Map<string, CommandHandle>();
-  readonly #highestTokens = new Map<string, number>();
+  readonly pendingCommands = new Map<string, CommandHandle>();
+  readonly #highestTokenByLock = new Map<string, number>();
 
   constructor() {
     for (let i = 0; i < 4; i++) this.sessions.push(this.group.openSession());
   }
 
-  applyStep([step, ms]: [Step, number]): void {
+  applyStep([step, ms]: [LockStep, number]): void {
     const { group, model, sessions } = this;
     group.c.time += ms;
     model.beginEntry(group.c.index + 1, group.c.time);
@@ -128,12 +132,12 @@ class ServiceAndModel {
         const overrides = step.convert ? { hold: 0, delay: 0, locks: [first] } : {};
         const reported = model.acquire({ ...step, session: client.session, lane: client.lane, ...overrides });
         expect(toModelOutcome(real)).to.deep.equal(reported);
-        if (reported === 'PENDING') this.pending.set(real.key, real);
+        if (reported === 'PENDING') this.pendingCommands.set(real.key, real);
         break;
       }
       case 'release': {
         const client = this.#sessionAt(step.party);
-        const found = group.lock(step.lock);
+        const found = group.findLock(step.lock);
         const token = step.stale ? (found?.token ?? 7) - 1 : 0;
         const real = client.release(step.lock, { owner: step.owner, token, count: step.count });
         expect(real.status).to.deep.equal(model.release(client.session, step.owner, step.lock, token, step.count));
@@ -145,7 +149,7 @@ class ServiceAndModel {
         );
         break;
       case 'cancel': {
-        const request = [...this.pending.values()][step.which];
+        const request = [...this.pendingCommands.values()][step.which];
         const client = sessions.find(({ session }) => request?.key.startsWith(`${session}/`));
         if (request === undefined || client === undefined) {
           group.wait(0);
@@ -157,7 +161,7 @@ class ServiceAndModel {
         if (alreadySettled === undefined) {
           expect(outcome).to.equal('VOID');
           model.cancel(request.key);
-          this.pending.delete(request.key);
+          this.pendingCommands.delete(request.key);
         }
         break;
       }
@@ -165,14 +169,14 @@ class ServiceAndModel {
         const ended = step.parties.map((i) => this.#sessionAt(i));
         group.expire(...ended);
         model.endSessions(ended.map(({ session }) => session));
-        for (const [key] of this.pending)
-          if (ended.some(({ session }) => key.startsWith(`${session}/`))) this.pending.delete(key);
-        this.#compare();
+        for (const [key] of this.pendingCommands)
+          if (ended.some(({ session }) => key.startsWith(`${session}/`))) this.pendingCommands.delete(key);
+        this.#expectMatchesModel();
         for (const item of ended) {
           model.beginEntry(group.c.index + 1, group.c.time);
           group.settled.clear();
           sessions[sessions.indexOf(item)] = group.openSession();
-          this.#compare();
+          this.#expectMatchesModel();
         }
         return;
       }
@@ -180,18 +184,18 @@ class ServiceAndModel {
         group.wait(0);
         break;
     }
-    this.#compare();
+    this.#expectMatchesModel();
   }
 
   /** Compares the lock events, ends all sessions, and checks that no lock state remains. */
-  close(): void {
+  expectCleanEnd(): void {
     for (const { session } of this.sessions) {
       const reported = this.sessions.find((item) => item.session === session)?.pollEvents().status as unknown[][];
       expect(reported.map(([, ...row]) => row)).to.deep.equal(this.model.events.get(session) ?? []);
     }
     this.group.expire(...this.sessions);
     this.group.wait(1000);
-    expect(this.group.usage()).to.deep.equal({});
+    expect(this.group.resourceUsage()).to.deep.equal({});
     expect(this.group.coordination.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
     expect(this.group.locks.lowestHeldToken(500)).to.equal(501);
   }
@@ -200,26 +204,26 @@ class ServiceAndModel {
     return this.sessions[i] as LockSession;
   }
 
-  #compare(): void {
+  #expectMatchesModel(): void {
     const { group, model } = this;
-    const real = [...group.settled.keys()].filter((key) => this.pending.has(key));
+    const real = [...group.settled.keys()].filter((key) => this.pendingCommands.has(key));
     for (const [key, outcome] of model.settled) {
-      const request = this.pending.get(key);
+      const request = this.pendingCommands.get(key);
       if (request === undefined) continue;
       expect(toModelOutcome(request), key).to.deep.equal(outcome);
-      this.pending.delete(key);
+      this.pendingCommands.delete(key);
     }
     expect(
-      real.filter((key) => this.pending.has(key)),
+      real.filter((key) => this.pendingCommands.has(key)),
       'settled only by the real service',
     ).to.deep.equal([]);
     let lowest = group.c.index + 1;
-    for (const name of LOCKS) {
-      const found = group.lock(name);
+    for (const name of LOCK_NAMES) {
+      const found = group.findLock(name);
       expect(found, name).to.deep.equal(model.describeLock(name));
       if (found === null) continue;
-      expect(found.token).to.be.at.least(this.#highestTokens.get(name) ?? 0);
-      this.#highestTokens.set(name, found.token);
+      expect(found.token).to.be.at.least(this.#highestTokenByLock.get(name) ?? 0);
+      this.#highestTokenByLock.set(name, found.token);
       if (found.holders.length > 0) lowest = Math.min(lowest, found.token);
       const modes = found.holders.map((holder) => holder.slice(-1)).join('');
       expect(modes, "the holders' modes are compatible").to.match(/^(x|s*u?s*)$/);
@@ -242,10 +246,10 @@ describe('lock service under random operations', () => {
     expect(LOCK_EVENT_KINDS).to.deep.equal({ held_too_long: 1, revoked: 2, asked: 3 });
     expect(modeLetter(3)).to.equal('x');
     fc.assert(
-      fc.property(steps, (list) => {
+      fc.property(anyTimedSteps, (list) => {
         const pair = new ServiceAndModel();
         for (const item of list) pair.applyStep(item);
-        pair.close();
+        pair.expectCleanEnd();
       }),
       { numRuns: 120 },
     );
@@ -253,7 +257,7 @@ describe('lock service under random operations', () => {
 
   it('detects exactly the real deadlocks among many owners', () => {
     fc.assert(
-      fc.property(contendedSteps, (list) => {
+      fc.property(anyContendedSteps, (list) => {
         const pair = new ServiceAndModel();
         for (const item of list) pair.applyStep([item, 0]);
       }),

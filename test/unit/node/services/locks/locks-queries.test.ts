@@ -5,7 +5,7 @@ import { EXCLUSIVE, SHARED } from '../../../../../node/services/locks/modes.js';
 import { LOCK_SERVICE } from '../../../../../protocol/schema/services/locks.js';
 import { createThreeSessions } from '../../../../support/services/lock-fixture.js';
 
-const ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
+const LOCK_ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
 
 describe('lock queries', () => {
   let { group, a, b } = createThreeSessions();
@@ -47,7 +47,7 @@ describe('lock queries', () => {
     a.acquire('k', { delay: 100 });
     group.expire(a);
     group.wait(30);
-    expect(group.c.query('lock.find', ['k'])).to.deep.equal(['k', group.lock('k')?.token, [], [], 0, 0, 70]);
+    expect(group.c.query('lock.find', ['k'])).to.deep.equal(['k', group.findLock('k')?.token, [], [], 0, 0, 70]);
     expect(group.locks.recentLocks(), 'the lock has no holder and no waiter').to.deep.equal([]);
   });
 
@@ -62,12 +62,17 @@ describe('lock queries', () => {
       number,
       number,
     ];
-    expect([holders.length, queue.length, holding, waiting]).to.deep.equal([ROWS_MAX / 2, ROWS_MAX / 2, 700, 600]);
-    expect(queue.map(([, , owner]) => owner)).to.deep.equal([...Array(ROWS_MAX / 2).keys()]);
+    expect([holders.length, queue.length, holding, waiting]).to.deep.equal([
+      LOCK_ROWS_MAX / 2,
+      LOCK_ROWS_MAX / 2,
+      700,
+      600,
+    ]);
+    expect(queue.map(([, , owner]) => owner)).to.deep.equal([...Array(LOCK_ROWS_MAX / 2).keys()]);
     const rest = group.c.query('lock.find', ['k', 250, 250]) as unknown[][];
-    expect([rest[2]?.length, rest[3]?.length]).to.deep.equal([ROWS_MAX / 2, ROWS_MAX / 2]);
+    expect([rest[2]?.length, rest[3]?.length]).to.deep.equal([LOCK_ROWS_MAX / 2, LOCK_ROWS_MAX / 2]);
     expect(rest[3]?.map((row) => (row as unknown[])[2])).to.deep.equal(Array.from({ length: 250 }, (_, i) => 250 + i));
-    expect(group.c.query('lock.waits', [10_000])).to.have.length(ROWS_MAX);
+    expect(group.c.query('lock.waits', [10_000])).to.have.length(LOCK_ROWS_MAX);
   });
 
   it('lists locks in name order, filtered by pattern or by holding session', () => {

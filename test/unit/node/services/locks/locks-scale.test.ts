@@ -15,7 +15,7 @@ function openSessionPool(group: LockGroup, size: number): (i: number) => LockSes
   return (i) => sessions[i % size] as LockSession;
 }
 
-const stepCount = ({ locks }: LockGroup): number => locks.counts.grantChecks + locks.counts.deadlockSearchSteps;
+const workStepCount = ({ locks }: LockGroup): number => locks.counts.grantChecks + locks.counts.deadlockSearchSteps;
 
 describe('lock service with thousands of waiters', () => {
   it('grants exclusive waiters one at a time, and examines each waiter once', () => {
@@ -25,8 +25,8 @@ describe('lock service with thousands of waiters', () => {
     for (let i = 0; i < 10_000; i++) sessionAt(i).acquire('hot', { owner: 10 + i, wait: 100_000 });
     sessionAt(0).release('hot');
     for (let i = 0; i < 10_000; i++) sessionAt(i).release('hot', { owner: 10 + i });
-    expect(group.usage()).to.deep.equal({});
-    expect(stepCount(group)).to.equal(10_000);
+    expect(group.resourceUsage()).to.deep.equal({});
+    expect(workStepCount(group)).to.equal(10_000);
   });
 
   it('grants all shared waiters together', () => {
@@ -35,13 +35,13 @@ describe('lock service with thousands of waiters', () => {
     sessionAt(0).acquire('hot');
     for (let i = 0; i < 10_000; i++) sessionAt(i).acquire('hot:s', { owner: 10 + i, wait: 100_000 });
     sessionAt(0).release('hot');
-    expect(group.usage()).to.deep.equal({ locks: 1, lock_holds: 10_000 });
-    expect(stepCount(group)).to.equal(10_000);
+    expect(group.resourceUsage()).to.deep.equal({ locks: 1, lock_holds: 10_000 });
+    expect(workStepCount(group)).to.equal(10_000);
     // Queue an exclusive waiter behind the sharers, and more shared waiters behind it.
     sessionAt(0).acquire('hot', { owner: 1, wait: 100_000 });
     for (let i = 0; i < 1000; i++) sessionAt(i).acquire('hot:s', { owner: 20_000 + i, wait: 100_000 });
     for (let i = 0; i < 9000; i++) sessionAt(i).release('hot', { owner: 10 + i });
-    expect(stepCount(group), 'each release examines only the first waiter').to.be.at.most(10_000 + 9000);
+    expect(workStepCount(group), 'each release examines only the first waiter').to.be.at.most(10_000 + 9000);
   });
 
   it('times out simultaneous waiters in a linear number of steps', () => {
@@ -51,8 +51,8 @@ describe('lock service with thousands of waiters', () => {
     sessionAt(1).acquire('hot', { wait: 2000 });
     for (let i = 0; i < 10_000; i++) sessionAt(i).acquire(i % 2 === 0 ? 'hot:u' : 'hot', { owner: 10 + i, wait: 1000 });
     group.wait(1000);
-    expect(group.usage()).to.deep.equal({ locks: 1, lock_holds: 1, lock_waiters: 1 });
-    expect(stepCount(group)).to.be.at.most(30_000);
+    expect(group.resourceUsage()).to.deep.equal({ locks: 1, lock_holds: 1, lock_waiters: 1 });
+    expect(workStepCount(group)).to.be.at.most(30_000);
   });
 
   it('does not rescan the wait queue when a waiter leaves, even if the holder waits for another lock', () => {
@@ -64,8 +64,8 @@ describe('lock service with thousands of waiters', () => {
     holder.acquire('other', { wait: 100_000 });
     for (let i = 0; i < 5000; i++) sessionAt(i).acquire('hot:s', { owner: 10 + i, wait: 1000 });
     group.wait(1000);
-    expect(group.usage()).to.deep.equal({ locks: 2, lock_holds: 2, lock_waiters: 1 });
-    expect(stepCount(group)).to.be.at.most(20_000);
+    expect(group.resourceUsage()).to.deep.equal({ locks: 2, lock_holds: 2, lock_waiters: 1 });
+    expect(workStepCount(group)).to.be.at.most(20_000);
   });
 
   it('searches for deadlocks in a few steps per waiter, even if each waiter holds a contended lock', () => {
@@ -80,12 +80,12 @@ describe('lock service with thousands of waiters', () => {
       otherSessionAt(i).acquire(`own${i}`, { owner: 10 + i, wait: 100_000 });
     }
     for (let i = 0; i < count; i++) sessionAt(i).acquire('hot', { owner: 10 + i, wait: 100_000 });
-    expect(stepCount(group)).to.be.at.most(8 * count);
+    expect(workStepCount(group)).to.be.at.most(8 * count);
     // A cycle through the last waiter is also found in a few steps.
-    const before = stepCount(group);
+    const before = workStepCount(group);
     holder.acquire(`own${count - 1}`, { wait: 100_000 });
     expect(group.locks.counts.deadlocks, 'the waiters wait for the holder, which waits for one of them').to.equal(1);
-    expect(stepCount(group) - before).to.be.at.most(20);
+    expect(workStepCount(group) - before).to.be.at.most(20);
   });
 
   it('needs few deadlock search steps if the requester holds many contended locks, by searching from the cheaper end', () => {
@@ -95,9 +95,9 @@ describe('lock service with thousands of waiters', () => {
     for (let i = 0; i < 5000; i++) bigOwner.acquire(`own${i}`);
     for (let i = 0; i < 5000; i++) sessionAt(i).acquire(`own${i}`, { owner: 10 + i, wait: 100_000 });
     group.openSession().acquire('small');
-    const before = stepCount(group);
+    const before = workStepCount(group);
     expect(bigOwner.acquire('small', { wait: 1000 }).status).to.equal('PENDING');
-    expect(stepCount(group) - before).to.be.at.most(10);
+    expect(workStepCount(group) - before).to.be.at.most(10);
   });
 
   it('fails a request that closes thousands of cycles, instead of searching for each cycle', () => {
@@ -108,9 +108,9 @@ describe('lock service with thousands of waiters', () => {
     oldest.acquire('first');
     for (let i = 0; i < 2000; i++) sessionAt(i).acquire('second:s', { owner: 10 + i });
     for (let i = 0; i < 2000; i++) sessionAt(i).acquire('first', { owner: 10 + i, wait: 100_000 });
-    const before = stepCount(group);
+    const before = workStepCount(group);
     const { status } = oldest.acquire('second', { wait: 1000 });
-    expect(stepCount(group) - before).to.be.at.most(20 * 2000);
+    expect(workStepCount(group) - before).to.be.at.most(20 * 2000);
     expect(status).to.equal('DEADLOCK');
   });
 });

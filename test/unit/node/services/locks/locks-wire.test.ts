@@ -16,31 +16,31 @@ import { LIMITS } from '../../../../../protocol/limits.js';
 import {
   arbitraryBody,
   arbitraryInteger,
+  arbitraryMostlyU32,
   arbitraryText,
-  mostlyU32,
 } from '../../../../support/protocol/wire-arbitraries.js';
 
-const u53 = arbitraryInteger(2 ** 53 - 1);
+const anyUint53 = arbitraryInteger(2 ** 53 - 1);
 const name = fc.oneof(
   arbitraryText(LIMITS.name_length_max),
   fc.constant('ü'.repeat(255)),
   fc.constant('x'.repeat(256)),
 );
-const acquire = fc.tuple(
-  u53,
-  fc.array(fc.tuple(name, mostlyU32), { maxLength: 70 }),
-  mostlyU32,
-  mostlyU32,
-  mostlyU32,
-  u53,
+const anyAcquireArgument = fc.tuple(
+  anyUint53,
+  fc.array(fc.tuple(name, arbitraryMostlyU32), { maxLength: 70 }),
+  arbitraryMostlyU32,
+  arbitraryMostlyU32,
+  arbitraryMostlyU32,
+  anyUint53,
   name,
 );
-const release = fc.tuple(u53, name, u53, mostlyU32);
+const anyReleaseArgument = fc.tuple(anyUint53, name, anyUint53, arbitraryMostlyU32);
 
 describe('fast-path decoding of lock arguments', () => {
   it('decodes and rejects the same inputs as the general codec', () => {
     fc.assert(
-      fc.property(arbitraryBody(fc.oneof(acquire, release)), (bytes) => {
+      fc.property(arbitraryBody(fc.oneof(anyAcquireArgument, anyReleaseArgument)), (bytes) => {
         expect(decodeAcquire(bytes)).to.deep.equal(readArgument('lock.acquire', bytes));
         expect(decodeRelease(bytes)).to.deep.equal(readArgument('lock.release', bytes));
       }),
@@ -52,7 +52,7 @@ describe('fast-path decoding of lock arguments', () => {
 describe('fast-path encoding of lock results', () => {
   it('writes the same bytes as the general codec', () => {
     fc.assert(
-      fc.property(fc.array(fc.tuple(arbitraryText(255), u53), { minLength: 1, maxLength: 64 }), (list) => {
+      fc.property(fc.array(fc.tuple(arbitraryText(255), anyUint53), { minLength: 1, maxLength: 64 }), (list) => {
         const items = list.map(([lock, token], i) => ({ lock: newLock(lock, token), mode: ((i % 3) + 1) as Mode }));
         const values = items.map(({ lock, mode }) => [lock.name, mode, lock.token]);
         expect(encodeGrants(items as unknown as RequestItem[], ({ mode }) => mode)).to.deep.equal(encode(values));

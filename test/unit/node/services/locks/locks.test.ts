@@ -44,7 +44,7 @@ describe('lock service', () => {
       b.acquire('k', { wait: 1000 });
       expect(c.acquire('k:s').status).to.equal('WOULD_BLOCK');
       expect(c.acquire('k:s', { wait: 1000 }).status).to.equal('PENDING');
-      expect(group.lock('k')?.queue).to.deep.equal([`${b.session}/1 x`, `${c.session}/1 s`]);
+      expect(group.findLock('k')?.queue).to.deep.equal([`${b.session}/1 x`, `${c.session}/1 s`]);
     });
 
     it('lets a request overtake a waiter that it does not conflict with', () => {
@@ -60,7 +60,7 @@ describe('lock service', () => {
       expect(behind.status).to.equal('PENDING');
       b.release('busy');
       expect([both.status, behind.status].map(Array.isArray)).to.deep.equal([true, true]);
-      expect(group.lock('k')).to.deep.include({ holders: [`${a.session}/1 x`], queue: [] });
+      expect(group.findLock('k')).to.deep.include({ holders: [`${a.session}/1 x`], queue: [] });
     });
 
     it('grants waiters in arrival order, as many together as are compatible', () => {
@@ -108,7 +108,7 @@ describe('lock service', () => {
       const first = b.acquire('k', { wait: 100 });
       const second = c.acquire('k:s', { wait: 1000 });
       group.wait(100);
-      expect([first.status, second.status]).to.deep.equal(['LOCK_TIMEOUT', [['k', 1, group.lock('k')?.token]]]);
+      expect([first.status, second.status]).to.deep.equal(['LOCK_TIMEOUT', [['k', 1, group.findLock('k')?.token]]]);
       const third = b.acquire('k', { wait: 1000 });
       const fourth = b.acquire('k:s', { owner: 2, wait: 1000 });
       expect(b.cancel(third)).to.equal('VOID');
@@ -125,7 +125,7 @@ describe('lock service', () => {
       b.cancel(cancelled);
       group.wait(100);
       a.release('k');
-      expect([late.status, cancelled.status, group.lock('k')]).to.deep.equal(['LOCK_TIMEOUT', 'PENDING', null]);
+      expect([late.status, cancelled.status, group.findLock('k')]).to.deep.equal(['LOCK_TIMEOUT', 'PENDING', null]);
     });
   });
 
@@ -138,14 +138,14 @@ describe('lock service', () => {
       ]);
       expect(a.release('k', { count: 1 }).status).to.deep.equal([3, 1, token]);
       expect(a.release('k', { count: 1 }).status).to.deep.equal([3, 0, token]);
-      expect(group.lock('k')?.holders).to.deep.equal([`${b.session}/1 x`]);
+      expect(group.findLock('k')?.holders).to.deep.equal([`${b.session}/1 x`]);
     });
 
     it('releases all nested holds if no count is specified', () => {
       const { token } = a.acquire('k');
       a.acquire('k');
       expect(a.release('k').status).to.deep.equal([3, 0, token]);
-      expect(group.lock('k')).to.equal(null);
+      expect(group.findLock('k')).to.equal(null);
     });
 
     it('fails with REENTRANCY_LIMIT above the maximum hold count', () => {
@@ -155,7 +155,7 @@ describe('lock service', () => {
       session.acquire('k');
       expect(session.acquire('k').status).to.equal('REENTRANCY_LIMIT');
       expect(session.acquire('k', 'other').status).to.equal('REENTRANCY_LIMIT');
-      expect(limited.lock('other'), 'all or nothing').to.equal(null);
+      expect(limited.findLock('other'), 'all or nothing').to.equal(null);
     });
   });
 
@@ -205,7 +205,7 @@ describe('lock service', () => {
       expect(waiting.status).to.equal('PENDING');
       expect(a.acquire('k:s', { wait: 10_000 }).status, 'queued behind the exclusive waiter').to.equal('PENDING');
       b.cancel(waiting);
-      expect(group.lock('k')?.token).to.be.above(token);
+      expect(group.findLock('k')?.token).to.be.above(token);
     });
 
     it('never gives successive holders the same token, even if a grant and a revocation occur in one log entry', () => {

@@ -22,7 +22,7 @@ describe('message store paging', () => {
       expect(stateStore.reads, 'the front stayed in memory').to.equal(0);
       drain(store, 3100, 256);
       expect(stateStore.reads, 'the rest is read back one page at a time').to.be.within(10, 16);
-      const near = before.filter(([key]) => key.startsWith(hex('near')));
+      const near = before.filter(([key]) => key.startsWith(textToHex('near')));
       const rest = storeFromRows(near);
       drain(rest, 900, 256, 'near');
       expect(comparableRows(store)).to.deep.equal(comparableRows(rest));
@@ -270,6 +270,6 @@ function storeFromRows(rows: readonly ComparableRow[]): MessageStore {
   return store;
 }
 
-function hex(text: string): string {
+function textToHex(text: string): string {
   return Buffer.from(text).toString('hex');
 }

@@ -8,21 +8,21 @@ import { markDelivered, STATES, withState } from '../../../../../node/services/m
 import { comparableRows, FakeMessageStateStore } from '../../../../support/services/fake-message-state-store.js';
 
 /** Changes the state bits of a message. Returns false if the message is not in `state`. */
-function change(queue: MessageQueue, id: number, state: number, next: (word: number) => number): boolean {
-  const spot = queue.find(id);
-  if (spot === undefined || spot.page.stateAt(spot.slot) !== state) return false;
-  const fate = spot.page.recordAt(spot.slot);
-  queue.setState(spot, { ...fate, bits: next(fate.bits) });
+function changeStateBits(queue: MessageQueue, id: number, state: number, next: (bits: number) => number): boolean {
+  const location = queue.find(id);
+  if (location === undefined || location.page.stateAt(location.slot) !== state) return false;
+  const record = location.page.recordAt(location.slot);
+  queue.setState(location, { ...record, bits: next(record.bits) });
   return true;
 }
 
-const lend = (queue: MessageQueue, id: number) =>
-  change(queue, id, STATES.ready, (word) => markDelivered(word, STATES.reserved));
-const giveBack = (queue: MessageQueue, id: number) =>
-  change(queue, id, STATES.reserved, (word) => withState(word, STATES.ready));
+const reserveMessage = (queue: MessageQueue, id: number) =>
+  changeStateBits(queue, id, STATES.ready, (bits) => markDelivered(bits, STATES.reserved));
+const requeueMessage = (queue: MessageQueue, id: number) =>
+  changeStateBits(queue, id, STATES.reserved, (bits) => withState(bits, STATES.ready));
 
-type Step =
-  | { do: 'append'; queue: string; lengths: readonly number[]; skip: number }
+type StoreStep =
+  | { do: 'append'; queue: string; anyBodyLengths: readonly number[]; skip: number }
   | { do: 'shift'; queue: string; count: number }
   | { do: 'remove'; queue: string; which: readonly number[] }
   | { do: 'lend'; queue: string; count: number }
@@ -44,61 +44,61 @@ interface ModelMessage {
 /** The model's queues by name. Each list is ordered by message ID. */
 type ModelQueues = Map<string, ModelMessage[]>;
 
-const QUEUES = ['jobs', 'a', 'jobs-2'];
+const QUEUE_NAMES = ['jobs', 'a', 'jobs-2'];
 
-const queue = fc.constantFrom(...QUEUES);
+const queue = fc.constantFrom(...QUEUE_NAMES);
 const length = fc.oneof(
   { weight: 20, arbitrary: fc.nat(40) },
   { weight: 3, arbitrary: fc.constantFrom(300, 9000, 30_000) },
   { weight: 1, arbitrary: fc.constantFrom(65_536, 80_000) },
 );
-const lengths = fc.oneof(
+const anyBodyLengths = fc.oneof(
   { weight: 4, arbitrary: fc.array(length, { minLength: 1, maxLength: 12 }) },
   { weight: 1, arbitrary: fc.integer({ min: 100, max: 600 }).map((count) => new Array<number>(count).fill(3)) },
 );
 const bytes = fc.constantFrom(0, 1, 500, 20_000, 100_000, 1 << 30);
-const steps = fc.array(
+const anySteps = fc.array(
   fc.oneof(
     {
       weight: 8,
       arbitrary: fc
-        .tuple(queue, lengths, fc.constantFrom(0, 0, 0, 1, 5, 1000, 2 ** 33))
-        .map(([to, of, skip]): Step => ({ do: 'append', queue: to, lengths: of, skip })),
+        .tuple(queue, anyBodyLengths, fc.constantFrom(0, 0, 0, 1, 5, 1000, 2 ** 33))
+        .map(([to, of, skip]): StoreStep => ({ do: 'append', queue: to, anyBodyLengths: of, skip })),
     },
     {
       weight: 6,
       arbitrary: fc
         .tuple(queue, fc.oneof(fc.integer({ min: 1, max: 10 }), fc.constantFrom(200, 1000)))
-        .map(([from, count]): Step => ({ do: 'shift', queue: from, count })),
+        .map(([from, count]): StoreStep => ({ do: 'shift', queue: from, count })),
     },
     {
       weight: 5,
       arbitrary: fc
         .tuple(queue, fc.array(fc.nat(2000), { maxLength: 30 }))
-        .map(([from, which]): Step => ({ do: 'remove', queue: from, which })),
+        .map(([from, which]): StoreStep => ({ do: 'remove', queue: from, which })),
     },
     {
       weight: 5,
       arbitrary: fc
         .tuple(queue, fc.oneof(fc.integer({ min: 1, max: 10 }), fc.constant(300)))
-        .map(([from, count]): Step => ({ do: 'lend', queue: from, count })),
+        .map(([from, count]): StoreStep => ({ do: 'lend', queue: from, count })),
     },
     {
       weight: 4,
       arbitrary: fc
         .tuple(queue, fc.array(fc.nat(2000), { maxLength: 30 }))
-        .map(([to, which]): Step => ({ do: 'requeue', queue: to, which })),
+        .map(([to, which]): StoreStep => ({ do: 'requeue', queue: to, which })),
     },
-    { weight: 5, arbitrary: fc.constant<Step>({ do: 'cut' }) },
+    { weight: 5, arbitrary: fc.constant<StoreStep>({ do: 'cut' }) },
     {
       weight: 8,
       arbitrary: fc
         .tuple(fc.constantFrom(0, 1, 100, 2000, 50_000), fc.boolean())
-        .map(([of, to_end]): Step => ({ do: 'write', bytes: of, to_end })),
+        .map(([of, to_end]): StoreStep => ({ do: 'write', bytes: of, to_end })),
     },
-    { weight: 4, arbitrary: bytes.map((to): Step => ({ do: 'shrink', bytes: to })) },
-    { weight: 4, arbitrary: bytes.map((of): Step => ({ do: 'prefetch', bytes: of })) },
-    { weight: 1, arbitrary: fc.constant<Step>({ do: 'restart' }) },
+    { weight: 4, arbitrary: bytes.map((to): StoreStep => ({ do: 'shrink', bytes: to })) },
+    { weight: 4, arbitrary: bytes.map((of): StoreStep => ({ do: 'prefetch', bytes: of })) },
+    { weight: 1, arbitrary: fc.constant<StoreStep>({ do: 'restart' }) },
   ),
   { maxLength: 60, size: 'max' },
 );
@@ -107,22 +107,22 @@ const steps = fc.array(
 class StoreAndModel {
   readonly stateStore = new FakeMessageStateStore();
   store = new MessageStore(this.stateStore.read);
-  lists: ModelQueues = emptyLists();
+  modelQueues: ModelQueues = emptyQueues();
   /** The model's state at the start of the checkpoint in progress, if any. */
-  atCheckpoint: ModelQueues | undefined;
-  flushed: ModelQueues = emptyLists();
+  queuesAtCheckpoint: ModelQueues | undefined;
+  flushedQueues: ModelQueues = emptyQueues();
   /** True if a message was appended since the last checkpoint started. */
   #hasAppended = false;
   #nextId = 1;
 
-  applyStep(step: Step): void {
+  applyStep(step: StoreStep): void {
     switch (step.do) {
       case 'append':
-        for (const item of step.lengths) this.#append(step.queue, item);
+        for (const item of step.anyBodyLengths) this.#append(step.queue, item);
         this.#nextId += step.skip;
         break;
       case 'shift':
-        for (let i = 0; i < step.count; i++) this.#shift(step.queue);
+        for (let i = 0; i < step.count; i++) this.#removeFirstReady(step.queue);
         break;
       case 'remove':
         for (const which of step.which) this.#remove(step.queue, which);
@@ -134,19 +134,20 @@ class StoreAndModel {
         for (const which of step.which) this.requeue(step.queue, which);
         break;
       case 'cut':
-        if (this.atCheckpoint !== undefined) break;
-        this.atCheckpoint = copyOf(this.lists);
+        if (this.queuesAtCheckpoint !== undefined) break;
+        this.queuesAtCheckpoint = copyQueues(this.modelQueues);
         this.#hasAppended = false;
         this.store.beginCheckpoint();
         expect(this.store.dirtyBytes, 'nothing has changed since the checkpoint started').to.equal(0);
         break;
       case 'write':
-        if (this.atCheckpoint !== undefined) this.#write(step.bytes, step.to_end, this.atCheckpoint);
+        if (this.queuesAtCheckpoint !== undefined)
+          this.#writeCheckpoint(step.bytes, step.to_end, this.queuesAtCheckpoint);
         break;
       case 'shrink':
         this.store.evictBodies(step.bytes);
-        if (this.atCheckpoint === undefined && this.store.dirtyBytes === 0) {
-          const slack_bytes = this.#hasAppended ? QUEUES.length * 65_536 : 0;
+        if (this.queuesAtCheckpoint === undefined && this.store.dirtyBytes === 0) {
+          const slack_bytes = this.#hasAppended ? QUEUE_NAMES.length * 65_536 : 0;
           expect(this.store.resident, 'everything is evictable, except pages that are open for appends').to.be.at.most(
             step.bytes + slack_bytes,
           );
@@ -159,18 +160,18 @@ class StoreAndModel {
         this.store = new MessageStore(this.stateStore.read);
         this.stateStore.discardPending();
         this.stateStore.restore(this.store);
-        this.lists = copyOf(this.flushed);
-        this.atCheckpoint = undefined;
+        this.modelQueues = copyQueues(this.flushedQueues);
+        this.queuesAtCheckpoint = undefined;
         expect(this.store.dirtyBytes, 'a restored store has nothing dirty').to.equal(0);
         expect(this.store.resident, 'bodies stay in the state store until they are needed').to.equal(0);
         break;
     }
   }
 
-  check(): void {
+  expectMatchesModel(): void {
     let size = 0;
-    for (const name of QUEUES) {
-      const list = this.#list(name);
+    for (const name of QUEUE_NAMES) {
+      const list = this.#modelQueue(name);
       const backlog = this.store.getOrCreate(name);
       expect(backlog.size).to.equal(list.length);
       expect(backlog.bytes).to.equal(list.reduce((sum, { body }) => sum + body.length, 0));
@@ -188,14 +189,14 @@ class StoreAndModel {
     const body = Buffer.alloc(size, `${this.#nextId}.`);
     const id = this.#nextId++;
     this.#hasAppended = true;
-    this.#list(name).push({ id, body: Buffer.from(body), deliveries: 0, isReserved: false });
+    this.#modelQueue(name).push({ id, body: Buffer.from(body), deliveries: 0, isReserved: false });
     this.store.getOrCreate(name).append(id, body);
     body.fill(0);
   }
 
-  #shift(name: string): void {
+  #removeFirstReady(name: string): void {
     const first = this.store.getOrCreate(name).firstReady();
-    const list = this.#list(name);
+    const list = this.#modelQueue(name);
     const at = list.findIndex(({ isReserved }) => !isReserved);
     const [expected] = at === -1 ? [] : list.splice(at, 1);
     expect(first?.id).to.equal(expected?.id);
@@ -205,28 +206,30 @@ class StoreAndModel {
   }
 
   #reserve(name: string): void {
-    const list = this.#list(name);
+    const list = this.#modelQueue(name);
     const at = list.findIndex(({ isReserved }) => !isReserved);
     const item = list[at];
     if (item === undefined) return;
-    expect(lend(this.store.getOrCreate(name), item.id)).to.equal(true);
-    expect(lend(this.store.getOrCreate(name), item.id), 'twice').to.equal(false);
+    expect(reserveMessage(this.store.getOrCreate(name), item.id)).to.equal(true);
+    expect(reserveMessage(this.store.getOrCreate(name), item.id), 'twice').to.equal(false);
     list[at] = { ...item, deliveries: item.deliveries + 1, isReserved: true };
   }
 
   /** Requeues the reserved message that `which` selects, or all reserved messages by default. */
   requeue(name: string, which?: number): void {
-    const list = this.#list(name);
-    const lent = list.filter((item) => item.isReserved);
-    for (const item of which === undefined ? lent : lent.slice(which % Math.max(1, lent.length)).slice(0, 1)) {
-      expect(giveBack(this.store.getOrCreate(name), item.id)).to.equal(true);
-      expect(giveBack(this.store.getOrCreate(name), item.id), 'twice').to.equal(false);
+    const list = this.#modelQueue(name);
+    const reserved = list.filter((item) => item.isReserved);
+    for (const item of which === undefined
+      ? reserved
+      : reserved.slice(which % Math.max(1, reserved.length)).slice(0, 1)) {
+      expect(requeueMessage(this.store.getOrCreate(name), item.id)).to.equal(true);
+      expect(requeueMessage(this.store.getOrCreate(name), item.id), 'twice').to.equal(false);
       list[list.indexOf(item)] = { ...item, isReserved: false };
     }
   }
 
   #remove(name: string, which: number): void {
-    const list = this.#list(name);
+    const list = this.#modelQueue(name);
     const backlog = this.store.getOrCreate(name);
     const at = list.length === 0 ? 0 : which % list.length;
     const item = list[at];
@@ -239,7 +242,7 @@ class StoreAndModel {
     list.splice(at, 1);
   }
 
-  #write(bytes_max: number, to_end: boolean, atCheckpoint: ModelQueues): void {
+  #writeCheckpoint(bytes_max: number, to_end: boolean, atCheckpoint: ModelQueues): void {
     let isComplete = this.stateStore.writeSlice(this.store, bytes_max);
     while (to_end && !isComplete) isComplete = this.stateStore.writeSlice(this.store, Math.max(bytes_max, 100));
     if (!isComplete) return;
@@ -249,32 +252,32 @@ class StoreAndModel {
         true,
       );
     this.stateStore.flush(this.store);
-    expect(comparableRows(this.stateStore.loadStore())).to.deep.equal(comparableRows(storeOf(atCheckpoint)));
-    this.flushed = atCheckpoint;
-    this.atCheckpoint = undefined;
+    expect(comparableRows(this.stateStore.loadStore())).to.deep.equal(comparableRows(storeFromModel(atCheckpoint)));
+    this.flushedQueues = atCheckpoint;
+    this.queuesAtCheckpoint = undefined;
   }
 
-  #list(name: string): ModelMessage[] {
-    return this.lists.get(name) as ModelMessage[];
+  #modelQueue(name: string): ModelMessage[] {
+    return this.modelQueues.get(name) as ModelMessage[];
   }
 }
 
 describe('message store under random operations', () => {
   it("matches a list model, and writes each checkpoint's state to the state store", () => {
     fc.assert(
-      fc.property(steps, (list) => {
+      fc.property(anySteps, (list) => {
         const pair = new StoreAndModel();
         for (const step of list) {
           pair.applyStep(step);
-          pair.check();
+          pair.expectMatchesModel();
         }
         expect(comparableRows(pair.store), "the rows do not depend on the store's history").to.deep.equal(
-          comparableRows(storeOf(pair.lists)),
+          comparableRows(storeFromModel(pair.modelQueues)),
         );
-        for (const name of QUEUES) pair.requeue(name);
-        for (const name of QUEUES)
+        for (const name of QUEUE_NAMES) pair.requeue(name);
+        for (const name of QUEUE_NAMES)
           pair.applyStep({ do: 'shift', queue: name, count: pair.store.getOrCreate(name).size });
-        while (pair.atCheckpoint !== undefined) pair.applyStep({ do: 'write', bytes: 1000, to_end: true });
+        while (pair.queuesAtCheckpoint !== undefined) pair.applyStep({ do: 'write', bytes: 1000, to_end: true });
         pair.stateStore.checkpoint(pair.store);
         pair.store.evictBodies(0);
         expect(pair.stateStore.rows.size, 'an empty store leaves no rows').to.equal(0);
@@ -286,25 +289,25 @@ describe('message store under random operations', () => {
 });
 
 /** Creates a message store that contains exactly these messages and has no other history. */
-function storeOf(lists: ModelQueues): MessageStore {
+function storeFromModel(lists: ModelQueues): MessageStore {
   const store = new MessageStore();
   for (const [name, list] of lists)
     for (const { id, body, deliveries, isReserved } of list) {
       const backlog = store.getOrCreate(name);
       backlog.append(id, body);
       for (let i = 0; i < deliveries; i++) {
-        lend(backlog, id);
-        if (i < deliveries - 1 || !isReserved) giveBack(backlog, id);
+        reserveMessage(backlog, id);
+        if (i < deliveries - 1 || !isReserved) requeueMessage(backlog, id);
       }
     }
   return store;
 }
 
-function emptyLists(): ModelQueues {
-  return new Map(QUEUES.map((name) => [name, []]));
+function emptyQueues(): ModelQueues {
+  return new Map(QUEUE_NAMES.map((name) => [name, []]));
 }
 
-function copyOf(lists: ModelQueues): ModelQueues {
+function copyQueues(lists: ModelQueues): ModelQueues {
   return new Map([...lists].map(([name, list]) => [name, [...list]]));
 }
 

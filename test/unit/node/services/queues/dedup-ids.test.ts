@@ -6,18 +6,18 @@ import fc from 'fast-check';
 import { HashIndex } from '../../../../../node/services/queues/hash-index.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
-import { ANN, createQueueShard, PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
+import { createQueueShard, PRODUCER, WORKER_A } from '../../../../support/services/queue-shard-fixture.js';
 
-const WINDOW = 300_000;
+const DEDUP_WINDOW_MS = 300_000;
 
 describe('message deduplication by ID', () => {
   it("drops a duplicate within the queue's deduplication window, even after the original is acknowledged", () => {
     const { replica, produce, consume, ack, ask } = createQueueShard();
     expect(produce('a', { dedup: 'order-7' })).to.deep.equal([[1, false]]);
     expect(produce('b', { dedup: 'order-7' })).to.deep.equal([[1, true]]);
-    consume(ANN);
-    ack(ANN, 1, 1);
-    replica.advance(WINDOW - 1);
+    consume(WORKER_A);
+    ack(WORKER_A, 1, 1);
+    replica.advance(DEDUP_WINDOW_MS - 1);
     expect(produce('c', { dedup: 'order-7' })).to.deep.equal([[1, true]]);
     replica.advance(1);
     expect(produce('d', { dedup: 'order-7' })).to.deep.equal([[2, false]]);
@@ -31,7 +31,7 @@ describe('message deduplication by ID', () => {
   it('does not count cluster downtime towards the window, because producers could not retry during it', () => {
     const { produce, stop } = createQueueShard();
     produce('a', { dedup: 'order-7' });
-    stop(100 * WINDOW);
+    stop(100 * DEDUP_WINDOW_MS);
     expect(produce('a', { dedup: 'order-7' })).to.deep.equal([[1, true]]);
   });
 
@@ -42,7 +42,7 @@ describe('message deduplication by ID', () => {
     expect(produce(3, { dedup: 'order-3' })).to.equal('QUEUE_FULL');
     expect(produce(3), 'without an id').to.deep.equal([[3, false]]);
     expect(produceToOtherQueue()).to.deep.equal([[1, false]]);
-    replica.advance(WINDOW);
+    replica.advance(DEDUP_WINDOW_MS);
     expect(produce(4, { dedup: 'order-3' })).to.deep.equal([[4, false]]);
   });
 
@@ -60,7 +60,7 @@ describe('message deduplication by ID', () => {
     produce('a', { dedup: 'order-7' });
     ask(PRODUCER, 'queue.purge', ['']);
     expect(produce('a', { dedup: 'order-7' }), 'a purge keeps the IDs').to.deep.equal([[1, true]]);
-    for (const window of [0, WINDOW]) ask(PRODUCER, 'queue.set', [null, null, null, window, null]);
+    for (const window of [0, DEDUP_WINDOW_MS]) ask(PRODUCER, 'queue.set', [null, null, null, window, null]);
     expect(produce('a', { dedup: 'order-7' })).to.deep.equal([[2, false]]);
     expect(produce('a', { dedup: 'order-7' })).to.deep.equal([[2, true]]);
     expect([...tables.rows()].filter(([key]) => key.includes('queues.forgotten'))).to.have.length(0);
@@ -75,47 +75,49 @@ describe('message deduplication by ID', () => {
 });
 
 describe('recurring message with a deduplication ID', () => {
-  const HOUR = 3_600_000;
+  const HOUR_MS = 3_600_000;
 
   it('is replaced if its body or interval changes, and is unchanged by an identical produce', () => {
     const { replica, produce, consume, states } = createQueueShard();
     const produceRecurring = (value: string, every_ms: number) => produce(value, { every_ms, dedup: 'report' });
-    expect(produceRecurring('old', HOUR)).to.deep.equal([[1, false]]);
-    replica.advance(HOUR / 2);
-    expect(produceRecurring('old', HOUR), 'a restarted producer sends the same definition').to.deep.equal([[1, true]]);
-    replica.advance(HOUR / 2);
-    expect(consume(ANN, 9), 'the duplicate did not postpone the delivery').to.deep.equal([[2, 'old', 1, 0]]);
-    expect(produceRecurring('new', HOUR)).to.deep.equal([[3, false]]);
+    expect(produceRecurring('old', HOUR_MS)).to.deep.equal([[1, false]]);
+    replica.advance(HOUR_MS / 2);
+    expect(produceRecurring('old', HOUR_MS), 'a restarted producer sends the same definition').to.deep.equal([
+      [1, true],
+    ]);
+    replica.advance(HOUR_MS / 2);
+    expect(consume(WORKER_A, 9), 'the duplicate did not postpone the delivery').to.deep.equal([[2, 'old', 1, 0]]);
+    expect(produceRecurring('new', HOUR_MS)).to.deep.equal([[3, false]]);
     expect(produceRecurring('new', 1000)).to.deep.equal([[4, false]]);
     expect(states()).to.deep.equal([0, 1, 1, 0]);
     replica.advance(1000);
-    expect(consume(ANN, 9)).to.deep.equal([[5, 'new', 1, 0]]);
+    expect(consume(WORKER_A, 9)).to.deep.equal([[5, 'new', 1, 0]]);
   });
 
   it('is not treated as a duplicate of a one-time message with the same ID', () => {
     const { replica, produce, states } = createQueueShard();
     produce('once', { dedup: 'report' });
-    expect(produce('hourly', { every_ms: HOUR, dedup: 'report' })).to.deep.equal([[2, false]]);
+    expect(produce('hourly', { every_ms: HOUR_MS, dedup: 'report' })).to.deep.equal([[2, false]]);
     expect(produce('once more', { dedup: 'report' })).to.deep.equal([[2, true]]);
-    replica.advance(HOUR);
+    replica.advance(HOUR_MS);
     expect(states()).to.deep.equal([2, 1, 0, 0]);
   });
 
   it('is delivered once for all occurrences missed during downtime, then resumes its schedule', () => {
     const { replica, produce, consume, stop } = createQueueShard();
-    produce('tick', { every_ms: HOUR });
-    replica.advance(HOUR / 2);
-    stop(10 * HOUR);
-    expect(consume(ANN, 9, HOUR)).to.deep.equal([[2, 'tick', 1, 0]]);
-    replica.advance(HOUR / 2 - 1);
-    expect(consume(ANN, 9, HOUR)).to.deep.equal([]);
+    produce('tick', { every_ms: HOUR_MS });
+    replica.advance(HOUR_MS / 2);
+    stop(10 * HOUR_MS);
+    expect(consume(WORKER_A, 9, HOUR_MS)).to.deep.equal([[2, 'tick', 1, 0]]);
+    replica.advance(HOUR_MS / 2 - 1);
+    expect(consume(WORKER_A, 9, HOUR_MS)).to.deep.equal([]);
     replica.advance(1);
-    expect(consume(ANN, 9, HOUR)).to.deep.equal([[3, 'tick', 1, 0]]);
+    expect(consume(WORKER_A, 9, HOUR_MS)).to.deep.equal([[3, 'tick', 1, 0]]);
   });
 
   it('keeps its first definition while a member may run the previous release, and can be replaced afterwards', () => {
     const { produce, stop, states } = createQueueShard({}, true);
-    produce('old', { every_ms: HOUR, dedup: 'report' });
+    produce('old', { every_ms: HOUR_MS, dedup: 'report' });
     produce('once', { dedup: 'other' });
     expect(produce('new', { every_ms: 1000, dedup: 'report' })).to.deep.equal([[1, true]]);
     stop(0);

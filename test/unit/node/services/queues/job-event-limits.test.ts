@@ -8,20 +8,20 @@ import { ShardQueueService } from '../../../../../node/services/queues/queues.js
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import type { ApplyResult } from '../../../../../node/state-machine/group-machine.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
-import { ANN, createQueueShard, PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
+import { createQueueShard, PRODUCER, WORKER_A } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 
-const LISTENER = 100;
-type Shard = ReturnType<typeof createQueueShard>;
+const LISTENER_SESSION = 100;
+type QueueShard = ReturnType<typeof createQueueShard>;
 
-function shardWithRetention(limits = {}): Shard {
+function shardWithRetention(limits = {}): QueueShard {
   const jobs = createQueueShard(limits);
   jobs.ask(PRODUCER, 'queue.keep', [3_600_000]);
   return jobs;
 }
 
-function switchRules({ replica }: Shard): void {
+function switchToRulesV4({ replica }: QueueShard): void {
   replica.machine.applyEntry(encodeTickEntry(), {
     index: ++replica.index,
     term: 1,
@@ -31,26 +31,31 @@ function switchRules({ replica }: Shard): void {
 }
 
 /** Completes `count` jobs without a result in one entry. */
-function completeJobs({ ask, run }: Shard, count: number): ApplyResult {
+function completeJobs({ ask, run }: QueueShard, count: number): ApplyResult {
   ask(PRODUCER, 'queue.produce', [new Array(count).fill([encode(0), 0, 4, '', 0]), 0]);
-  const deliveries = ask(ANN, 'queue.consume', [count, 0, 0, false]) as [number, Buffer, number][];
-  return run(ANN, 'queue.ack', [deliveries.map(([id, , delivery]) => [id, delivery] as const), []]);
+  const deliveries = ask(WORKER_A, 'queue.consume', [count, 0, 0, false]) as [number, Buffer, number][];
+  return run(WORKER_A, 'queue.ack', [deliveries.map(([id, , delivery]) => [id, delivery] as const), []]);
 }
 
-function finishWithResult({ ask, run }: Shard, bytes: number): ApplyResult {
+function finishWithResult({ ask, run }: QueueShard, bytes: number): ApplyResult {
   const id = ask(PRODUCER, 'queue.enqueue', [encode(0)]) as number;
-  ask(ANN, 'queue.consume', [1, 0, 0, false]);
-  return run(ANN, 'queue.finish', [id, 1, Buffer.alloc(bytes)]);
+  ask(WORKER_A, 'queue.consume', [1, 0, 0, false]);
+  return run(WORKER_A, 'queue.finish', [id, 1, Buffer.alloc(bytes)]);
 }
 
 /** Returns [number of the last event, count of missed events, count of returned events]. */
-function listen({ ask }: Shard, after: number, limit: number): number[] {
-  const [last, missed, events] = ask(LISTENER, 'queue.listen', [after, limit, 0]) as [number, number, unknown[]];
+function pollEvents({ ask }: QueueShard, after: number, limit: number): number[] {
+  const [last, missed, events] = ask(LISTENER_SESSION, 'queue.listen', [after, limit, 0]) as [
+    number,
+    number,
+    unknown[],
+  ];
   return [last, missed, events.length];
 }
 
-function addListeners({ ask }: Shard, count: number): void {
-  for (let i = 0; i < count; i++) expect(ask(LISTENER + i, 'queue.listen', [0, 1000, 5000])).to.equal('PENDING');
+function addListeners({ ask }: QueueShard, count: number): void {
+  for (let i = 0; i < count; i++)
+    expect(ask(LISTENER_SESSION + i, 'queue.listen', [0, 1000, 5000])).to.equal('PENDING');
 }
 
 /**
@@ -62,7 +67,7 @@ function responsesPerEntry(replica: TestReplica, first: ApplyResult): number[] {
   return counts;
 }
 
-function restoreReplica({ tables, replica }: Shard): TestReplica {
+function restoreReplica({ tables, replica }: QueueShard): TestReplica {
   const copy = new TestReplica(createShardMachine('s0'));
   loadRows(rowsOf(tables), copy.machine);
   copy.machine.onRestored(replica.time);
@@ -73,21 +78,21 @@ describe('job event limits', () => {
   it('returns more than 1,000 events per response only before the v4 rules, and only if the response can be encoded', () => {
     const jobs = shardWithRetention();
     for (let i = 0; i < 14; i++) completeJobs(jobs, 1000);
-    expect(listen(jobs, 0, 13_106)).to.deep.equal([13_106, 0, 13_106]);
-    expect(listen(jobs, 894, 2 ** 32 - 1)).to.deep.equal([14_000, 0, 13_106]);
-    expect(listen(jobs, 0, 13_107)).to.deep.equal([1000, 0, 1000]);
-    expect(listen(jobs, 0, 2 ** 32 - 1)).to.deep.equal([1000, 0, 1000]);
-    switchRules(jobs);
-    expect(listen(jobs, 5, 13_106)).to.deep.equal([1005, 0, 1000]);
-    expect(listen(jobs, 5, 0)).to.deep.equal([5, 0, 0]);
+    expect(pollEvents(jobs, 0, 13_106)).to.deep.equal([13_106, 0, 13_106]);
+    expect(pollEvents(jobs, 894, 2 ** 32 - 1)).to.deep.equal([14_000, 0, 13_106]);
+    expect(pollEvents(jobs, 0, 13_107)).to.deep.equal([1000, 0, 1000]);
+    expect(pollEvents(jobs, 0, 2 ** 32 - 1)).to.deep.equal([1000, 0, 1000]);
+    switchToRulesV4(jobs);
+    expect(pollEvents(jobs, 5, 13_106)).to.deep.equal([1005, 0, 1000]);
+    expect(pollEvents(jobs, 5, 0)).to.deep.equal([5, 0, 0]);
   });
 
   it('omits an undecodable progress value from the queue status', () => {
     const { produce, consume, ask, replica } = shardWithRetention();
     const values = [encode(40), Buffer.from([0xc1]), Buffer.from([0xd4, 0, 0]), Buffer.alloc(0)];
     for (const value of values) produce(value);
-    consume(ANN, values.length);
-    for (const [i, value] of values.entries()) ask(ANN, 'queue.progress', [i + 1, 1, value]);
+    consume(WORKER_A, values.length);
+    for (const [i, value] of values.entries()) ask(WORKER_A, 'queue.progress', [i + 1, 1, value]);
     expect(replica.machine.service(ShardQueueService)?.recentQueues()[0]?.progress).to.deep.equal([40]);
   });
 
@@ -99,7 +104,7 @@ describe('job event limits', () => {
 
   it('spreads large responses to many listeners over several log entries, also on a restored replica', () => {
     const jobs = shardWithRetention();
-    switchRules(jobs);
+    switchToRulesV4(jobs);
     addListeners(jobs, 40);
     const first = finishWithResult(jobs, 60_000);
     const copy = restoreReplica(jobs);
@@ -110,7 +115,7 @@ describe('job event limits', () => {
 
   it('spreads the timeouts of many listeners over several log entries', () => {
     const jobs = shardWithRetention();
-    switchRules(jobs);
+    switchToRulesV4(jobs);
     addListeners(jobs, 1100);
     const first = jobs.replica.advance(5000);
     expect(responseOf(first.settled[0]?.outcome)).to.deep.equal([0, 0, []]);
@@ -119,10 +124,10 @@ describe('job event limits', () => {
 
   it('schedules no further log entry once the last listener with unread events has cancelled', () => {
     const jobs = shardWithRetention();
-    switchRules(jobs);
+    switchToRulesV4(jobs);
     addListeners(jobs, 37);
     finishWithResult(jobs, 60_000);
-    expect(jobs.replica.run(LISTENER + 36, 1, 'lane.void', []).settled).to.have.length(18);
+    expect(jobs.replica.run(LISTENER_SESSION + 36, 1, 'lane.void', []).settled).to.have.length(18);
     expect(jobs.replica.machine.deadline()).to.be.greaterThan(jobs.replica.time);
   });
 });

@@ -11,20 +11,20 @@ import { TimerHeap } from '../../../../../protocol/platform/timer-heap.js';
 import type { ArgumentOf, OperationName } from '../../../../../protocol/schema/operations.js';
 import type { RequestDestination } from '../../../../../protocol/schema/routing.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
-import { ANN, BEN, createQueueShard, PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
+import { createQueueShard, PRODUCER, WORKER_A, WORKER_B } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 
 const HOUR_MS = 3_600_000;
 /** Session ID of the event listener. */
-const LISTENER = 14;
+const LISTENER_SESSION = 14;
 
 describe('job events and results', () => {
   function shardWithRetention(limits = {}) {
     const jobs = createQueueShard(limits);
     jobs.ask(PRODUCER, 'queue.keep', [HOUR_MS]);
     const listenedEvents = (after: number, limit = 10) => {
-      const [last, missed, received] = jobs.ask(LISTENER, 'queue.listen', [after, limit, 0]) as [
+      const [last, missed, received] = jobs.ask(LISTENER_SESSION, 'queue.listen', [after, limit, 0]) as [
         number,
         number,
         unknown[][],
@@ -41,12 +41,12 @@ describe('job events and results', () => {
   it('reports progress, results and failure reasons in order', () => {
     const { produce, consume, ask, ack, nack, listenedEvents } = shardWithRetention();
     for (const value of ['a', 'b', 'c']) produce(value);
-    consume(ANN, 3);
-    expect(ask(ANN, 'queue.progress', [1, 1, encode(40)])).to.equal(true);
-    expect(ask(BEN, 'queue.progress', [1, 2, encode(50)]), 'the job had no second delivery').to.equal('NOT_FOUND');
-    expect(ask(ANN, 'queue.finish', [1, 1, encode({ bytes: 7 })])).to.deep.equal([0, 1]);
-    ask(ANN, 'queue.fail', [2, 1, null, 'no file', '']);
-    ask(ANN, 'queue.reject', [3, 1, 'no picture']);
+    consume(WORKER_A, 3);
+    expect(ask(WORKER_A, 'queue.progress', [1, 1, encode(40)])).to.equal(true);
+    expect(ask(WORKER_B, 'queue.progress', [1, 2, encode(50)]), 'the job had no second delivery').to.equal('NOT_FOUND');
+    expect(ask(WORKER_A, 'queue.finish', [1, 1, encode({ bytes: 7 })])).to.deep.equal([0, 1]);
+    ask(WORKER_A, 'queue.fail', [2, 1, null, 'no file', '']);
+    ask(WORKER_A, 'queue.reject', [3, 1, 'no picture']);
     expect(listenedEvents(0)).to.deep.equal({
       last: 4,
       missed: 0,
@@ -58,16 +58,16 @@ describe('job events and results', () => {
       ],
     });
     expect(listenedEvents(2, 1)).to.deep.equal({ last: 3, missed: 0, received: [[2, 'failed', 'no file']] });
-    expect([ack(ANN, 2, 1), nack(ANN, 3, 1)]).to.have.length(2);
+    expect([ack(WORKER_A, 2, 1), nack(WORKER_A, 3, 1)]).to.have.length(2);
   });
 
   it('retains events only if the queue has a retention period, and only for that period', () => {
     const { produce, consume, ask, ack, replica, stop, listenedEvents } = shardWithRetention();
     ask(PRODUCER, 'queue.enqueue', [encode(1)], 'other');
-    expect(ask(LISTENER, 'queue.listen', [0, 1, 0], 'other')).to.equal('INVALID');
+    expect(ask(LISTENER_SESSION, 'queue.listen', [0, 1, 0], 'other')).to.equal('INVALID');
     produce('a');
-    consume(ANN);
-    ack(ANN, 1, 1);
+    consume(WORKER_A);
+    ack(WORKER_A, 1, 1);
     expect(replica.query('queue.recall', [1], 'jobs')).to.deep.equal(['completed', 0, null]);
     stop(HOUR_MS);
     expect(replica.query('queue.recall', [1], 'jobs')).to.equal(null);
@@ -77,14 +77,14 @@ describe('job events and results', () => {
       received: [],
     });
     ask(PRODUCER, 'queue.keep', [0]);
-    expect(ask(LISTENER, 'queue.listen', [0, 1, 0])).to.equal('INVALID');
+    expect(ask(LISTENER_SESSION, 'queue.listen', [0, 1, 0])).to.equal('INVALID');
   });
 
   it('includes the numeric progress of in-flight jobs in the queue status', () => {
     const { produce, consume, ask, ack, replica } = shardWithRetention();
     const statusProgress = () => replica.machine.service(ShardQueueService)?.recentQueues()[0]?.progress;
     for (const value of ['a', 'b', 'c']) produce(value);
-    consume(ANN, 3);
+    consume(WORKER_A, 3);
     expect(statusProgress()).to.equal(undefined);
     for (const [id, progress] of [
       [1, 10],
@@ -92,18 +92,18 @@ describe('job events and results', () => {
       [1, 30],
       [3, 'half'],
     ] as const)
-      ask(ANN, 'queue.progress', [id, 1, encode(progress)]);
+      ask(WORKER_A, 'queue.progress', [id, 1, encode(progress)]);
     expect(statusProgress()).to.deep.equal([30, 20]);
-    ack(ANN, 1, 1);
+    ack(WORKER_A, 1, 1);
     expect(statusProgress()).to.deep.equal([20]);
   });
 
   it('restores events and waiting listeners after a restart', () => {
     const { produce, consume, ask, replica, tables } = shardWithRetention();
     for (const value of ['a', 'b']) produce(value);
-    consume(ANN, 2);
-    ask(ANN, 'queue.finish', [1, 1, encode('done')]);
-    expect(ask(LISTENER, 'queue.listen', [1, 10, 5000])).to.equal('PENDING');
+    consume(WORKER_A, 2);
+    ask(WORKER_A, 'queue.finish', [1, 1, encode('done')]);
+    expect(ask(LISTENER_SESSION, 'queue.listen', [1, 10, 5000])).to.equal('PENDING');
     const copies = new Tables();
     const copy = new TestReplica(createShardMachine('s0', copies));
     loadRows(rowsOf(tables), copies);
@@ -114,8 +114,8 @@ describe('job events and results', () => {
       replica.machine.deadline(),
       replica.machine.fingerprint(),
     ]);
-    const [received] = copy.run(ANN, 4, 'queue.ack', [[[2, 1]], []], { name: 'jobs' }).settled;
-    expect(received).to.include({ session: LISTENER });
+    const [received] = copy.run(WORKER_A, 4, 'queue.ack', [[[2, 1]], []], { name: 'jobs' }).settled;
+    expect(received).to.include({ session: LISTENER_SESSION });
     expect(responseOf(received?.outcome)).to.deep.equal([2, 0, [[2, 'completed', 0, null]]]);
   });
 
@@ -123,8 +123,8 @@ describe('job events and results', () => {
     const { produce, consume, ack, listenedEvents } = shardWithRetention({ job_events_max: 3 });
     for (let id = 1; id <= 5; id++) {
       produce(id);
-      consume(ANN);
-      ack(ANN, id, 1);
+      consume(WORKER_A);
+      ack(WORKER_A, id, 1);
     }
     expect(listenedEvents(1)).to.deep.equal({
       last: 5,
@@ -162,7 +162,7 @@ describe('job events and results', () => {
           take: (receipt: object) => unknown,
         ) {
           const sequence = ++lane;
-          const applied = jobs.run(LISTENER, name, argument);
+          const applied = jobs.run(LISTENER_SESSION, name, argument);
           settle(applied);
           let value = responseOf(applied.outcome);
           if (value === 'PENDING') value = await new Promise((resolve) => waiting.set(sequence, { resolve }));
@@ -187,8 +187,8 @@ describe('job events and results', () => {
         /** Runs one job to completion and delivers its event to the listeners. */
         async work(id: number, result: unknown) {
           jobs.produce(id);
-          jobs.consume(ANN);
-          settle(jobs.run(ANN, 'queue.finish', [id, 1, encode(result)]));
+          jobs.consume(WORKER_A);
+          settle(jobs.run(WORKER_A, 'queue.finish', [id, 1, encode(result)]));
           await env.pass(1);
         },
       };

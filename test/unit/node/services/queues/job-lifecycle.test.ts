@@ -12,34 +12,34 @@ import { decodeIdBitmap } from '../../../../../protocol/schema/job-ids.js';
 import type { ResultOf } from '../../../../../protocol/schema/operations.js';
 import { MESSAGE_STATES } from '../../../../../protocol/schema/services/queues.js';
 import {
-  ANN,
-  BEN,
   createQueueShard,
   PRODUCER,
   servedWaiters,
+  WORKER_A,
+  WORKER_B,
 } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 
-const LISTENER = 100;
+const LISTENER_SESSION = 100;
 const HOUR_MS = 3_600_000;
 
-function setUp(limits: Partial<QueueLimits> = {}, isSwitched = true) {
+function setUpShard(limits: Partial<QueueLimits> = {}, isSwitched = true) {
   const jobs = createQueueShard(limits);
   const { ask, replica } = jobs;
-  const switchRules = () =>
+  const switchToRulesV4 = () =>
     replica.machine.applyEntry(encodeTickEntry(), {
       index: ++replica.index,
       term: 1,
       time: replica.time,
       version: RULES_V4,
     });
-  if (isSwitched) switchRules();
+  if (isSwitched) switchToRulesV4();
   ask(PRODUCER, 'queue.keep', [HOUR_MS]);
-  const page = (name = 'jobs') => ask(LISTENER, 'queue.events', [0, 1000, 0], name) as ResultOf<'queue.events'>;
+  const page = (name = 'jobs') => ask(LISTENER_SESSION, 'queue.events', [0, 1000, 0], name) as ResultOf<'queue.events'>;
   return {
     ...jobs,
-    switchRules,
+    switchRules: switchToRulesV4,
     page,
     events: () => page()[2].map(([id, kind]) => `${id} ${kind}`),
     lastEventOf: (id: number) => (replica.query('queue.report', [id], 'jobs') as ResultOf<'queue.report'>)[1]?.[0],
@@ -52,8 +52,8 @@ function setUp(limits: Partial<QueueLimits> = {}, isSwitched = true) {
       ask(PRODUCER, 'queue.keep', [HOUR_MS], name);
       for (let i = 0; i < count; i++) {
         const id = ask(PRODUCER, 'queue.enqueue', [encode(0)], name) as number;
-        ask(ANN, 'queue.consume', [1, 0, 0, false], name);
-        ask(ANN, 'queue.finish', [id, 1, bytes === 0 ? null : Buffer.alloc(bytes)], name);
+        ask(WORKER_A, 'queue.consume', [1, 0, 0, false], name);
+        ask(WORKER_A, 'queue.finish', [id, 1, bytes === 0 ? null : Buffer.alloc(bytes)], name);
       }
     },
     restore() {
@@ -67,7 +67,7 @@ function setUp(limits: Partial<QueueLimits> = {}, isSwitched = true) {
 
 describe('full job event store', () => {
   it('evicts from the queue with the most events', () => {
-    const { complete, page } = setUp({ job_events_max: 10 });
+    const { complete, page } = setUpShard({ job_events_max: 10 });
     complete('large', 1, 5000);
     complete('busy', 9);
     complete('quiet', 3);
@@ -75,7 +75,7 @@ describe('full job event store', () => {
   });
 
   it('evicts from the queue with the most bytes, over several log entries if one large result displaces many events', () => {
-    const { complete, page, replica } = setUp({ job_events_bytes_max: 1000 });
+    const { complete, page, replica } = setUpShard({ job_events_bytes_max: 1000 });
     complete('many', 200);
     complete('busy', 100, 10);
     complete('quiet', 1, 300);
@@ -84,7 +84,7 @@ describe('full job event store', () => {
   });
 
   it('breaks a tie between queues in the same way on a restored replica', () => {
-    const { complete, produce, restore, replica, page } = setUp({ job_events_max: 6 });
+    const { complete, produce, restore, replica, page } = setUpShard({ job_events_max: 6 });
     for (const name of ['c', 'a', 'b']) complete(name, 2);
     produce(0, { expire_ms: 10 });
     const copy = restore();
@@ -94,7 +94,7 @@ describe('full job event store', () => {
   });
 
   it('evicts from the queue that records the new event if the shard has not switched to the v4 rules', () => {
-    const { complete, page } = setUp({ job_events_max: 5 }, false);
+    const { complete, page } = setUpShard({ job_events_max: 5 }, false);
     complete('busy', 5);
     complete('quiet', 1);
     expect(page('quiet')[2]).to.have.length(0);
@@ -102,27 +102,35 @@ describe('full job event store', () => {
 });
 
 describe('job lifecycle events', () => {
-  function endInEveryWay({ ask, produce, consume, confirm, nack, end, replica }: ReturnType<typeof setUp>): void {
+  function endJobsInEveryWay({
+    ask,
+    produce,
+    consume,
+    confirm,
+    nack,
+    end,
+    replica,
+  }: ReturnType<typeof setUpShard>): void {
     for (let i = 0; i < 6; i++) produce(i);
     ask(PRODUCER, 'queue.remove', [1]);
-    ask(ANN, 'queue.dequeue', [0]);
-    ask(ANN, 'queue.take', [0]);
-    confirm(ANN);
-    consume(ANN);
-    ask(ANN, 'queue.reject', [4, 1, 'bad']);
+    ask(WORKER_A, 'queue.dequeue', [0]);
+    ask(WORKER_A, 'queue.take', [0]);
+    confirm(WORKER_A);
+    consume(WORKER_A);
+    ask(WORKER_A, 'queue.reject', [4, 1, 'bad']);
     ask(PRODUCER, 'queue.redrive', [0]);
-    consume(ANN);
-    nack(ANN, 4, 2, null, true);
-    consume(BEN, 2);
-    end(BEN);
+    consume(WORKER_A);
+    nack(WORKER_A, 4, 2, null, true);
+    consume(WORKER_B, 2);
+    end(WORKER_B);
     ask(PRODUCER, 'queue.purge', ['ready']);
     produce(0, { expire_ms: 5 });
     replica.advance(5);
   }
 
   it('records an event for every way in which a job ends or restarts', () => {
-    const jobs = setUp();
-    endInEveryWay(jobs);
+    const jobs = setUpShard();
+    endJobsInEveryWay(jobs);
     expect(jobs.events()).to.deep.equal([
       ...['1 removed', '2 completed', '3 completed', '4 dead', '4 redriven', '4 released'],
       ...['4 released', '5 released', '6 purged', '7 expired'],
@@ -130,21 +138,21 @@ describe('job lifecycle events', () => {
   });
 
   it('records only the event kinds of release 0.2.0 before the switch to v4 rules', () => {
-    const jobs = setUp({}, false);
-    endInEveryWay(jobs);
+    const jobs = setUpShard({}, false);
+    endJobsInEveryWay(jobs);
     expect(jobs.events()).to.deep.equal(['4 dead']);
   });
 
   it('hides newer event kinds from the operations of release 0.2.0', () => {
-    const jobs = setUp();
-    endInEveryWay(jobs);
-    const [last, missed, events] = jobs.ask(LISTENER, 'queue.listen', [0, 100, 0]) as ResultOf<'queue.listen'>;
+    const jobs = setUpShard();
+    endJobsInEveryWay(jobs);
+    const [last, missed, events] = jobs.ask(LISTENER_SESSION, 'queue.listen', [0, 100, 0]) as ResultOf<'queue.listen'>;
     expect([last, missed, events.map(([, kind]) => kind)]).to.deep.equal([10, 0, ['completed', 'completed', 'dead']]);
     for (const id of [1, 4, 6, 7]) expect(jobs.replica.query('queue.recall', [id], 'jobs')).to.equal(null);
   });
 
   it('records a large purge as one event per 1,024 IDs, listing only the purged jobs', () => {
-    const { ask, page, lastEventOf, restore } = setUp();
+    const { ask, page, lastEventOf, restore } = setUpShard();
     const messages = Array.from({ length: 1000 }, (_, i) => [encode(0), i % 2 === 0 ? 0 : HOUR_MS, 4, '', 0] as const);
     for (let i = 0; i < 3; i++) ask(PRODUCER, 'queue.produce', [messages, 0]);
     expect(ask(PRODUCER, 'queue.clear', ['delayed', 0])).to.deep.equal([1500, 0]);
@@ -157,11 +165,11 @@ describe('job lifecycle events', () => {
   });
 
   it('reports the latest event of a job that is repeatedly dead-lettered and redriven, then purged', () => {
-    const { ask, produce, consume, lastEventOf, replica } = setUp();
+    const { ask, produce, consume, lastEventOf, replica } = setUpShard();
     for (const value of [1, 2]) produce(value);
     for (const delivery of [1, 2]) {
-      consume(ANN, 2);
-      for (const id of [1, 2]) ask(ANN, 'queue.reject', [id, delivery, '']);
+      consume(WORKER_A, 2);
+      for (const id of [1, 2]) ask(WORKER_A, 'queue.reject', [id, delivery, '']);
       expect(lastEventOf(2)).to.equal('dead');
       ask(PRODUCER, 'queue.redrive', [0]);
       expect(lastEventOf(2)).to.equal('redriven');
@@ -173,18 +181,18 @@ describe('job lifecycle events', () => {
   });
 
   it('omits the dead-letter event of a job that was redriven before the switch to v4 rules', () => {
-    const { ask, produce, consume, lastEventOf, switchRules } = setUp({}, false);
+    const { ask, produce, consume, lastEventOf, switchRules: switchToRulesV4 } = setUpShard({}, false);
     produce(0);
-    consume(ANN);
-    ask(ANN, 'queue.reject', [1, 1, '']);
+    consume(WORKER_A);
+    ask(WORKER_A, 'queue.reject', [1, 1, '']);
     ask(PRODUCER, 'queue.redrive', [0]);
-    switchRules();
+    switchToRulesV4();
     expect(lastEventOf(1)).to.equal(undefined);
   });
 
   it("responds to a waiting listener when the queue's retention is disabled", () => {
-    const { ask, run } = setUp();
-    expect(ask(LISTENER, 'queue.events', [0, 10, HOUR_MS])).to.equal('PENDING');
+    const { ask, run } = setUpShard();
+    expect(ask(LISTENER_SESSION, 'queue.events', [0, 10, HOUR_MS])).to.equal('PENDING');
     expect(run(PRODUCER, 'queue.keep', [0]).settled.map(({ outcome }) => responseOf(outcome))).to.deep.equal([
       [1, 0, []],
     ]);
@@ -193,33 +201,33 @@ describe('job lifecycle events', () => {
 
 describe('message group of a job that is removed while in flight', () => {
   function setUpRemovedJob(limits = {}, isSwitched = true) {
-    const jobs = setUp(limits, isSwitched);
+    const jobs = setUpShard(limits, isSwitched);
     jobs.produceToGroup('g', 2);
-    jobs.consume(ANN, 1, 60_000);
+    jobs.consume(WORKER_A, 1, 60_000);
     jobs.ask(PRODUCER, 'queue.remove', [1]);
     return jobs;
   }
   type Jobs = ReturnType<typeof setUpRemovedJob>;
 
   for (const [trigger, end] of Object.entries({
-    'an acknowledgement': ({ run }: Jobs) => run(ANN, 'queue.ack', [[[1, 1]], []]),
-    'a result': ({ run }: Jobs) => run(ANN, 'queue.finish', [1, 1, null]),
-    'a failure': ({ run }: Jobs) => run(ANN, 'queue.fail', [1, 1, null, '', '']),
-    'a rejection': ({ run }: Jobs) => run(ANN, 'queue.reject', [1, 1, '']),
+    'an acknowledgement': ({ run }: Jobs) => run(WORKER_A, 'queue.ack', [[[1, 1]], []]),
+    'a result': ({ run }: Jobs) => run(WORKER_A, 'queue.finish', [1, 1, null]),
+    'a failure': ({ run }: Jobs) => run(WORKER_A, 'queue.fail', [1, 1, null, '', '']),
+    'a rejection': ({ run }: Jobs) => run(WORKER_A, 'queue.reject', [1, 1, '']),
     'the visibility timeout': ({ replica }: Jobs) => replica.advance(1),
-    'the end of the session': ({ end }: Jobs) => end(ANN),
+    'the end of the session': ({ end }: Jobs) => end(WORKER_A),
   }))
     it(`stays blocked until ${trigger}`, () => {
       const jobs = setUpRemovedJob();
-      expect(jobs.ask(BEN, 'queue.consume', [1, HOUR_MS, 0, false])).to.equal('PENDING');
+      expect(jobs.ask(WORKER_B, 'queue.consume', [1, HOUR_MS, 0, false])).to.equal('PENDING');
       expect(servedWaiters(jobs.replica.advance(59_999))).to.deep.equal([]);
       expect(servedWaiters(jobs.run(PRODUCER, 'queue.ack', [[[1, 2]], []])), 'another receipt').to.deep.equal([]);
-      expect(servedWaiters(end(jobs))).to.deep.equal([[BEN, [[2, 0, 1, 0]]]]);
+      expect(servedWaiters(end(jobs))).to.deep.equal([[WORKER_B, [[2, 0, 1, 0]]]]);
     });
 
   it('unblocks 30 s after a rejected visibility extension, because the worker may never acknowledge the job', () => {
     const { ask, replica, idsIn } = setUpRemovedJob();
-    expect(ask(ANN, 'queue.extend', [1, 1, HOUR_MS])).to.equal('NOT_FOUND');
+    expect(ask(WORKER_A, 'queue.extend', [1, 1, HOUR_MS])).to.equal('NOT_FOUND');
     replica.advance(29_999);
     expect(idsIn('blocked')).to.deep.equal([2]);
     replica.advance(1);
@@ -227,9 +235,9 @@ describe('message group of a job that is removed while in flight', () => {
   });
 
   it('blocks a job that is produced after the in-flight job was purged', () => {
-    const { produceToGroup, consume, ask, idsIn } = setUp();
+    const { produceToGroup, consume, ask, idsIn } = setUpShard();
     produceToGroup('g', 1);
-    consume(ANN);
+    consume(WORKER_A);
     ask(PRODUCER, 'queue.clear', ['taken', 0]);
     produceToGroup('g', 1);
     expect(idsIn('blocked')).to.deep.equal([2]);
@@ -249,26 +257,26 @@ describe('message group of a job that is removed while in flight', () => {
 });
 
 describe('deduplication ID of a job', () => {
-  type Jobs = ReturnType<typeof setUp>;
-  const deadLetter = ({ consume, ask }: Jobs) => [consume(ANN), ask(ANN, 'queue.reject', [1, 1, ''])];
+  type Jobs = ReturnType<typeof setUpShard>;
+  const deadLetter = ({ consume, ask }: Jobs) => [consume(WORKER_A), ask(WORKER_A, 'queue.reject', [1, 1, ''])];
   const cases: [label: string, isFree: boolean, act: (jobs: Jobs) => unknown][] = [
     ['removed', true, ({ ask }) => ask(PRODUCER, 'queue.remove', [1])],
     ['purged', true, ({ ask }) => ask(PRODUCER, 'queue.purge', [''])],
     ['expired', true, ({ replica }) => replica.advance(100)],
     ['dead and purged', true, (jobs) => [deadLetter(jobs), jobs.ask(PRODUCER, 'queue.clear', ['dead', 0])]],
     ['dead', false, deadLetter],
-    ['completed', false, ({ consume, ack }) => [consume(ANN), ack(ANN, 1, 1)]],
+    ['completed', false, ({ consume, ack }) => [consume(WORKER_A), ack(WORKER_A, 1, 1)]],
   ];
   for (const [label, isFree, act] of cases)
     it(`${isFree ? 'is free' : 'stays in use'} once the job is ${label}`, () => {
-      const jobs = setUp();
+      const jobs = setUpShard();
       jobs.produce(0, { dedup: 'a', expire_ms: 100 });
       act(jobs);
       expect(jobs.produce(0, { dedup: 'a' })).to.deep.equal(isFree ? [[2, false]] : [[1, true]]);
     });
 
   it('is freed only for the jobs that are removed, including a recurring job', () => {
-    const { produce, ask } = setUp();
+    const { produce, ask } = setUpShard();
     const produceAll = () => [
       ...['a', 'b', 'c'].map((dedup) => produce(0, { dedup })),
       produce(0, { dedup: 'r', every_ms: 9 }),
@@ -284,7 +292,7 @@ describe('deduplication ID of a job', () => {
   });
 
   it('stays in use if the job is removed before the switch to v4 rules', () => {
-    const { produce, ask } = setUp({}, false);
+    const { produce, ask } = setUpShard({}, false);
     produce(0, { dedup: 'a' });
     ask(PRODUCER, 'queue.remove', [1]);
     expect(produce(0, { dedup: 'a' })).to.deep.equal([[1, true]]);
@@ -293,23 +301,23 @@ describe('deduplication ID of a job', () => {
 
 describe('job states', () => {
   function setUpAllStates() {
-    const jobs = setUp();
+    const jobs = setUpShard();
     jobs.produce(0);
     jobs.produceToGroup('a', 2);
-    jobs.consume(ANN, 2);
-    jobs.ask(ANN, 'queue.reject', [1, 1, '']);
+    jobs.consume(WORKER_A, 2);
+    jobs.ask(WORKER_A, 'queue.reject', [1, 1, '']);
     jobs.produceToGroup('b', 3);
     jobs.produce(0, { delay_ms: Number.MAX_SAFE_INTEGER });
     return jobs;
   }
-  const IDS = { dead: [1], taken: [2], blocked: [3, 5, 6], ready: [4], delayed: [7] };
+  const JOB_IDS_BY_STATE = { dead: [1], taken: [2], blocked: [3, 5, 6], ready: [4], delayed: [7] };
 
   for (const state of MESSAGE_STATES)
     it(`purges exactly the ${state} jobs that peek lists`, () => {
       const { ask, idsIn, replica } = setUpAllStates();
-      expect(idsIn(state)).to.deep.equal(IDS[state]);
-      expect(ask(PRODUCER, 'queue.clear', [state, 0])).to.deep.equal([IDS[state].length, 0]);
-      expect(replica.query('queue.missing', [[1, 2, 3, 4, 5, 6, 7]], 'jobs')).to.deep.equal(IDS[state]);
+      expect(idsIn(state)).to.deep.equal(JOB_IDS_BY_STATE[state]);
+      expect(ask(PRODUCER, 'queue.clear', [state, 0])).to.deep.equal([JOB_IDS_BY_STATE[state].length, 0]);
+      expect(replica.query('queue.missing', [[1, 2, 3, 4, 5, 6, 7]], 'jobs')).to.deep.equal(JOB_IDS_BY_STATE[state]);
     });
 
   it('counts blocked jobs as `delayed` for clients of release 0.2.0', () => {
@@ -328,7 +336,7 @@ describe('job states', () => {
   });
 
   it('does not purge jobs that an earlier command of the same multi-command purge has unblocked', () => {
-    const { ask, produceToGroup, idsIn } = setUp();
+    const { ask, produceToGroup, idsIn } = setUpShard();
     produceToGroup('a', 2, 0);
     for (let i = 0; i < 10; i++) ask(PRODUCER, 'queue.batch', [new Array(1000).fill(encode(0))]);
     produceToGroup('b', 2, 9);
@@ -338,11 +346,11 @@ describe('job states', () => {
   });
 
   it('rejects an extension with the old receipt of a job that was redriven and is now blocked', () => {
-    const { ask, produceToGroup, consume } = setUp();
+    const { ask, produceToGroup, consume } = setUpShard();
     produceToGroup('g', 2);
-    consume(ANN);
-    ask(ANN, 'queue.reject', [1, 1, '']);
+    consume(WORKER_A);
+    ask(WORKER_A, 'queue.reject', [1, 1, '']);
     ask(PRODUCER, 'queue.redrive', [0]);
-    expect(ask(ANN, 'queue.extend', [1, 1, 0])).to.equal('STALE_RECEIPT');
+    expect(ask(WORKER_A, 'queue.extend', [1, 1, 0])).to.equal('STALE_RECEIPT');
   });
 });

@@ -15,13 +15,13 @@ import type { ArgumentOf, OperationName } from '../../../../../protocol/schema/o
 import { RowStore } from '../../../../differential/row-store.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
 
-const SESSION = 11;
-const HOUR = 3_600_000;
-const RULES_SWITCH = { index: 0, term: 1, time: 0, version: RULES_V4 };
-const NO_KEY = Buffer.alloc(0);
+const SESSION_ID = 11;
+const HOUR_MS = 3_600_000;
+const RULES_V4_POSITION = { index: 0, term: 1, time: 0, version: RULES_V4 };
+const EMPTY_KEY = Buffer.alloc(0);
 
 /** A state store that counts reads, and writes and loads checkpoints as a node does. */
-class CountingStore extends RowStore {
+class ReadCountingStore extends RowStore {
   reads = 0;
   bytesRead = 0;
 
@@ -55,7 +55,7 @@ class CountingStore extends RowStore {
     cut.onFlushed();
   }
 
-  load(tables: Tables, after: Buffer = NO_KEY): void {
+  load(tables: Tables, after: Buffer = EMPTY_KEY): void {
     for (const { key, value } of this.rowsAfter('s0', after)) {
       const behind = tables.loadRow(key, value);
       if (behind === undefined) continue;
@@ -66,26 +66,29 @@ class CountingStore extends RowStore {
 }
 
 class TestShard {
-  readonly disk = new CountingStore();
+  readonly disk = new ReadCountingStore();
   readonly #limits: QueueLimits;
   tables = this.disk.newTables();
   replica: TestReplica;
-  #lane = 0;
+  #lastSequence = 0;
 
   constructor(limits: Partial<QueueLimits> = {}) {
     this.#limits = { ...QUEUE_LIMITS, ...limits };
     this.replica = new TestReplica(createShardMachine('s0', this.tables, { queue: this.#limits }));
     this.replica.apply(encodeTimestampEntry(1_700_000_000_000, false));
-    this.run('queue.keep', [HOUR]);
+    this.run('queue.keep', [HOUR_MS]);
   }
 
   run<N extends OperationName>(operation: N, argument: ArgumentOf<N>, name = 'jobs'): unknown {
-    return this.replica.execute(SESSION, ++this.#lane, operation, argument, { name, confirmed: this.#lane - 1 });
+    return this.replica.execute(SESSION_ID, ++this.#lastSequence, operation, argument, {
+      name,
+      confirmed: this.#lastSequence - 1,
+    });
   }
 
-  switchRules(): this {
+  switchToRulesV4(): this {
     const { replica } = this;
-    replica.machine.applyEntry(encodeTickEntry(), { ...RULES_SWITCH, index: ++replica.index, time: replica.time });
+    replica.machine.applyEntry(encodeTickEntry(), { ...RULES_V4_POSITION, index: ++replica.index, time: replica.time });
     return this;
   }
 
@@ -96,20 +99,20 @@ class TestShard {
     return id;
   }
 
-  finish(bytes: number, count = 1, name = 'jobs'): void {
+  finishJobs(bytes: number, count = 1, name = 'jobs'): void {
     for (let i = 0; i < count; i++)
       this.run('queue.finish', [this.enqueueAndConsume(name), 1, Buffer.alloc(bytes, i)], name);
   }
 
-  schedule(name: string, bytes: number, cron = ''): void {
+  addSchedule(name: string, bytes: number, cron = ''): void {
     this.run('queue.schedule', [name, Buffer.alloc(bytes), 4, cron, '', cron === '' ? 1000 : 0, false]);
   }
 
   /** Writes rows to every paged table. */
-  fill(): void {
-    this.finish(10_000, 20);
+  fillPagedTables(): void {
+    this.finishJobs(10_000, 20);
     this.run('queue.progress', [this.enqueueAndConsume(), 1, encode(40)]);
-    for (let i = 0; i < 20; i++) this.schedule(`s${i}`, 10_000, i < 10 ? '' : '* * * * *');
+    for (let i = 0; i < 20; i++) this.addSchedule(`s${i}`, 10_000, i < 10 ? '' : '* * * * *');
     this.run('queue.set', [null, 1, null, null, null], 'dead');
     for (let i = 0; i < 20; i++)
       this.run('queue.fail', [this.enqueueAndConsume('dead'), 1, 0, 'why', 'at'.repeat(1000)], 'dead');
@@ -147,7 +150,7 @@ class TestShard {
   }
 
   /** Returns [events missed, events returned] for a listener that starts at the first job event. */
-  events(name = 'jobs'): number[] {
+  countEvents(name = 'jobs'): number[] {
     const [, missed, events] = this.run('queue.listen', [0, 1000, 0], name) as [number, number, unknown[]];
     return [missed, events.length];
   }
@@ -156,22 +159,22 @@ class TestShard {
 describe('queue data in the state store', () => {
   it('stores no row counts or derived rows before the v4 rules, and rebuilds the indexes at startup', () => {
     const shard = new TestShard();
-    shard.fill();
+    shard.fillPagedTables();
     const before = shard.readAll();
     shard.restart();
     expect(shard.readAll()).to.deep.equal(before);
     expect(shard.tables.version).to.equal(4);
     const ofQueues = (keys: Buffer[]) => keys.map(String).filter((key) => key.startsWith('queues.'));
-    const stored = [...shard.disk.rowsAfter('s0', NO_KEY)].map(({ key }) => key);
+    const stored = [...shard.disk.rowsAfter('s0', EMPTY_KEY)].map(({ key }) => key);
     expect(ofQueues(stored)).to.deep.equal(ofQueues([...shard.tables.rows()].map(([key]) => key)));
   });
 
   it('stores the index rows after switching to the v4 rules, so that later startups read few bytes', () => {
     const shard = new TestShard();
-    shard.fill();
+    shard.fillPagedTables();
     expect(shard.restart()).to.be.above(450_000);
     expect(shard.tables.dirtyBytes).to.equal(0);
-    const before = shard.switchRules().readAll();
+    const before = shard.switchToRulesV4().readAll();
     expect(shard.tables.dirtyBytes).to.be.above(50_000);
     expect(shard.restart()).to.be.below(30_000);
     expect(shard.readAll()).to.deep.equal(before);
@@ -179,45 +182,45 @@ describe('queue data in the state store', () => {
 
   it('counts job results and schedule bodies as dirty bytes by their size', () => {
     const shard = new TestShard();
-    shard.finish(60_000, 10);
+    shard.finishJobs(60_000, 10);
     expect(shard.tables.dirtyBytes).to.be.within(600_000, 620_000);
-    shard.schedule('large', 900_000);
-    shard.schedule('large', 400_000);
+    shard.addSchedule('large', 900_000);
+    shard.addSchedule('large', 400_000);
     expect(shard.tables.dirtyBytes).to.be.within(1_000_000, 1_020_000);
   });
 
   it('does not read the state store per job for a queue without job events, message groups or schedules', () => {
-    const shard = new TestShard().switchRules();
-    shard.fill();
+    const shard = new TestShard().switchToRulesV4();
+    shard.fillPagedTables();
     shard.restart();
-    shard.finish(1, 1, 'plain');
+    shard.finishJobs(1, 1, 'plain');
     shard.disk.reads = 0;
-    shard.finish(1, 50, 'plain');
+    shard.finishJobs(1, 50, 'plain');
     expect(shard.disk.reads).to.equal(0);
   });
 
   it('evicts all job events above the byte limit in one log entry before the v4 rules', () => {
     const shard = new TestShard({ job_events_bytes_max: 1200 });
-    shard.finish(1, 1100);
-    shard.finish(1150);
+    shard.finishJobs(1, 1100);
+    shard.finishJobs(1150);
     expect(shard.replica.machine.deadline()).to.be.above(0);
-    expect(shard.events()).to.deep.equal([1050, 51]);
+    expect(shard.countEvents()).to.deep.equal([1050, 51]);
   });
 
   it('evicts job events over several log entries under the v4 rules, and only from the same queue', () => {
-    const shard = new TestShard({ job_events_bytes_max: 1200 }).switchRules();
-    shard.run('queue.keep', [HOUR], 'other');
-    shard.finish(10, 1, 'other');
+    const shard = new TestShard({ job_events_bytes_max: 1200 }).switchToRulesV4();
+    shard.run('queue.keep', [HOUR_MS], 'other');
+    shard.finishJobs(10, 1, 'other');
     const id = shard.enqueueAndConsume('other');
-    shard.finish(1, 1100);
-    shard.finish(1150);
+    shard.finishJobs(1, 1100);
+    shard.finishJobs(1150);
     shard.restart();
     expect(shard.replica.machine.deadline()).to.equal(0);
     shard.run('queue.finish', [id, 1, null], 'other');
     expect(shard.replica.machine.deadline()).to.equal(0);
     shard.replica.advance(0);
     expect(shard.replica.machine.deadline()).to.be.above(0);
-    expect([shard.events(), shard.events('other')]).to.deep.equal([
+    expect([shard.countEvents(), shard.countEvents('other')]).to.deep.equal([
       [1060, 41],
       [0, 2],
     ]);
@@ -225,16 +228,16 @@ describe('queue data in the state store', () => {
 
   it('limits the bytes of due schedules per log entry only under the v4 rules', () => {
     const shard = new TestShard();
-    for (let i = 0; i < 7; i++) shard.schedule(`s${i}`, 999_000);
+    for (let i = 0; i < 7; i++) shard.addSchedule(`s${i}`, 999_000);
     const sizeAfter = (ms: number) => shard.replica.advance(ms) && shard.replica.query('queue.size', [], 'jobs');
     expect(sizeAfter(1000)).to.equal(7);
-    shard.switchRules();
+    shard.switchToRulesV4();
     expect([sizeAfter(1000), sizeAfter(0)]).to.deep.equal([12, 14]);
   });
 
   it('sets the next due times for at most 16 MiB of cron schedule bodies per log entry under the v4 rules', () => {
-    const shard = new TestShard().switchRules();
-    for (let i = 0; i < 18; i++) shard.schedule(`s${i}`, 999_000, '* * * * *');
+    const shard = new TestShard().switchToRulesV4();
+    for (let i = 0; i < 18; i++) shard.addSchedule(`s${i}`, 999_000, '* * * * *');
     const unplanned = () => [...shard.replica.machine.unplannedSchedules()];
     const plans = unplanned().map(({ queue, name, made }): [string, string, number, number] => [
       queue,
@@ -250,7 +253,7 @@ describe('queue data in the state store', () => {
     const kinds = ['join', 'next', 'next', 'die', 'remove', 'redrive', 'cut', 'restart', 'switch'] as const;
     const step = fc.tuple(fc.constantFrom(...kinds), fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 70 }));
     const property = fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {
-      const disk = new CountingStore();
+      const disk = new ReadCountingStore();
       const open = () => {
         const tables = disk.newTables();
         const opened = { tables, groups: new MessageGroups(tables), rules: new Rules(tables) };
@@ -276,7 +279,7 @@ describe('queue data in the state store', () => {
           remove: () => leave(group.waiting[(7 * count) % group.waiting.length] ?? group.dead[0], true),
           redrive: () => group.dead.length > 0 && join(group.dead.pop() as number, false),
         };
-        if (kind === 'switch') state.rules.advance(RULES_SWITCH);
+        if (kind === 'switch') state.rules.advance(RULES_V4_POSITION);
         else if (kind === 'cut') disk.checkpoint(state.tables, actions.next);
         else if (kind === 'restart') {
           disk.checkpoint(state.tables);

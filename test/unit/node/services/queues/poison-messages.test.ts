@@ -4,12 +4,12 @@
  */
 import { expect } from 'chai';
 import {
-  ANN,
-  BEN,
   createQueueShard,
   decodeDeliveries,
   PRODUCER,
   servedWaiters,
+  WORKER_A,
+  WORKER_B,
 } from '../../../../support/services/queue-shard-fixture.js';
 
 const MINUTE_MS = 60_000;
@@ -26,7 +26,7 @@ describe('message redelivery', () => {
         end(session);
         replica.advance(500);
       }
-      expect(consume(BEN)).to.deep.equal([[1, 'a', 8, 0]]);
+      expect(consume(WORKER_B)).to.deep.equal([[1, 'a', 8, 0]]);
     });
 
     it('dead-letters the message after many such deaths, because some workers confirm receipt only after inspecting a message', () => {
@@ -45,56 +45,56 @@ describe('message redelivery', () => {
     it('redelivers the message after at most 30 s without counting a failure', () => {
       const { replica, produce, consumeUnconfirmed, consume } = createQueueShard();
       produce('a');
-      consumeUnconfirmed(ANN, 1, 10 * MINUTE_MS);
+      consumeUnconfirmed(WORKER_A, 1, 10 * MINUTE_MS);
       replica.advance(29_999);
-      expect(consume(BEN)).to.deep.equal([]);
+      expect(consume(WORKER_B)).to.deep.equal([]);
       replica.advance(1);
-      expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 0]]);
+      expect(consume(WORKER_B)).to.deep.equal([[1, 'a', 2, 0]]);
     });
 
     it('starts the requested visibility timeout when the worker confirms', () => {
       const { replica, produce, consumeUnconfirmed, confirm, consume } = createQueueShard();
       produce('a');
-      consumeUnconfirmed(ANN, 1, 10 * MINUTE_MS);
+      consumeUnconfirmed(WORKER_A, 1, 10 * MINUTE_MS);
       replica.advance(20_000);
-      confirm(ANN);
+      confirm(WORKER_A);
       replica.advance(10 * MINUTE_MS - 1);
-      expect(consume(BEN)).to.deep.equal([]);
+      expect(consume(WORKER_B)).to.deep.equal([]);
       replica.advance(1);
-      expect(consume(BEN), 'the timeout now counts as a failure').to.deep.equal([[1, 'a', 2, 1]]);
+      expect(consume(WORKER_B), 'the timeout now counts as a failure').to.deep.equal([[1, 'a', 2, 1]]);
     });
 
     it('accepts a late confirmation unless another worker has the message', () => {
       const { replica, produce, consumeUnconfirmed, confirm, consume, ack } = createQueueShard();
       for (const value of ['a', 'b']) produce(value);
-      consumeUnconfirmed(ANN, 2);
+      consumeUnconfirmed(WORKER_A, 2);
       replica.advance(30_000);
-      expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 0]]);
-      confirm(ANN);
-      expect(consume(BEN), 'Ann has the other message').to.deep.equal([]);
-      expect([ack(ANN, 1, 1), ack(ANN, 2, 1)]).to.deep.equal([[[2, 2]], [[0, 1]]]);
+      expect(consume(WORKER_B)).to.deep.equal([[1, 'a', 2, 0]]);
+      confirm(WORKER_A);
+      expect(consume(WORKER_B), 'Ann has the other message').to.deep.equal([]);
+      expect([ack(WORKER_A, 1, 1), ack(WORKER_A, 2, 1)]).to.deep.equal([[[2, 2]], [[0, 1]]]);
     });
 
     it('responds to a retried consume command with only the messages that no other worker has received since', () => {
       const { replica, produce, consume } = createQueueShard();
       for (const value of ['a', 'b']) produce(value);
       const ask = () =>
-        decodeDeliveries(replica.run(ANN, 1, 'queue.consume', [2, 0, 0, false], { name: 'jobs' }).outcome);
+        decodeDeliveries(replica.run(WORKER_A, 1, 'queue.consume', [2, 0, 0, false], { name: 'jobs' }).outcome);
       expect(ask()).to.have.length(2);
       replica.advance(30_000);
-      consume(BEN);
+      consume(WORKER_B);
       expect(ask(), 'the response was lost, so Ann retries').to.deep.equal([[2, 'b', 1, 0]]);
-      replica.run(ANN, 2, 'queue.size', [], { confirmed: 1 });
+      replica.run(WORKER_A, 2, 'queue.size', [], { confirmed: 1 });
       expect(consume(PRODUCER)).to.deep.equal([]);
     });
 
     it("ignores a confirmation that arrives after the worker's nack", () => {
       const { produce, ask, nack, confirm, consume } = createQueueShard();
-      ask(ANN, 'queue.consume', [1, MINUTE_MS, 0, false]);
+      ask(WORKER_A, 'queue.consume', [1, MINUTE_MS, 0, false]);
       produce('a');
-      expect(nack(ANN, 1, 1, null, true)).to.deep.equal(['ready', 0]);
-      confirm(ANN, 1);
-      expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 0]]);
+      expect(nack(WORKER_A, 1, 1, null, true)).to.deep.equal(['ready', 0]);
+      confirm(WORKER_A, 1);
+      expect(consume(WORKER_B)).to.deep.equal([[1, 'a', 2, 0]]);
     });
   });
 
@@ -136,14 +136,14 @@ describe('message redelivery', () => {
     it('redelivers each message alone, and gives its worker no other message for a minute', () => {
       const { replica, produce, consume, end, states } = createQueueShard();
       for (let i = 1; i <= 4; i++) produce(i);
-      consume(ANN, 2);
-      end(ANN);
+      consume(WORKER_A, 2);
+      end(WORKER_A);
       replica.advance(1000);
       expect(states(), 'the two quarantined messages count as delayed').to.deep.equal([2, 2, 0, 0]);
-      expect(consume(BEN, 9, HOUR_MS)).to.deep.equal([[1, 1, 2, 0]]);
-      expect(consume(BEN, 9)).to.deep.equal([]);
+      expect(consume(WORKER_B, 9, HOUR_MS)).to.deep.equal([[1, 1, 2, 0]]);
+      expect(consume(WORKER_B, 9)).to.deep.equal([]);
       replica.advance(MINUTE_MS);
-      expect(consume(BEN, 9)).to.deep.equal([
+      expect(consume(WORKER_B, 9)).to.deep.equal([
         [2, 2, 2, 0],
         [3, 3, 1, 0],
         [4, 4, 1, 0],
@@ -153,8 +153,8 @@ describe('message redelivery', () => {
     it('redelivers a quarantined message in priority order', () => {
       const { replica, produce, consume, end } = createQueueShard();
       for (const value of ['a', 'b']) produce(value);
-      consume(ANN, 9);
-      end(ANN);
+      consume(WORKER_A, 9);
+      end(WORKER_A);
       replica.advance(1000);
       produce('urgent', { priority: 9 });
       produce('c');
@@ -169,16 +169,16 @@ describe('message redelivery', () => {
     it('withholds new messages from one busy worker until it can take the quarantined message, while other workers continue', () => {
       const { replica, run, produce, ask, consume, end } = createQueueShard();
       for (let i = 1; i <= 3; i++) produce(i);
-      consume(ANN);
-      consume(BEN);
+      consume(WORKER_A);
+      consume(WORKER_B);
       consume(PRODUCER);
-      end(ANN);
-      for (const session of [BEN, PRODUCER]) ask(session, 'queue.consume', [1, MINUTE_MS, 0, false]);
+      end(WORKER_A);
+      for (const session of [WORKER_B, PRODUCER]) ask(session, 'queue.consume', [1, MINUTE_MS, 0, false]);
       replica.advance(1000);
       expect(servedWaiters(run(21, 'queue.enqueue', [Buffer.from([4])])), 'Ben is the first waiter').to.deep.equal([
         [PRODUCER, [[4, 4, 1, 0]]],
       ]);
-      expect(servedWaiters(run(BEN, 'queue.ack', [[[2, 1]], []]))).to.deep.equal([[BEN, [[1, 1, 2, 1]]]]);
+      expect(servedWaiters(run(WORKER_B, 'queue.ack', [[[2, 1]], []]))).to.deep.equal([[WORKER_B, [[1, 1, 2, 1]]]]);
     });
 
     it('lengthens the quarantine each time, because a poison message may take long to crash its worker', () => {
@@ -192,8 +192,8 @@ describe('message redelivery', () => {
         replica.advance(1000);
         return extra;
       };
-      consume(ANN, 9);
-      end(ANN);
+      consume(WORKER_A, 9);
+      end(WORKER_A);
       replica.advance(1000);
       expect(runWorkerUntilCrash(21), 'the first quarantine ended after a minute').to.deep.equal([[2, 'b', 2, 0]]);
       for (const session of [22, 23, 24, 25, 26])
@@ -204,23 +204,23 @@ describe('message redelivery', () => {
     it("ends a message's quarantine once a worker reports its outcome", () => {
       const { replica, produce, consume, nack, end } = createQueueShard();
       for (const value of ['a', 'b']) produce(value);
-      consume(ANN, 9);
-      end(ANN);
+      consume(WORKER_A, 9);
+      end(WORKER_A);
       replica.advance(1000);
-      consume(BEN, 9);
-      nack(BEN, 1, 2, 5000);
-      expect(consume(BEN, 9)).to.deep.equal([[2, 'b', 2, 0]]);
-      nack(BEN, 2, 2, 0);
+      consume(WORKER_B, 9);
+      nack(WORKER_B, 1, 2, 5000);
+      expect(consume(WORKER_B, 9)).to.deep.equal([[2, 'b', 2, 0]]);
+      nack(WORKER_B, 2, 2, 0);
       replica.advance(5000);
-      expect(consume(BEN, 9)).to.have.length(2);
+      expect(consume(WORKER_B, 9)).to.have.length(2);
     });
 
     it('counts a failure for every message while a member may run an earlier release', () => {
       const { produce, consume, end } = createQueueShard({}, true);
       for (const value of ['a', 'b']) produce(value);
-      consume(ANN, 2);
-      end(ANN);
-      expect(consume(BEN, 9)).to.deep.equal([
+      consume(WORKER_A, 2);
+      end(WORKER_A);
+      expect(consume(WORKER_B, 9)).to.deep.equal([
         [1, 'a', 2, 1],
         [2, 'b', 2, 1],
       ]);

@@ -11,7 +11,7 @@ import { type ArgumentOf, OPERATIONS } from '../../../../../protocol/schema/oper
 import { encodeArgument, responseOf } from '../../../../support/services/test-replica.js';
 
 describe('queues of a shard under random operations', () => {
-  type Step =
+  type QueueStep =
     | { do: 'enqueue'; queue: string; bytes: number }
     | { do: 'dequeue'; queue: string; session: number; wait_ms: number }
     | { do: 'abandon'; which: number }
@@ -26,23 +26,23 @@ describe('queues of a shard under random operations', () => {
     fc.oneof(
       {
         weight: 6,
-        arbitrary: fc.tuple(queue, fc.nat(30)).map(([to, bytes]): Step => ({ do: 'enqueue', queue: to, bytes })),
+        arbitrary: fc.tuple(queue, fc.nat(30)).map(([to, bytes]): QueueStep => ({ do: 'enqueue', queue: to, bytes })),
       },
       {
         weight: 6,
         arbitrary: fc
           .tuple(queue, session, fc.constantFrom(0, 0, 5, 10, 50))
-          .map(([from, of, wait_ms]): Step => ({ do: 'dequeue', queue: from, session: of, wait_ms })),
+          .map(([from, of, wait_ms]): QueueStep => ({ do: 'dequeue', queue: from, session: of, wait_ms })),
       },
-      { weight: 2, arbitrary: fc.nat(20).map((which): Step => ({ do: 'abandon', which })) },
-      { weight: 2, arbitrary: fc.nat(20).map((ms): Step => ({ do: 'pass', ms })) },
-      { weight: 1, arbitrary: session.map((of): Step => ({ do: 'end', session: of })) },
-      { weight: 2, arbitrary: fc.constantFrom<Step>({ do: 'restart' }, { do: 'end of turn' }) },
+      { weight: 2, arbitrary: fc.nat(20).map((which): QueueStep => ({ do: 'abandon', which })) },
+      { weight: 2, arbitrary: fc.nat(20).map((ms): QueueStep => ({ do: 'pass', ms })) },
+      { weight: 1, arbitrary: session.map((of): QueueStep => ({ do: 'end', session: of })) },
+      { weight: 2, arbitrary: fc.constantFrom<QueueStep>({ do: 'restart' }, { do: 'end of turn' }) },
       {
         weight: 1,
         arbitrary: fc
           .tuple(session, fc.constantFrom('stuff' as const, 'free' as const))
-          .map(([of, value]): Step => ({ do: value, session: of })),
+          .map(([of, value]): QueueStep => ({ do: value, session: of })),
       },
     ),
     { maxLength: 150, size: 'max' },
@@ -66,7 +66,7 @@ describe('queues of a shard under random operations', () => {
 
   /** Reference model of one queue: a list of messages and a list of waiters. It defines the expected responses. */
   class QueueModel {
-    next = 1;
+    nextId = 1;
     messages: { id: number; body: Buffer }[] = [];
     waiters: Waiter[] = [];
 
@@ -86,7 +86,7 @@ describe('queues of a shard under random operations', () => {
       if (others.sum(({ messages }) => messages.length) >= 2 * limits.messages_max) return 'QUEUE_FULL';
       if (others.sum(({ bytes }) => bytes) + body.length > 2 * limits.bytes_max) return 'QUEUE_FULL';
       if (this.isUnused && others.isFull) return 'QUEUE_LIMIT';
-      const id = this.next++;
+      const id = this.nextId++;
       for (let first = this.waiters.shift(); first !== undefined; first = this.waiters.shift()) {
         if (hasRoom(first.session)) {
           settle(first.lane, [id, body]);
@@ -122,14 +122,14 @@ describe('queues of a shard under random operations', () => {
 
   /** The reference models of all queues in the shard, by name. */
   class ShardModel {
-    readonly byName = new Map(['default', 'a', 'b', 'c'].map((name) => [name, new QueueModel()]));
+    readonly queueByName = new Map(['default', 'a', 'b', 'c'].map((name) => [name, new QueueModel()]));
 
-    of(name: string): QueueModel {
-      return this.byName.get(name || 'default') as QueueModel;
+    queueNamed(name: string): QueueModel {
+      return this.queueByName.get(name || 'default') as QueueModel;
     }
 
     get all(): QueueModel[] {
-      return [...this.byName.values()];
+      return [...this.queueByName.values()];
     }
 
     sum(value: (model: QueueModel) => number): number {
@@ -215,7 +215,7 @@ describe('queues of a shard under random operations', () => {
           expected = [];
           switch (step.do) {
             case 'enqueue': {
-              const model = models.of(step.queue);
+              const model = models.queueNamed(step.queue);
               const body = Buffer.from(`${step.queue || 'default'} ${index} `.padEnd(step.bytes, '.'));
               const response = shard.run('queue.enqueue', [body], { queue: step.queue, session: 1 }, at, effects);
               expect(response).to.equal(
@@ -226,7 +226,7 @@ describe('queues of a shard under random operations', () => {
             }
             case 'dequeue': {
               const response = shard.run('queue.dequeue', [step.wait_ms], step, at, effects);
-              const model = models.of(step.queue);
+              const model = models.queueNamed(step.queue);
               expect(response).to.deep.equal(model.dequeue(models, step.session, index, step.wait_ms, time));
               recordDelivery(response);
               break;
@@ -278,7 +278,7 @@ describe('queues of a shard under random operations', () => {
             ),
           );
         });
-        for (const [name, model] of models.byName) {
+        for (const [name, model] of models.queueByName) {
           const ofThisQueue = (bodies: readonly string[]) => bodies.filter((body) => body.startsWith(`${name} `));
           const remaining = model.messages.map(({ body }) => String(body));
           expect(

@@ -11,13 +11,18 @@ import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../../../../protocol/errors.js';
 import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import { readAccess, writeAccess } from '../../../../../protocol/schema/primitives/permissions.js';
-import { ANN, createQueueShard, PRODUCER, servedWaiters } from '../../../../support/services/queue-shard-fixture.js';
+import {
+  createQueueShard,
+  PRODUCER,
+  servedWaiters,
+  WORKER_A,
+} from '../../../../support/services/queue-shard-fixture.js';
 
 const HOUR_MS = 3_600_000;
-const CHANGE = { concurrency: 3, keep_ms: HOUR_MS, rate: 10 };
+const SETTINGS_CHANGE = { concurrency: 3, keep_ms: HOUR_MS, rate: 10 };
 
 /** A shard, and the library's handle of its queue `jobs`. The shard rejects operations newer than `version`. */
-function setUp(limits: Partial<QueueLimits> = {}, version = 4) {
+function setUpQueue(limits: Partial<QueueLimits> = {}, version = 4) {
   const jobs = createQueueShard(limits);
   const accepted: OperationName[] = [];
   const call = async (_: unknown, name: OperationName, argument: never, __: unknown, take: (r: unknown) => unknown) => {
@@ -41,41 +46,41 @@ function queueRows(tables: Tables): string[] {
     .map(([key, value]) => `${key.toString()} ${value.toString('hex')}`);
 }
 
-const codeOf = (call: Promise<unknown>) => call.catch(({ code }) => code);
+const errorCodeOf = (call: Promise<unknown>) => call.catch(({ code }) => code);
 
 describe('queue.settings() in the client library', () => {
   for (const version of [4, 3])
     it(`changes nothing if one value is invalid, with log entries of version ${version}`, async () => {
-      const { queue } = setUp({}, version);
+      const { queue } = setUpQueue({}, version);
       const before = await queue.settings();
       for (const invalid of [{ max_deliver: 256 }, { visibility_ms: 0 }, { rate: 100_001 }, { paused: 1 as never }]) {
-        expect(await codeOf(queue.settings({ ...CHANGE, ...invalid }))).to.equal('INVALID');
+        expect(await errorCodeOf(queue.settings({ ...SETTINGS_CHANGE, ...invalid }))).to.equal('INVALID');
         expect(await queue.settings()).to.deep.equal(before);
       }
     });
 
   it('changes settings of every kind with one command', async () => {
-    const { queue, accepted } = setUp();
-    expect(await queue.settings(CHANGE)).to.include({ ...CHANGE, max_deliver: 5 });
+    const { queue, accepted } = setUpQueue();
+    expect(await queue.settings(SETTINGS_CHANGE)).to.include({ ...SETTINGS_CHANGE, max_deliver: 5 });
     expect(accepted).to.deep.equal(['queue.configure']);
   });
 
   it('uses the operations of release 0.2.0 on a cluster of that release', async () => {
-    const { queue, accepted } = setUp({}, 3);
-    expect(await queue.settings(CHANGE)).to.deep.equal(await setUp().queue.settings(CHANGE));
+    const { queue, accepted } = setUpQueue({}, 3);
+    expect(await queue.settings(SETTINGS_CHANGE)).to.deep.equal(await setUpQueue().queue.settings(SETTINGS_CHANGE));
     expect(accepted).to.deep.equal(['queue.keep', 'queue.rate', 'queue.set', 'queue.find']);
   });
 
   it('rejects a non-default value for a setting that release 0.1.0 lacks, on a cluster of that release', async () => {
-    const { queue } = setUp({}, 2);
-    expect(await codeOf(queue.settings({ rate: 1 }))).to.equal('UNKNOWN_COMMAND');
+    const { queue } = setUpQueue({}, 2);
+    expect(await errorCodeOf(queue.settings({ rate: 1 }))).to.equal('UNKNOWN_COMMAND');
     await queue.settings({ keep_ms: 0, rate: 0, paused: true });
   });
 });
 
 describe('queue.configure', () => {
   it('changes no row if one value is out of bounds or one name is unknown', () => {
-    const { configure, tables } = setUp();
+    const { configure, tables } = setUpQueue();
     for (const invalid of [
       { max_deliver: 256 },
       { visibility_ms: 0 },
@@ -83,7 +88,7 @@ describe('queue.configure', () => {
       { paused: 1 },
       { speed: 1 },
     ]) {
-      const change = { ...CHANGE, ...invalid };
+      const change = { ...SETTINGS_CHANGE, ...invalid };
       expect(validateArgument(OPERATIONS['queue.configure'].number, encode([Object.entries(change)]))?.code).to.equal(
         'INVALID',
       );
@@ -92,19 +97,19 @@ describe('queue.configure', () => {
     }
   });
 
-  for (const [name, value] of Object.entries(CHANGE))
+  for (const [name, value] of Object.entries(SETTINGS_CHANGE))
     it(`changes no row if the shard has reached its limit of queues with a ${name} setting`, () => {
-      const { configure, tables } = setUp({ queues_max: 1 });
+      const { configure, tables } = setUpQueue({ queues_max: 1 });
       configure({ [name]: value }, 'other');
       const before = queueRows(tables);
-      expect(configure(CHANGE)).to.equal('QUEUE_LIMIT');
+      expect(configure(SETTINGS_CHANGE)).to.equal('QUEUE_LIMIT');
       expect(queueRows(tables)).to.deep.equal(before);
-      expect(configure(CHANGE, 'other')).to.deep.include.members(Object.entries(CHANGE));
+      expect(configure(SETTINGS_CHANGE, 'other')).to.deep.include.members(Object.entries(SETTINGS_CHANGE));
     });
 
   it('stores the same rows as the operations of release 0.2.0', () => {
-    const [current, released] = [setUp(), setUp()];
-    current.configure(CHANGE);
+    const [current, released] = [setUpQueue(), setUpQueue()];
+    current.configure(SETTINGS_CHANGE);
     released.ask(PRODUCER, 'queue.set', [3, null, null, null, null]);
     released.ask(PRODUCER, 'queue.keep', [HOUR_MS]);
     released.ask(PRODUCER, 'queue.rate', [10]);
@@ -116,20 +121,20 @@ describe('queue.configure', () => {
   });
 
   it('deletes the row of a queue whose settings are the defaults again', () => {
-    const { configure, tables } = setUp();
+    const { configure, tables } = setUpQueue();
     configure({ paused: true, max_deliver: 1 });
     configure({ paused: false, max_deliver: 5 });
     expect(queueRows(tables)).to.deep.equal([]);
   });
 
   it('applies all new settings before it delivers messages to waiting workers', () => {
-    const { configure, produce, run } = setUp();
+    const { configure, produce, run } = setUpQueue();
     configure({ paused: true });
     produce('a');
     produce('b');
-    run(ANN, 'queue.consume', [2, 1000, 0, false]);
+    run(WORKER_A, 'queue.consume', [2, 1000, 0, false]);
     const applied = run(PRODUCER, 'queue.configure', [Object.entries({ paused: false, concurrency: 1 })] as never);
-    expect(servedWaiters(applied)).to.deep.equal([[ANN, [[1, 'a', 1, 0]]]]);
+    expect(servedWaiters(applied)).to.deep.equal([[WORKER_A, [[1, 'a', 1, 0]]]]);
   });
 
   it('requires the write permission, whereas queue.settings requires the read permission', () => {

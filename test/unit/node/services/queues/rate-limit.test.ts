@@ -6,45 +6,45 @@ import { WINDOW_SLOTS_MAX, withDelivery } from '../../../../../node/services/que
 
 /** The rate limiter of one queue, with the times of the deliveries that it allowed. */
 class LimiterFixture {
-  readonly rates = new RateLimiter(new Tables());
-  readonly times: number[] = [];
+  readonly rateLimiter = new RateLimiter(new Tables());
+  readonly deliveryTimes: number[] = [];
   time = 5003;
   readonly #rules: number;
 
   constructor(rate: number, rules = RULES_V4) {
     this.#rules = rules;
-    this.set(rate);
+    this.setRate(rate);
   }
 
-  set(rate: number): void {
-    this.rates.set('q', rate, this.time, this.#rules);
+  setRate(rate: number): void {
+    this.rateLimiter.set('q', rate, this.time, this.#rules);
   }
 
   /**
    * Takes every allowed delivery for `ms`, and returns their number. The simulated worker polls again `pause_ms` after
    * each delivery, and then waits.
    */
-  drain(ms: number, pause_ms = 1): number {
-    const [before, end] = [this.times.length, this.time + ms];
+  deliverFor(ms: number, pause_ms = 1): number {
+    const [before, end] = [this.deliveryTimes.length, this.time + ms];
     while (this.time < end) {
-      while (this.rates.shiftUnthrottled(this.time) !== undefined);
-      const free = this.rates.allowedDeliveries('q', this.time);
+      while (this.rateLimiter.shiftUnthrottled(this.time) !== undefined);
+      const free = this.rateLimiter.allowedDeliveries('q', this.time);
       for (let i = 0; i < free; i++) {
-        this.rates.recordDelivery('q', this.time, this.#rules);
-        this.times.push(this.time);
+        this.rateLimiter.recordDelivery('q', this.time, this.#rules);
+        this.deliveryTimes.push(this.time);
       }
       // Only the deadline wakes a waiting worker.
-      this.time = free > 0 ? this.time + pause_ms : this.rates.deadline();
+      this.time = free > 0 ? this.time + pause_ms : this.rateLimiter.deadline();
       if (this.time === Number.POSITIVE_INFINITY) throw new Error('a waiting worker is never served');
     }
-    return this.times.length - before;
+    return this.deliveryTimes.length - before;
   }
 
   /** Returns the most deliveries in any one-second window that ends at or after the delivery with index `from`. */
-  peak(from = 0): number {
+  peakPerSecond(from = 0): number {
     let [first, peak] = [0, 0];
-    for (const [last, time] of this.times.entries()) {
-      while ((this.times[first] as number) < time - 1000) first++;
+    for (const [last, time] of this.deliveryTimes.entries()) {
+      while ((this.deliveryTimes[first] as number) < time - 1000) first++;
       if (last >= from) peak = Math.max(peak, last - first + 1);
     }
     return peak;
@@ -57,43 +57,43 @@ describe('queue rate limit', () => {
       for (const pause_ms of [1, 7, 80]) {
         const limiter = new LimiterFixture(rate);
         // Every `rate` deliveries take one window, plus at most one slot and one round trip of the worker.
-        expect(limiter.drain(5 * (1056 + pause_ms), pause_ms)).to.be.at.least(5 * rate);
+        expect(limiter.deliverFor(5 * (1056 + pause_ms), pause_ms)).to.be.at.least(5 * rate);
         for (const idle_ms of [130, 990, 5000]) {
           limiter.time += idle_ms;
-          limiter.drain(1100, pause_ms);
+          limiter.deliverFor(1100, pause_ms);
         }
-        expect(limiter.peak()).to.be.at.most(rate);
+        expect(limiter.peakPerSecond()).to.be.at.most(rate);
       }
     });
 
   it('reaches a high rate whose interval in microseconds is not an integer', () => {
     const limiter = new LimiterFixture(99_999);
-    limiter.drain(950);
-    expect(limiter.peak()).to.equal(99_999);
+    limiter.deliverFor(950);
+    expect(limiter.peakPerSecond()).to.equal(99_999);
   });
 
   it('still counts earlier deliveries after the rate is lowered', () => {
     const limiter = new LimiterFixture(100);
-    const before = limiter.drain(500);
-    limiter.set(10);
-    expect(limiter.drain(3000)).to.be.above(15);
-    expect(limiter.peak(before)).to.equal(10);
+    const before = limiter.deliverFor(500);
+    limiter.setRate(10);
+    expect(limiter.deliverFor(3000)).to.be.above(15);
+    expect(limiter.peakPerSecond(before)).to.equal(10);
   });
 
   it('applies a raised rate immediately', () => {
     const limiter = new LimiterFixture(1);
-    limiter.drain(1);
-    limiter.set(100);
-    expect(limiter.drain(500)).to.be.within(45, 55);
+    limiter.deliverFor(1);
+    limiter.setRate(100);
+    expect(limiter.deliverFor(500)).to.be.within(45, 55);
   });
 
   it('allows no extra deliveries if the same rate is set repeatedly', () => {
     const limiter = new LimiterFixture(20);
     for (let i = 0; i < 300; i++) {
-      limiter.set(20);
-      limiter.drain(10);
+      limiter.setRate(20);
+      limiter.deliverFor(10);
     }
-    expect(limiter.peak()).to.equal(20);
+    expect(limiter.peakPerSecond()).to.equal(20);
   });
 
   it('keeps a bounded number of slots in its sliding window', () => {
@@ -105,6 +105,6 @@ describe('queue rate limit', () => {
   });
 
   it('allows a burst of 10% above the rate after idle time under the v3 rules, as release 0.2.0 did', () => {
-    expect(new LimiterFixture(100, RULES_V3).drain(1000)).to.equal(110);
+    expect(new LimiterFixture(100, RULES_V3).deliverFor(1000)).to.equal(110);
   });
 });

@@ -12,7 +12,7 @@ import { createQueueShard, PRODUCER } from '../../../../support/services/queue-s
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
 
-const HOUR = 3_600_000;
+const HOUR_MS = 3_600_000;
 const QUEUE_ADDRESS = { group: 's0', name: 'jobs' };
 
 describe('queue scheduling', () => {
@@ -78,27 +78,27 @@ describe('queue scheduling', () => {
 
   it('produces once per interval, and restarts the timer only if an update changes the interval', async () => {
     const { set, all, pass, bodies } = createScheduledQueue();
-    await set('tick', 'a', { every_ms: HOUR });
-    pass(HOUR / 2);
-    await set('tick', 'b', { every_ms: HOUR });
-    pass(HOUR / 2);
+    await set('tick', 'a', { every_ms: HOUR_MS });
+    pass(HOUR_MS / 2);
+    await set('tick', 'b', { every_ms: HOUR_MS });
+    pass(HOUR_MS / 2);
     expect(bodies()).to.deep.equal(['b']);
-    await set('tick', 'c', { every_ms: 2 * HOUR, priority: 9 });
+    await set('tick', 'c', { every_ms: 2 * HOUR_MS, priority: 9 });
     expect(await all()).to.deep.equal([
-      { name: 'tick', body: 'c', priority: 9, every_ms: 2 * HOUR, missed: 'once', next_ms: 2 * HOUR },
+      { name: 'tick', body: 'c', priority: 9, every_ms: 2 * HOUR_MS, missed: 'once', next_ms: 2 * HOUR_MS },
     ]);
-    pass(HOUR);
+    pass(HOUR_MS);
     expect(bodies()).to.deep.equal([]);
   });
 
   it('produces on a cron schedule in its time zone, including on the day that daylight saving time starts', async () => {
     const { set, all, pass, bodies } = createScheduledQueue();
     await set('nightly', 'clean', { cron: '0 3 * * *', timezone: 'Europe/Berlin' });
-    expect((await all())[0]).to.include({ cron: '0 3 * * *', timezone: 'Europe/Berlin', next_ms: 13 * HOUR });
-    pass(13 * HOUR);
+    expect((await all())[0]).to.include({ cron: '0 3 * * *', timezone: 'Europe/Berlin', next_ms: 13 * HOUR_MS });
+    pass(13 * HOUR_MS);
     expect(bodies()).to.deep.equal(['clean']);
-    expect((await all())[0]?.next_ms).to.equal(24 * HOUR);
-    for (let day = 0; day < 3; day++) pass(24 * HOUR);
+    expect((await all())[0]?.next_ms).to.equal(24 * HOUR_MS);
+    for (let day = 0; day < 3; day++) pass(24 * HOUR_MS);
     expect(bodies()).to.deep.equal(['clean', 'clean', 'clean']);
   });
 
@@ -106,16 +106,16 @@ describe('queue scheduling', () => {
     const { set, halt, pass, bodies } = createScheduledQueue();
     await set('once', 'a', { cron: '0 * * * *' });
     await set('skip', 'b', { cron: '0 * * * *', missed: 'skip' });
-    await set('span', 'c', { every_ms: HOUR, missed: 'skip' });
-    halt(5.5 * HOUR);
+    await set('span', 'c', { every_ms: HOUR_MS, missed: 'skip' });
+    halt(5.5 * HOUR_MS);
     expect(bodies()).to.deep.equal(['a']);
-    pass(HOUR / 2);
+    pass(HOUR_MS / 2);
     expect(bodies().sort()).to.deep.equal(['a', 'b', 'c']);
   });
 
   it('restores schedules after a restart, and removes a schedule by name', async () => {
     const { set, ask, tables, replica, pass, bodies } = createScheduledQueue();
-    await set('a', 1, { every_ms: HOUR });
+    await set('a', 1, { every_ms: HOUR_MS });
     await set('b', 2, { cron: '@hourly' });
     const copies = new Tables();
     const copy = new TestReplica(createShardMachine('s0', copies));
@@ -124,7 +124,7 @@ describe('queue scheduling', () => {
     expect(copy.machine.deadline()).to.equal(replica.machine.deadline());
     expect(ask(PRODUCER, 'queue.unschedule', ['a'])).to.equal(true);
     expect(ask(PRODUCER, 'queue.unschedule', ['a'])).to.equal(false);
-    pass(HOUR);
+    pass(HOUR_MS);
     expect(bodies()).to.deep.equal([2]);
   });
 

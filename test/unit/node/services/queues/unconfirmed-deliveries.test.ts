@@ -8,7 +8,7 @@ import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 
-const [A, B, C] = [11, 12, 13];
+const [SESSION_A, SESSION_B, SESSION_C] = [11, 12, 13];
 const body = (text: string) => Buffer.from(text);
 const message = (id: number, text: string) => [id, body(text)];
 
@@ -19,7 +19,7 @@ describe('unconfirmed delivery by `queue.take`', () => {
   beforeEach(() => {
     tables = new Tables();
     s0 = new TestReplica(createShardMachine('s0', tables));
-    for (const [i, text] of ['x', 'y'].entries()) s0.execute(A, i + 1, 'queue.enqueue', [body(text)]);
+    for (const [i, text] of ['x', 'y'].entries()) s0.execute(SESSION_A, i + 1, 'queue.enqueue', [body(text)]);
   });
 
   const take = (session: number, lane: number, wait_ms = 0) => s0.execute(session, lane, 'queue.take', [wait_ms]);
@@ -27,77 +27,78 @@ describe('unconfirmed delivery by `queue.take`', () => {
   const storedCount = () => s0.machine.resourceUsage().queue_messages?.held;
 
   it('returns the same message for a duplicate request, and excludes the message from the queue size', () => {
-    for (let i = 0; i < 3; i++) expect(take(B, 1)).to.deep.equal(message(1, 'x'));
+    for (let i = 0; i < 3; i++) expect(take(SESSION_B, 1)).to.deep.equal(message(1, 'x'));
     expect([s0.query('queue.size', []), storedCount()]).to.deep.equal([1, 2]);
-    expect(take(C, 1)).to.deep.equal(message(2, 'y'));
-    expect(take(C, 2)).to.equal(null);
+    expect(take(SESSION_C, 1)).to.deep.equal(message(2, 'y'));
+    expect(take(SESSION_C, 2)).to.equal(null);
   });
 
   it('deletes the message when a later command confirms all earlier responses', () => {
-    take(B, 1);
-    s0.execute(B, 2, 'queue.enqueue', [body('z')], { confirmed: 1 });
+    take(SESSION_B, 1);
+    s0.execute(SESSION_B, 2, 'queue.enqueue', [body('z')], { confirmed: 1 });
     expect(storedCount()).to.equal(2);
-    expect(take(B, 1), 'a late duplicate').to.equal('LANE_FORGOTTEN');
-    sweep(B);
-    expect(take(C, 1)).to.deep.equal(message(2, 'y'));
+    expect(take(SESSION_B, 1), 'a late duplicate').to.equal('LANE_FORGOTTEN');
+    sweep(SESSION_B);
+    expect(take(SESSION_C, 1)).to.deep.equal(message(2, 'y'));
   });
 
   it('deletes the message on `lane.confirm`, and does not report a late cancellation as successful', () => {
-    take(B, 1);
-    s0.execute(B, 2, 'lane.confirm', [[1]]);
+    take(SESSION_B, 1);
+    s0.execute(SESSION_B, 2, 'lane.confirm', [[1]]);
     expect(storedCount()).to.equal(1);
-    expect(s0.execute(B, 1, 'lane.void', [])).to.equal('LANE_FORGOTTEN');
-    expect(take(C, 1)).to.deep.equal(message(2, 'y'));
+    expect(s0.execute(SESSION_B, 1, 'lane.void', [])).to.equal('LANE_FORGOTTEN');
+    expect(take(SESSION_C, 1)).to.deep.equal(message(2, 'y'));
   });
 
   it('requeues the message at its old position if the take is cancelled, and responds to retries with VOID', () => {
-    take(B, 1);
-    for (let i = 0; i < 3; i++) expect(s0.execute(B, 1, 'lane.void', [])).to.equal('VOID');
-    expect(take(B, 1), 'a late duplicate').to.equal('VOID');
-    expect([take(C, 1), take(C, 2)]).to.deep.equal([message(1, 'x'), message(2, 'y')]);
+    take(SESSION_B, 1);
+    for (let i = 0; i < 3; i++) expect(s0.execute(SESSION_B, 1, 'lane.void', [])).to.equal('VOID');
+    expect(take(SESSION_B, 1), 'a late duplicate').to.equal('VOID');
+    expect([take(SESSION_C, 1), take(SESSION_C, 2)]).to.deep.equal([message(1, 'x'), message(2, 'y')]);
   });
 
   it('redelivers the message when the session ends, to the first waiter whose session is still alive', () => {
-    take(B, 1);
-    take(B, 2);
-    expect(take(C, 1, 1000)).to.equal('PENDING');
-    expect(take(A, 3, 1000)).to.equal('PENDING');
-    const { settled } = sweep(B, C);
+    take(SESSION_B, 1);
+    take(SESSION_B, 2);
+    expect(take(SESSION_C, 1, 1000)).to.equal('PENDING');
+    expect(take(SESSION_A, 3, 1000)).to.equal('PENDING');
+    const { settled } = sweep(SESSION_B, SESSION_C);
     expect(settled.map(({ session, lane, outcome }) => [session, lane, responseOf(outcome)])).to.deep.equal([
-      [A, 3, message(1, 'x')],
+      [SESSION_A, 3, message(1, 'x')],
     ]);
     expect(s0.query('queue.size', [])).to.equal(1);
   });
 
   it('requires `lane.confirm` for a message that was delivered to a waiting take', () => {
-    take(B, 1);
-    take(B, 2);
-    take(C, 1, 1000);
-    s0.execute(A, 3, 'queue.enqueue', [body('z')]);
-    expect(take(C, 1)).to.deep.equal(message(3, 'z'));
-    s0.execute(C, 2, 'queue.dequeue', [0], { confirmed: 1 });
-    expect(take(C, 1), 'the watermark confirmed only the PENDING response').to.deep.equal(message(3, 'z'));
-    s0.execute(C, 3, 'lane.confirm', [[1]]);
-    expect([take(C, 1), storedCount()]).to.deep.equal(['LANE_FORGOTTEN', 2]);
+    take(SESSION_B, 1);
+    take(SESSION_B, 2);
+    take(SESSION_C, 1, 1000);
+    s0.execute(SESSION_A, 3, 'queue.enqueue', [body('z')]);
+    expect(take(SESSION_C, 1)).to.deep.equal(message(3, 'z'));
+    s0.execute(SESSION_C, 2, 'queue.dequeue', [0], { confirmed: 1 });
+    expect(take(SESSION_C, 1), 'the watermark confirmed only the PENDING response').to.deep.equal(message(3, 'z'));
+    s0.execute(SESSION_C, 3, 'lane.confirm', [[1]]);
+    expect([take(SESSION_C, 1), storedCount()]).to.deep.equal(['LANE_FORGOTTEN', 2]);
   });
 
   it('redelivers the message to the next waiter if the waiting take that received it is cancelled', () => {
-    take(B, 1);
-    take(B, 2);
-    take(C, 1, 1000);
-    s0.execute(A, 3, 'queue.enqueue', [body('z')]);
-    s0.execute(A, 4, 'queue.dequeue', [1000]);
-    for (let i = 0; i < 2; i++) expect(s0.execute(C, 1, 'lane.void', [])).to.equal('VOID');
-    expect(s0.execute(A, 4, 'queue.dequeue', [1000]), "an older client's dequeue needs no confirmation").to.deep.equal(
-      message(3, 'z'),
-    );
+    take(SESSION_B, 1);
+    take(SESSION_B, 2);
+    take(SESSION_C, 1, 1000);
+    s0.execute(SESSION_A, 3, 'queue.enqueue', [body('z')]);
+    s0.execute(SESSION_A, 4, 'queue.dequeue', [1000]);
+    for (let i = 0; i < 2; i++) expect(s0.execute(SESSION_C, 1, 'lane.void', [])).to.equal('VOID');
+    expect(
+      s0.execute(SESSION_A, 4, 'queue.dequeue', [1000]),
+      "an older client's dequeue needs no confirmation",
+    ).to.deep.equal(message(3, 'z'));
     expect(storedCount()).to.equal(2);
   });
 
   it('restores unconfirmed deliveries from rows after a restart', () => {
-    take(B, 1);
-    take(B, 2);
-    take(C, 1, 1000);
+    take(SESSION_B, 1);
+    take(SESSION_B, 2);
+    take(SESSION_C, 1, 1000);
     expect(tables.version, 'an earlier release must reject this state and name the version to run').to.equal(3);
     const copies = new Tables();
     const restored = new TestReplica(createShardMachine('s0', copies));
@@ -107,19 +108,19 @@ describe('unconfirmed delivery by `queue.take`', () => {
     expect(restored.machine.fingerprint()).to.equal(s0.machine.fingerprint());
     for (const replica of [s0, restored]) {
       expect(
-        replica.execute(B, 3, 'queue.size', [], { confirmed: 1 }),
+        replica.execute(SESSION_B, 3, 'queue.size', [], { confirmed: 1 }),
         'an invalid command still carries a watermark',
       ).to.equal('INVALID');
-      expect(replica.execute(B, 2, 'lane.void', [])).to.equal('VOID');
-      expect(replica.execute(C, 1, 'queue.take', [1000])).to.deep.equal(message(2, 'y'));
+      expect(replica.execute(SESSION_B, 2, 'lane.void', [])).to.equal('VOID');
+      expect(replica.execute(SESSION_C, 1, 'queue.take', [1000])).to.deep.equal(message(2, 'y'));
       expect(replica.machine.resourceUsage().queue_messages?.held).to.equal(1);
     }
     expect(restored.machine.fingerprint()).to.equal(s0.machine.fingerprint());
   });
 
   it("deletes the message immediately for an older client's `queue.dequeue`", () => {
-    expect(s0.execute(B, 1, 'queue.dequeue', [0])).to.deep.equal(message(1, 'x'));
-    sweep(B);
+    expect(s0.execute(SESSION_B, 1, 'queue.dequeue', [0])).to.deep.equal(message(1, 'x'));
+    sweep(SESSION_B);
     expect([storedCount(), tables.version], 'the stored format version is unchanged').to.deep.equal([1, 2]);
   });
 });

@@ -10,7 +10,7 @@ import { responseOf, TestReplica } from '../../../../support/services/test-repli
 import {
   type ConsumeRequest,
   type ModelMessage,
-  QUEUES,
+  QUEUE_NAMES,
   WorkQueueModel,
 } from '../../../../support/services/work-queue-model.js';
 
@@ -19,7 +19,7 @@ const session = fc.constantFrom(11, 12, 13);
 const queue = fc.constantFrom('jobs', 'jobs', 'jobs', 'done');
 const oneOfNumbers = (...numbers: number[]) => fc.constantFrom(...numbers);
 const ms = oneOfNumbers(0, 0, 0, 10, 100, 1000);
-const step = fc.oneof(
+const anyStep = fc.oneof(
   {
     weight: 6,
     arbitrary: fc.record({
@@ -84,10 +84,10 @@ const step = fc.oneof(
   { weight: 2, arbitrary: fc.record({ do: fc.constant('cut' as const) }) },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('stop' as const), ms: oneOfNumbers(300, 100_000) }) },
 );
-type Step = typeof step extends fc.Arbitrary<infer S> ? S : never;
+type QueueStep = typeof anyStep extends fc.Arbitrary<infer S> ? S : never;
 
 /** Generates steps in which workers die frequently. */
-const workerDeathStep: fc.Arbitrary<Step> = fc.oneof(
+const anyWorkerDeathStep: fc.Arbitrary<QueueStep> = fc.oneof(
   {
     weight: 3,
     arbitrary: fc.record({
@@ -132,34 +132,34 @@ const workerDeathStep: fc.Arbitrary<Step> = fc.oneof(
 );
 
 /** The wall-clock time at which the cluster is bootstrapped. */
-const EPOCH = 1_700_000_000_000;
+const BOOTSTRAP_TIME_MS = 1_700_000_000_000;
 
 /** Runs each step on a shard, on a replica restored from the shard's last checkpoint, and on the model. */
 class ModelHarness {
   readonly model = new WorkQueueModel();
   readonly #tables = new StrictTables();
   readonly #replica = new TestReplica(createShardMachine('s0', this.#tables));
-  #copy: TestReplica | undefined;
-  readonly #lanes = new Map<number, number>();
+  #restoredReplica: TestReplica | undefined;
+  readonly #lastSequenceBySession = new Map<number, number>();
   /** The receipts of all deliveries so far. */
   #receipts: (readonly [queue: string, id: number, delivery: number])[] = [];
 
   /** Applies the first timestamp entry, which switches the shard to the rules that depend on wall-clock time. */
   enableTimestamps(): void {
     this.model.hasTimestamps = true;
-    this.#apply(encodeTimestampEntry(EPOCH + this.model.wallTime, false));
+    this.#applyEntry(encodeTimestampEntry(BOOTSTRAP_TIME_MS + this.model.wallTime, false));
   }
 
-  applyStep(current: Step): void {
+  applyStep(current: QueueStep): void {
     const { model } = this;
     switch (current.do) {
       case 'produce': {
         const message = [Buffer.from('x'), current.delay, current.priority, current.name, current.expire] as const;
         const messages = new Array(current.count).fill(message) as ArgumentOf<'queue.produce'>[0];
         const { priority, delay, expire, every, name } = current;
-        this.#run(11, 'queue.produce', [messages, every], current.queue, () => {
+        this.#runCommand(11, 'queue.produce', [messages, every], current.queue, () => {
           const response = messages.map(() => model.produce(current.queue, priority, delay, expire, every, name));
-          model.serve(current.queue);
+          model.serveWaiters(current.queue);
           return response;
         });
         break;
@@ -168,70 +168,70 @@ class ModelHarness {
         this.#consume(current);
         break;
       case 'redrive':
-        this.#run(11, 'queue.redrive', [current.pick], current.queue, () => {
-          const dead = model.inStates(current.queue, 'dead');
+        this.#runCommand(11, 'queue.redrive', [current.pick], current.queue, () => {
+          const dead = model.messagesInStates(current.queue, 'dead');
           const redriven = dead.slice(0, current.pick || dead.length);
           for (const job of redriven) Object.assign(job, { state: 'ready', failures: 0 });
-          model.serve(current.queue);
+          model.serveWaiters(current.queue);
           return [redriven.length, dead.length - redriven.length];
         });
         break;
       case 'purge': {
         const state = (['', 'ready', 'delayed', 'dead', 'taken'] as const)[current.pick % 5] ?? '';
-        this.#run(11, 'queue.purge', [state], current.queue, () => {
+        this.#runCommand(11, 'queue.purge', [state], current.queue, () => {
           const states = state === '' ? (['ready', 'delayed', 'dead'] as const) : [state];
-          const jobs = model.inStates(current.queue, ...states);
+          const jobs = model.messagesInStates(current.queue, ...states);
           for (const job of jobs) model.drop(job);
-          model.serve(current.queue);
+          model.serveWaiters(current.queue);
           return [jobs.length, 0];
         });
         break;
       }
       case 'remove':
-        this.#run(11, 'queue.remove', [current.pick], current.queue, () => {
+        this.#runCommand(11, 'queue.remove', [current.pick], current.queue, () => {
           const job = model.jobs.find(({ queue: jobQueue, id }) => jobQueue === current.queue && id === current.pick);
           if (job === undefined || job.state === 'lent') return 'NOT_FOUND';
           model.drop(job);
-          model.serve(current.queue);
+          model.serveWaiters(current.queue);
           return job.state;
         });
         break;
       case 'limit':
-        this.#run(11, 'queue.set', [current.most, current.failures, null, null, null], current.queue, () => {
+        this.#runCommand(11, 'queue.set', [current.most, current.failures, null, null, null], current.queue, () => {
           model.limits.set(current.queue, current);
-          model.serve(current.queue);
+          model.serveWaiters(current.queue);
           return [current.most, current.failures, 30_000, 300_000, false];
         });
         break;
       case 'pass':
-        this.#advance(current.ms, 0);
+        this.#advanceTime(current.ms, 0);
         break;
       case 'stop':
         // Without timestamp entries, the shard cannot know how long the cluster was down.
-        this.#advance(1, model.hasTimestamps ? current.ms : 0);
+        this.#advanceTime(1, model.hasTimestamps ? current.ms : 0);
         break;
       case 'confirm':
       case 'cancel':
         this.#confirmOrCancel(current.do, current.pick);
         break;
       case 'end':
-        this.#lanes.delete(current.session);
+        this.#lastSequenceBySession.delete(current.session);
         this.#endSession(current.session);
         break;
       case 'cut':
-        this.#restart();
+        this.#restoreFromCheckpoint();
         break;
       default:
         this.#sendWorkerCommand(current);
     }
-    this.check();
+    this.expectMatchesModel();
   }
 
   /** Asserts that the shard's messages and next deadline match the model. */
-  check(): void {
+  expectMatchesModel(): void {
     const { model } = this;
-    for (const name of QUEUES) {
-      const jobs = model.inStates(name, 'ready', 'delayed', 'taken', 'lent', 'dead');
+    for (const name of QUEUE_NAMES) {
+      const jobs = model.messagesInStates(name, 'ready', 'delayed', 'taken', 'lent', 'dead');
       const rows = this.#replica.query('queue.look', ['', 9, 0, 1000], name) as unknown[][];
       expect(
         rows.map(([id, state, , deliveries, failures, left, , priority]) => [
@@ -261,20 +261,22 @@ class ModelHarness {
 
   /** Asserts that the restored replica has the same rows as the original shard. */
   compareReplicas(): void {
-    if (this.#copy !== undefined)
-      expect(this.#copy.machine.fingerprint()).to.equal(this.#replica.machine.fingerprint());
+    if (this.#restoredReplica !== undefined)
+      expect(this.#restoredReplica.machine.fingerprint()).to.equal(this.#replica.machine.fingerprint());
   }
 
-  #advance(ms: number, downtime_ms: number): void {
+  #advanceTime(ms: number, downtime_ms: number): void {
     const { model } = this;
     model.advance(ms, downtime_ms);
     this.#replica.time = model.time;
-    this.#apply(downtime_ms > 0 ? encodeTimestampEntry(EPOCH + model.wallTime, false) : encodeTickEntry());
+    this.#applyEntry(
+      downtime_ms > 0 ? encodeTimestampEntry(BOOTSTRAP_TIME_MS + model.wallTime, false) : encodeTickEntry(),
+    );
   }
 
-  #consume({ queue: name, session: sessionId, form, most, wait, visibility }: Extract<Step, { do: 'ask' }>): void {
+  #consume({ queue: name, session: sessionId, form, most, wait, visibility }: Extract<QueueStep, { do: 'ask' }>): void {
     const { model } = this;
-    const lane = (this.#lanes.get(sessionId) ?? 0) + 1;
+    const lane = (this.#lastSequenceBySession.get(sessionId) ?? 0) + 1;
     const expected = () => {
       const origin = { queue: name, session: sessionId, lane };
       const request = { form, most: form === 'take' ? 1 : most, visibility, deadline: model.time + wait };
@@ -285,8 +287,8 @@ class ModelHarness {
       model.waiters.push({ ...ask, waited: true });
       return 'PENDING';
     };
-    if (form === 'take') this.#run(sessionId, 'queue.take', [wait], name, expected);
-    else this.#run(sessionId, 'queue.consume', [most, wait, visibility, form === 'takeAll'], name, expected);
+    if (form === 'take') this.#runCommand(sessionId, 'queue.take', [wait], name, expected);
+    else this.#runCommand(sessionId, 'queue.consume', [most, wait, visibility, form === 'takeAll'], name, expected);
   }
 
   /** Sends a worker's ack, nack, extend or reject for a receipt, which can be stale. */
@@ -295,7 +297,7 @@ class ModelHarness {
     session: sessionId,
     pick: pickIndex,
     delay,
-  }: Extract<Step, { delay: number | null }> & { session: number; pick: number }): void {
+  }: Extract<QueueStep, { delay: number | null }> & { session: number; pick: number }): void {
     const { model } = this;
     const receipts = this.#receipts;
     const [name, id, delivery] = receipts[receipts.length - 1 - (pickIndex % Math.max(1, receipts.length))] ?? [
@@ -308,7 +310,7 @@ class ModelHarness {
       const [status, , job] = checkReceipt();
       if (job === undefined) return status === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
       const response = done(job, status);
-      model.serve(name);
+      model.serveWaiters(name);
       return response;
     };
     const nacked = (fails: (job: ModelMessage) => void) =>
@@ -319,26 +321,26 @@ class ModelHarness {
       });
     switch (action) {
       case 'ack':
-        this.#run(sessionId, 'queue.ack', [[[id, delivery]], []], name, () => {
+        this.#runCommand(sessionId, 'queue.ack', [[[id, delivery]], []], name, () => {
           const [status, last, job] = checkReceipt();
           if (job !== undefined) model.drop(job);
-          model.serve(name);
+          model.serveWaiters(name);
           return [[status, last]];
         });
         break;
       case 'ack and produce':
-        this.#run(sessionId, 'queue.ack', [[[id, delivery]], [['done', Buffer.from('x'), 0, 4]]], name, () => {
+        this.#runCommand(sessionId, 'queue.ack', [[[id, delivery]], [['done', Buffer.from('x'), 0, 4]]], name, () => {
           const [status, last, job] = checkReceipt();
           if (job === undefined) return status === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
           model.drop(job);
-          model.serve(name);
+          model.serveWaiters(name);
           model.produce('done');
-          model.serve('done');
+          model.serveWaiters('done');
           return [[status, last]];
         });
         break;
       case 'nack':
-        this.#run(
+        this.#runCommand(
           sessionId,
           'queue.nack',
           [id, delivery, delay, false],
@@ -350,7 +352,7 @@ class ModelHarness {
         );
         break;
       case 'release':
-        this.#run(
+        this.#runCommand(
           sessionId,
           'queue.nack',
           [id, delivery, delay, true],
@@ -362,7 +364,7 @@ class ModelHarness {
         );
         break;
       case 'extend':
-        this.#run(sessionId, 'queue.extend', [id, delivery, 700], name, () => {
+        this.#runCommand(sessionId, 'queue.extend', [id, delivery, 700], name, () => {
           const [status, , job] = checkReceipt();
           if (job === undefined || job.state === 'dead') return status === 2 ? 'STALE_RECEIPT' : 'NOT_FOUND';
           if (job.state !== 'taken' && model.freeSlots(name) <= 0) return 'STALE_RECEIPT';
@@ -372,7 +374,7 @@ class ModelHarness {
         });
         break;
       case 'reject':
-        this.#run(
+        this.#runCommand(
           sessionId,
           'queue.reject',
           [id, delivery, 'why'],
@@ -397,23 +399,23 @@ class ModelHarness {
     if (selected === undefined) return;
     const isSelected = (ask: ConsumeRequest) => ask.session === selected.session && ask.lane === selected.lane;
     if (action === 'confirm') {
-      this.#run(selected.session, 'lane.confirm', [[selected.lane]], '', () => {
+      this.#runCommand(selected.session, 'lane.confirm', [[selected.lane]], '', () => {
         model.confirm(isSelected);
         return null;
       });
       return;
     }
     model.cancel(isSelected);
-    model.serve(selected.queue);
+    model.serveWaiters(selected.queue);
     model.serveFreedWorkers();
-    const replicas = [this.#replica, this.#copy].filter((replica) => replica !== undefined);
+    const replicas = [this.#replica, this.#restoredReplica].filter((replica) => replica !== undefined);
     const confirmed = selected.waited ? 0 : selected.lane - 1;
     const voided = replicas.map((replica) =>
       replica.run(selected.session, selected.lane, 'lane.void', [], { confirmed }),
     );
     for (const applied of voided) {
       expect(responseOf(applied.outcome)).to.equal('VOID');
-      this.#checkSettled(applied);
+      this.#checkSettledWaiters(applied);
     }
     model.settled = [];
   }
@@ -425,26 +427,26 @@ class ModelHarness {
       .inFlightOf(sessionId)
       .sort((a, b) => (a.queue < b.queue ? -1 : a.queue > b.queue ? 1 : a.id - b.id));
     for (const job of inFlight) model.onWorkerLost(job, inFlight.length === 1);
-    for (const name of ['done', 'jobs']) model.serve(name);
+    for (const name of ['done', 'jobs']) model.serveWaiters(name);
     model.serveFreedWorkers();
-    this.#apply(encodeSweepEntry(1000, [sessionId]));
+    this.#applyEntry(encodeSweepEntry(1000, [sessionId]));
   }
 
   /** Runs a command on the replicas and the model. A session's next command confirms its earlier responses. */
-  #run<N extends OperationName>(
+  #runCommand<N extends OperationName>(
     sessionId: number,
     name: N,
     argument: ArgumentOf<N>,
     queueName: string,
     expected: () => unknown,
   ): void {
-    const lane = (this.#lanes.get(sessionId) ?? 0) + 1;
-    this.#lanes.set(sessionId, lane);
+    const lane = (this.#lastSequenceBySession.get(sessionId) ?? 0) + 1;
+    this.#lastSequenceBySession.set(sessionId, lane);
     const { model } = this;
     model.confirm((ask) => ask.session === sessionId && !ask.waited);
     const expectedResponse = expected();
     model.serveFreedWorkers();
-    for (const replica of [this.#replica, this.#copy]) {
+    for (const replica of [this.#replica, this.#restoredReplica]) {
       if (replica === undefined) continue;
       const applied = replica.run(sessionId, lane, name, argument, { name: queueName, confirmed: lane - 1 });
       const response = responseOf(applied.outcome);
@@ -453,21 +455,21 @@ class ModelHarness {
       expect(isDelivery ? withoutBodies(response) : response, `${name} ${JSON.stringify(argument)}`).to.deep.equal(
         expectedResponse,
       );
-      this.#checkSettled(applied);
+      this.#checkSettledWaiters(applied);
     }
     model.settled = [];
   }
 
-  #apply(entry: Buffer): void {
-    this.#checkSettled(this.#replica.apply(entry));
-    if (this.#copy !== undefined) {
-      this.#copy.time = this.#replica.time;
-      this.#checkSettled(this.#copy.apply(entry));
+  #applyEntry(entry: Buffer): void {
+    this.#checkSettledWaiters(this.#replica.apply(entry));
+    if (this.#restoredReplica !== undefined) {
+      this.#restoredReplica.time = this.#replica.time;
+      this.#checkSettledWaiters(this.#restoredReplica.apply(entry));
     }
     this.model.settled = [];
   }
 
-  #checkSettled({ settled }: ApplyResult): void {
+  #checkSettledWaiters({ settled }: ApplyResult): void {
     const response = settled.map(({ session: sessionId, lane, outcome }) => [
       sessionId,
       lane,
@@ -481,7 +483,7 @@ class ModelHarness {
     this.#receipts.push(...response.map(([id, , delivery]) => [name, id, delivery] as const));
   }
 
-  #restart(): void {
+  #restoreFromCheckpoint(): void {
     this.compareReplicas();
     const cut = this.#tables.beginCheckpoint();
     while (cut.next(1000) !== null);
@@ -491,7 +493,7 @@ class ModelHarness {
     copy.machine.onRestored(this.#replica.time);
     copy.time = this.#replica.time;
     copy.index = this.#replica.index;
-    this.#copy = copy;
+    this.#restoredReplica = copy;
   }
 }
 
@@ -503,7 +505,7 @@ function withoutBodies(response: unknown): unknown {
 }
 
 /** A session cancels its delivery and ends, and its ID is reused. No state of the old session must remain. */
-const SESSION_ID_REUSED: Step[] = [
+const SESSION_ID_REUSE_STEPS: QueueStep[] = [
   { do: 'produce', queue: 'done', count: 1, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
   { do: 'ask', queue: 'done', session: 13, form: 'work', most: 1, wait: 0, visibility: 50 },
   { do: 'cancel', pick: 0 },
@@ -514,7 +516,7 @@ const SESSION_ID_REUSED: Step[] = [
 ];
 
 /** Purging in-flight messages delivers others in their place, which must not count as remaining to be purged. */
-const PURGE_THEN_DELIVER: Step[] = [
+const PURGE_THEN_DELIVER_STEPS: QueueStep[] = [
   { do: 'limit', queue: 'jobs', most: 2, failures: 2 },
   { do: 'ask', queue: 'jobs', session: 11, form: 'work', most: 2, wait: 10, visibility: 50 },
   { do: 'produce', queue: 'jobs', count: 40, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
@@ -525,7 +527,7 @@ const PURGE_THEN_DELIVER: Step[] = [
 describe('work queue state machine', () => {
   it('matches a reference model under random operations, also after a restore from a checkpoint', () => {
     fc.assert(
-      fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (steps) => {
+      fc.property(fc.array(anyStep, { maxLength: 120, size: 'max' }), (steps) => {
         // Run under the rules of earlier releases, under the current rules, and with a switch halfway.
         for (const switchAt of [-1, 0, steps.length >> 1]) {
           const harness = new ModelHarness();
@@ -536,13 +538,13 @@ describe('work queue state machine', () => {
           harness.compareReplicas();
         }
       }),
-      { numRuns: 20, examples: [[SESSION_ID_REUSED], [PURGE_THEN_DELIVER]] },
+      { numRuns: 20, examples: [[SESSION_ID_REUSE_STEPS], [PURGE_THEN_DELIVER_STEPS]] },
     );
   });
 
   it('matches a reference model when workers die frequently and leave possible poison messages', () => {
     fc.assert(
-      fc.property(fc.array(workerDeathStep, { maxLength: 120, size: 'max' }), (steps) => {
+      fc.property(fc.array(anyWorkerDeathStep, { maxLength: 120, size: 'max' }), (steps) => {
         const harness = new ModelHarness();
         harness.enableTimestamps();
         for (const current of steps) harness.applyStep(current);

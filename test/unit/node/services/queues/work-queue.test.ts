@@ -10,12 +10,12 @@ import { createShardMachine } from '../../../../../node/state-machine/create-mac
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import {
-  ANN,
-  BEN,
   createQueueShard,
   decodeDeliveries,
   PRODUCER,
   servedWaiters,
+  WORKER_A,
+  WORKER_B,
 } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
@@ -24,15 +24,15 @@ describe('a work queue', () => {
   it('redelivers a message after its visibility timeout until a worker acknowledges it', () => {
     const { replica, produce, consume, ack, states } = createQueueShard();
     expect(produce({ id: 7 })).to.deep.equal([[1, false]]);
-    expect(consume(ANN)).to.deep.equal([[1, { id: 7 }, 1, 0]]);
-    expect(consume(BEN), 'the message is in flight with Ann').to.deep.equal([]);
+    expect(consume(WORKER_A)).to.deep.equal([[1, { id: 7 }, 1, 0]]);
+    expect(consume(WORKER_B), 'the message is in flight with Ann').to.deep.equal([]);
     replica.advance(29_999);
     expect(states()).to.deep.equal([0, 0, 1, 0]);
     replica.advance(1);
-    expect(consume(BEN), 'the same message, delivery 2, after one failure').to.deep.equal([[1, { id: 7 }, 2, 1]]);
-    expect(ack(BEN, 1, 2)).to.deep.equal([[0, 2]]);
+    expect(consume(WORKER_B), 'the same message, delivery 2, after one failure').to.deep.equal([[1, { id: 7 }, 2, 1]]);
+    expect(ack(WORKER_B, 1, 2)).to.deep.equal([[0, 2]]);
     replica.advance(1_000_000);
-    expect(consume(ANN)).to.deep.equal([]);
+    expect(consume(WORKER_A)).to.deep.equal([]);
     expect(states()).to.deep.equal([0, 0, 0, 0]);
   });
 
@@ -40,44 +40,44 @@ describe('a work queue', () => {
     it('succeeds within the visibility timeout', () => {
       const { produce, consume, ack } = createQueueShard();
       produce('a');
-      consume(ANN);
-      expect(ack(ANN, 1, 1)).to.deep.equal([[0, 1]]);
+      consume(WORKER_A);
+      expect(ack(WORKER_A, 1, 1)).to.deep.equal([[0, 1]]);
     });
 
     it('succeeds with the status "late" and removes a message that timed out but was not yet redelivered', () => {
       const { replica, produce, consume, ack, states } = createQueueShard();
       produce('a');
-      consume(ANN);
+      consume(WORKER_A);
       replica.advance(30_000);
-      expect(ack(ANN, 1, 1)).to.deep.equal([[1, 1]]);
+      expect(ack(WORKER_A, 1, 1)).to.deep.equal([[1, 1]]);
       expect(states()).to.deep.equal([0, 0, 0, 0]);
     });
 
     it('is rejected as stale if the message was redelivered to another worker', () => {
       const { replica, produce, consume, ack, ask, states } = createQueueShard();
       produce('a');
-      consume(ANN);
+      consume(WORKER_A);
       replica.advance(30_000);
-      consume(BEN);
-      expect(ack(ANN, 1, 1)).to.deep.equal([[2, 2]]);
-      expect(ask(ANN, 'queue.extend', [1, 1, 0])).to.equal('STALE_RECEIPT');
+      consume(WORKER_B);
+      expect(ack(WORKER_A, 1, 1)).to.deep.equal([[2, 2]]);
+      expect(ask(WORKER_A, 'queue.extend', [1, 1, 0])).to.equal('STALE_RECEIPT');
       expect(states()).to.deep.equal([0, 0, 1, 0]);
-      expect(ack(BEN, 1, 2)).to.deep.equal([[0, 2]]);
+      expect(ack(WORKER_B, 1, 2)).to.deep.equal([[0, 2]]);
     });
 
     it('succeeds with the status "late" if the message was already acknowledged', () => {
       const { produce, consume, ack } = createQueueShard();
       produce('a');
-      consume(ANN);
-      ack(ANN, 1, 1);
-      expect(ack(ANN, 1, 1)).to.deep.equal([[1, 1]]);
+      consume(WORKER_A);
+      ack(WORKER_A, 1, 1);
+      expect(ack(WORKER_A, 1, 1)).to.deep.equal([[1, 1]]);
     });
 
     it('reports an unknown receipt for a message that was never delivered', () => {
       const { produce, ack, states } = createQueueShard();
       produce('a');
-      expect(ack(ANN, 1, 1), 'the message was never delivered').to.deep.equal([[3, 0]]);
-      expect(ack(ANN, 99, 1)).to.deep.equal([[3, 1]]);
+      expect(ack(WORKER_A, 1, 1), 'the message was never delivered').to.deep.equal([[3, 0]]);
+      expect(ack(WORKER_A, 99, 1)).to.deep.equal([[3, 1]]);
       expect(states()).to.deep.equal([1, 0, 0, 0]);
     });
   });
@@ -86,53 +86,53 @@ describe('a work queue', () => {
     const { replica, produce, consume, nack, ask, states } = createQueueShard();
     produce('poison');
     for (let failures = 1; failures < 5; failures++) {
-      expect(consume(ANN)).to.deep.equal([[1, 'poison', failures, failures - 1]]);
-      const [state, ms] = nack(ANN, 1, failures) as [string, number];
+      expect(consume(WORKER_A)).to.deep.equal([[1, 'poison', failures, failures - 1]]);
+      const [state, ms] = nack(WORKER_A, 1, failures) as [string, number];
       expect(state).to.equal('delayed');
       expect(ms).to.equal(backoffDelay('jobs', 1, failures));
       expect(ms).to.be.within(2 ** (failures - 1) * 500, 2 ** (failures - 1) * 1000);
       replica.advance(ms - 1);
-      expect(consume(ANN)).to.deep.equal([]);
+      expect(consume(WORKER_A)).to.deep.equal([]);
       replica.advance(1);
     }
-    consume(ANN);
-    expect(nack(ANN, 1, 5)).to.deep.equal(['dead', 0]);
-    expect(consume(ANN)).to.deep.equal([]);
+    consume(WORKER_A);
+    expect(nack(WORKER_A, 1, 5)).to.deep.equal(['dead', 0]);
+    expect(consume(WORKER_A)).to.deep.equal([]);
     expect(states()).to.deep.equal([0, 0, 0, 1]);
     expect(ask(PRODUCER, 'queue.redrive', [0])).to.deep.equal([1, 0]);
-    expect(consume(ANN), 'the redrive resets the failure count').to.deep.equal([[1, 'poison', 6, 0]]);
+    expect(consume(WORKER_A), 'the redrive resets the failure count').to.deep.equal([[1, 'poison', 6, 0]]);
   });
 
   it('does not count a released message as a failure', () => {
     const { produce, consume, nack } = createQueueShard();
     produce('a');
     for (let delivery = 1; delivery <= 9; delivery++) {
-      expect(consume(ANN)).to.deep.equal([[1, 'a', delivery, 0]]);
-      expect(nack(ANN, 1, delivery, null, true)).to.deep.equal(['ready', 0]);
+      expect(consume(WORKER_A)).to.deep.equal([[1, 'a', delivery, 0]]);
+      expect(nack(WORKER_A, 1, delivery, null, true)).to.deep.equal(['ready', 0]);
     }
-    consume(ANN);
-    expect(nack(ANN, 1, 10, 500, true)).to.deep.equal(['delayed', 500]);
+    consume(WORKER_A);
+    expect(nack(WORKER_A, 1, 10, 500, true)).to.deep.equal(['delayed', 500]);
   });
 
   it('extends the visibility timeout, even after it expired if the message was not redelivered', () => {
     const { replica, produce, consume, ask, ack } = createQueueShard();
     produce('a');
-    consume(ANN, 1, 1000);
+    consume(WORKER_A, 1, 1000);
     replica.advance(999);
-    expect(ask(ANN, 'queue.extend', [1, 1, 5000])).to.equal(5000);
+    expect(ask(WORKER_A, 'queue.extend', [1, 1, 5000])).to.equal(5000);
     replica.advance(4999);
-    expect(consume(BEN)).to.deep.equal([]);
+    expect(consume(WORKER_B)).to.deep.equal([]);
     replica.advance(1);
-    expect(ask(ANN, 'queue.extend', [1, 1, 0])).to.equal(30_000);
-    expect(consume(BEN)).to.deep.equal([]);
-    expect(ack(ANN, 1, 1)).to.deep.equal([[0, 1]]);
+    expect(ask(WORKER_A, 'queue.extend', [1, 1, 0])).to.equal(30_000);
+    expect(consume(WORKER_B)).to.deep.equal([]);
+    expect(ack(WORKER_A, 1, 1)).to.deep.equal([[0, 1]]);
   });
 
   it('dead-letters a rejected message and stores the reason', () => {
     const { replica, produce, consume, ask, states } = createQueueShard();
     produce('a');
-    consume(ANN);
-    expect(ask(ANN, 'queue.reject', [1, 1, 'no such customer'])).to.equal('dead');
+    consume(WORKER_A);
+    expect(ask(WORKER_A, 'queue.reject', [1, 1, 'no such customer'])).to.equal('dead');
     expect(states()).to.deep.equal([0, 0, 0, 1]);
     expect(replica.query('queue.look', ['dead', 9, 0, 10], 'jobs')).to.deep.equal([
       [1, 'dead', encode('a'), 1, 0, 0, 'no such customer', 4],
@@ -150,8 +150,8 @@ describe('a work queue', () => {
       replica.query('queue.stacks', [[1, 99]], 'jobs'),
     ];
     for (let delivery = 1; delivery <= 5; delivery++) {
-      consume(ANN);
-      ask(ANN, 'queue.fail', [1, delivery, 0, `no file ${delivery}`, `at line ${delivery}`]);
+      consume(WORKER_A);
+      ask(WORKER_A, 'queue.fail', [1, delivery, 0, `no file ${delivery}`, `at line ${delivery}`]);
       if (delivery < 5) expect(failureDetails()).to.deep.equal([[['ready', '']], ['', '']]);
     }
     expect(failureDetails()).to.deep.equal([[['dead', 'no file 5']], ['at line 5', '']]);
@@ -163,11 +163,11 @@ describe('a work queue', () => {
     const { replica, produce, consume, ask, end } = createQueueShard();
     ask(PRODUCER, 'queue.set', [null, 1, null, null, null]);
     produce('slow');
-    consume(ANN, 1, 1000);
+    consume(WORKER_A, 1, 1000);
     replica.advance(1000);
     produce('deadly');
-    consume(ANN);
-    end(ANN);
+    consume(WORKER_A);
+    end(WORKER_A);
     const rows = replica.query('queue.look', ['dead', 9, 0, 9], 'jobs') as unknown[][];
     expect(rows.map(([, , , , , , reason]) => reason)).to.deep.equal([
       'its worker did not say in time what became of it',
@@ -178,70 +178,72 @@ describe('a work queue', () => {
   it("redelivers a message soon after its worker's session ends, and counts a failure", () => {
     const { replica, produce, consume, end } = createQueueShard();
     produce('a');
-    consume(ANN);
-    end(ANN);
+    consume(WORKER_A);
+    end(WORKER_A);
     replica.advance(1000);
-    expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 1]]);
+    expect(consume(WORKER_B)).to.deep.equal([[1, 'a', 2, 1]]);
   });
 
   it("redelivers a message when its worker's session ends, even if the worker extended it after its timeout", () => {
     const { replica, produce, consume, ask, end } = createQueueShard();
     produce('a');
-    consume(ANN, 1, 1000);
+    consume(WORKER_A, 1, 1000);
     replica.advance(1000);
-    expect(ask(ANN, 'queue.extend', [1, 1, 5000])).to.equal(5000);
-    end(ANN);
+    expect(ask(WORKER_A, 'queue.extend', [1, 1, 5000])).to.equal(5000);
+    end(WORKER_A);
     replica.advance(1000);
-    expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 2]]);
+    expect(consume(WORKER_B)).to.deep.equal([[1, 'a', 2, 2]]);
   });
 
   it('requeues a message without a failure if the worker never received it', () => {
     const { replica, produce, consume } = createQueueShard();
     produce('a');
-    const deliveries = replica.run(ANN, 1, 'queue.consume', [1, 0, 0, false], { name: 'jobs' });
+    const deliveries = replica.run(WORKER_A, 1, 'queue.consume', [1, 0, 0, false], { name: 'jobs' });
     expect(decodeDeliveries(deliveries.outcome)).to.deep.equal([[1, 'a', 1, 0]]);
-    const retry = replica.run(ANN, 1, 'queue.consume', [1, 0, 0, false], { name: 'jobs' });
+    const retry = replica.run(WORKER_A, 1, 'queue.consume', [1, 0, 0, false], { name: 'jobs' });
     expect(decodeDeliveries(retry.outcome), 'a retry after a lost response').to.deep.equal([[1, 'a', 1, 0]]);
-    expect(responseOf(replica.run(ANN, 1, 'lane.void', []).outcome), 'the client cancels the command').to.equal('VOID');
-    expect(consume(BEN)).to.deep.equal([[1, 'a', 2, 0]]);
+    expect(responseOf(replica.run(WORKER_A, 1, 'lane.void', []).outcome), 'the client cancels the command').to.equal(
+      'VOID',
+    );
+    expect(consume(WORKER_B)).to.deep.equal([[1, 'a', 2, 0]]);
   });
 
   it("serves waiting workers in FIFO order, up to each worker's requested count", () => {
     const { run, produce, ask } = createQueueShard();
-    expect(ask(ANN, 'queue.consume', [5, 1000, 0, false])).to.equal('PENDING');
-    expect(ask(BEN, 'queue.consume', [5, 1000, 0, false])).to.equal('PENDING');
+    expect(ask(WORKER_A, 'queue.consume', [5, 1000, 0, false])).to.equal('PENDING');
+    expect(ask(WORKER_B, 'queue.consume', [5, 1000, 0, false])).to.equal('PENDING');
     const two = [0, 1].map((i) => [encode(i), 0, 4, '', 0] as [Buffer, number, number, string, number]);
     expect(servedWaiters(run(PRODUCER, 'queue.produce', [two, 0]))).to.deep.equal([
       [
-        ANN,
+        WORKER_A,
         [
           [1, 0, 1, 0],
           [2, 1, 1, 0],
         ],
       ],
     ]);
-    expect(servedWaiters(run(PRODUCER, 'queue.enqueue', [encode(2)]))).to.deep.equal([[BEN, [[3, 2, 1, 0]]]]);
+    expect(servedWaiters(run(PRODUCER, 'queue.enqueue', [encode(2)]))).to.deep.equal([[WORKER_B, [[3, 2, 1, 0]]]]);
     produce(3);
-    expect(ask(ANN, 'queue.size', [])).to.equal('INVALID');
+    expect(ask(WORKER_A, 'queue.size', [])).to.equal('INVALID');
   });
 
   it('returns no messages when the wait times out', () => {
     const { replica, ask } = createQueueShard();
-    ask(ANN, 'queue.consume', [5, 1000, 0, false]);
-    expect(servedWaiters(replica.advance(1000))).to.deep.equal([[ANN, []]]);
+    ask(WORKER_A, 'queue.consume', [5, 1000, 0, false]);
+    expect(servedWaiters(replica.advance(1000))).to.deep.equal([[WORKER_A, []]]);
   });
 
   it('deletes auto-acknowledged messages once the response is confirmed, and otherwise redelivers them', () => {
     const { produce, run, consume, end, states } = createQueueShard();
     for (const value of ['a', 'b', 'c']) produce(value);
-    expect(decodeDeliveries(run(ANN, 'queue.consume', [2, 0, 0, true]).outcome)).to.deep.equal([
+    expect(decodeDeliveries(run(WORKER_A, 'queue.consume', [2, 0, 0, true]).outcome)).to.deep.equal([
       [1, 'a', 1, 0],
       [2, 'b', 1, 0],
     ]);
-    run(ANN, 'queue.consume', [1, 0, 0, true]);
+    run(WORKER_A, 'queue.consume', [1, 0, 0, true]);
     expect(states(), 'the second command has confirmed the first').to.deep.equal([0, 0, 1, 0]);
-    end(ANN);
-    expect(consume(BEN, 9)).to.deep.equal([[3, 'c', 2, 0]]);
+    end(WORKER_A);
+    expect(consume(WORKER_B, 9)).to.deep.equal([[3, 'c', 2, 0]]);
   });
 
   it('delivers by priority, and in FIFO order within a priority', () => {
@@ -250,7 +252,7 @@ describe('a work queue', () => {
     for (const priority of priorities) produce(priority, { priority });
     ask(PRODUCER, 'queue.enqueue', [encode('plain')]);
     expect((replica.query('queue.look', ['', 9, 3, 2], 'jobs') as unknown[][]).map(([id]) => id)).to.deep.equal([5, 1]);
-    expect((consume(ANN, 9) as unknown[][]).map(([id]) => id)).to.deep.equal([3, 5, 1, 4, 6, 2]);
+    expect((consume(WORKER_A, 9) as unknown[][]).map(([id]) => id)).to.deep.equal([3, 5, 1, 4, 6, 2]);
     expect(produce('x', { priority: 10 })).to.equal('INVALID');
   });
 
@@ -260,11 +262,11 @@ describe('a work queue', () => {
     produce('soon', { expire_ms: 1000 });
     produce('kept', { expire_ms: 1000 });
     expect(states()).to.deep.equal([2, 1, 0, 0]);
-    expect(consume(ANN)).to.deep.equal([[2, 'soon', 1, 0]]);
+    expect(consume(WORKER_A)).to.deep.equal([[2, 'soon', 1, 0]]);
     replica.advance(1000);
     expect(states(), 'a message that was delivered in time does not expire').to.deep.equal([0, 1, 1, 0]);
     replica.advance(4000);
-    expect(consume(BEN)).to.deep.equal([[1, 'later', 1, 0]]);
+    expect(consume(WORKER_B)).to.deep.equal([[1, 'later', 1, 0]]);
   });
 
   it('produces a recurring message at each interval until it is removed', () => {
@@ -273,7 +275,7 @@ describe('a work queue', () => {
     expect(states()).to.deep.equal([0, 1, 0, 0]);
     replica.advance(60_000);
     replica.advance(60_000);
-    expect(consume(ANN, 9)).to.deep.equal([
+    expect(consume(WORKER_A, 9)).to.deep.equal([
       [2, 'tick', 1, 0],
       [3, 'tick', 1, 0],
     ]);
@@ -292,18 +294,18 @@ describe('a work queue', () => {
     const { run, ask, produce, consume, states } = createQueueShard();
     for (let i = 1; i <= 5; i++) produce(i);
     expect(ask(PRODUCER, 'queue.set', [2, null, null, null, null])).to.deep.equal([2, 5, 30_000, 300_000, false]);
-    expect(consume(ANN, 9)).to.have.length(2);
-    expect(consume(BEN, 9)).to.deep.equal([]);
-    expect(ask(BEN, 'queue.consume', [9, 1000, 0, false])).to.equal('PENDING');
-    expect(servedWaiters(run(ANN, 'queue.ack', [[[1, 1]], []])), 'the ack frees one slot').to.deep.equal([
-      [BEN, [[3, 3, 1, 0]]],
+    expect(consume(WORKER_A, 9)).to.have.length(2);
+    expect(consume(WORKER_B, 9)).to.deep.equal([]);
+    expect(ask(WORKER_B, 'queue.consume', [9, 1000, 0, false])).to.equal('PENDING');
+    expect(servedWaiters(run(WORKER_A, 'queue.ack', [[[1, 1]], []])), 'the ack frees one slot').to.deep.equal([
+      [WORKER_B, [[3, 3, 1, 0]]],
     ]);
     ask(PRODUCER, 'queue.set', [null, null, null, null, true]);
-    ask(BEN, 'queue.consume', [9, 1000, 0, false]);
-    expect(servedWaiters(run(ANN, 'queue.ack', [[[2, 1]], []]))).to.deep.equal([]);
+    ask(WORKER_B, 'queue.consume', [9, 1000, 0, false]);
+    expect(servedWaiters(run(WORKER_A, 'queue.ack', [[[2, 1]], []]))).to.deep.equal([]);
     expect(ask(PRODUCER, 'queue.dequeue', [0])).to.equal(null);
     expect(servedWaiters(run(PRODUCER, 'queue.set', [null, null, null, null, false]))).to.deep.equal([
-      [BEN, [[4, 4, 1, 0]]],
+      [WORKER_B, [[4, 4, 1, 0]]],
     ]);
     expect(states()).to.deep.equal([1, 0, 2, 0]);
   });
@@ -317,12 +319,12 @@ describe('a work queue', () => {
     const recordDeliveries = (values: unknown) => {
       for (const [id] of values as [number][]) {
         deliveries.push(replica.time - startTime);
-        ack(ANN, id, 1);
+        ack(WORKER_A, id, 1);
       }
     };
     for (let isWaiting = false; deliveries.length < 60; ) {
       if (!isWaiting) {
-        const { outcome } = run(ANN, 'queue.consume', [5, 60_000, 0, false]);
+        const { outcome } = run(WORKER_A, 'queue.consume', [5, 60_000, 0, false]);
         isWaiting = outcome?.form === 'pending';
         if (!isWaiting) recordDeliveries(decodeDeliveries(outcome));
         continue;
@@ -343,7 +345,7 @@ describe('a work queue', () => {
       );
     expect(deliveries[2]).to.equal(0);
     expect(ask(PRODUCER, 'queue.rate', [0])).to.equal(0);
-    expect(run(ANN, 'queue.consume', [40, 0, 0, false]).outcome).to.have.property('form', 'result');
+    expect(run(WORKER_A, 'queue.consume', [40, 0, 0, false]).outcome).to.have.property('form', 'result');
   });
 
   describe('with message groups', () => {
@@ -355,7 +357,7 @@ describe('a work queue', () => {
       const produce = (...names: string[]) => {
         for (const name of names) jobs.ask(PRODUCER, 'queue.line', [name[0] ?? '', [[encode(name), 0, 4, '', 0]]]);
       };
-      const take = (session = ANN) => (jobs.consume(session, 9) as unknown[][]).map(([, name]) => name);
+      const take = (session = WORKER_A) => (jobs.consume(session, 9) as unknown[][]).map(([, name]) => name);
       return { ...jobs, produce, take };
     }
 
@@ -363,33 +365,33 @@ describe('a work queue', () => {
       const { produce, take, ack, run, ask } = createGroupedQueue();
       produce('a1', 'a2', 'b1', 'a3', 'b2');
       expect(take()).to.deep.equal(['a1', 'b1']);
-      expect(take(BEN)).to.deep.equal([]);
-      ack(ANN, 3, 1);
-      expect(take(BEN)).to.deep.equal(['b2']);
-      expect(ask(BEN, 'queue.consume', [1, 1000, 0, false])).to.equal('PENDING');
+      expect(take(WORKER_B)).to.deep.equal([]);
+      ack(WORKER_A, 3, 1);
+      expect(take(WORKER_B)).to.deep.equal(['b2']);
+      expect(ask(WORKER_B, 'queue.consume', [1, 1000, 0, false])).to.equal('PENDING');
       expect(
-        servedWaiters(run(ANN, 'queue.ack', [[[1, 1]], []])),
+        servedWaiters(run(WORKER_A, 'queue.ack', [[[1, 1]], []])),
         'a waiting worker gets the next message immediately',
-      ).to.deep.equal([[BEN, [[2, 'a2', 1, 0]]]]);
+      ).to.deep.equal([[WORKER_B, [[2, 'a2', 1, 0]]]]);
     });
 
     it('blocks a group while its first message is retried, and continues once it is dead-lettered', () => {
       const { produce, take, nack, replica, ask, ack, states } = createGroupedQueue();
       produce('a1', 'a2', 'a3');
       take();
-      nack(ANN, 1, 1, 1000);
+      nack(WORKER_A, 1, 1, 1000);
       expect(take()).to.deep.equal([]);
       replica.advance(1000);
       expect(take()).to.deep.equal(['a1']);
-      ask(ANN, 'queue.reject', [1, 2, '']);
+      ask(WORKER_A, 'queue.reject', [1, 2, '']);
       expect(take()).to.deep.equal(['a2']);
       ask(PRODUCER, 'queue.redrive', [0]);
       expect(states(), 'the redriven message also has to wait').to.deep.equal([0, 2, 1, 0]);
-      ack(ANN, 2, 1);
+      ack(WORKER_A, 2, 1);
       expect(take()).to.deep.equal(['a1']);
       expect(ask(PRODUCER, 'queue.remove', [1])).to.equal('taken');
       expect(take()).to.deep.equal(['a3']);
-      ack(ANN, 3, 1);
+      ack(WORKER_A, 3, 1);
       produce('a4');
       expect(take(), 'the emptied group accepts new messages').to.deep.equal(['a4']);
     });
@@ -398,14 +400,16 @@ describe('a work queue', () => {
       const { produce, run, ask, ack, take } = createGroupedQueue();
       produce('a1', 'a2', 'a3', 'a4');
       expect(take()).to.deep.equal(['a1']);
-      for (const session of [BEN, PRODUCER]) expect(ask(session, 'queue.take', [1000])).to.equal('PENDING');
-      const settledWaiters = run(ANN, 'queue.ack', [[[1, 1]], []]).settled;
+      for (const session of [WORKER_B, PRODUCER]) expect(ask(session, 'queue.take', [1000])).to.equal('PENDING');
+      const settledWaiters = run(WORKER_A, 'queue.ack', [[[1, 1]], []]).settled;
       expect(settledWaiters.map(({ session, outcome }) => [session, responseOf(outcome)])).to.deep.equal([
-        [BEN, [2, encode('a2')]],
+        [WORKER_B, [2, encode('a2')]],
         [PRODUCER, [3, encode('a3')]],
       ]);
-      expect(decodeDeliveries(run(ANN, 'queue.consume', [9, 0, 0, true]).outcome)).to.deep.equal([[4, 'a4', 1, 0]]);
-      expect(ack(ANN, 4, 1)).to.have.length(1);
+      expect(decodeDeliveries(run(WORKER_A, 'queue.consume', [9, 0, 0, true]).outcome)).to.deep.equal([
+        [4, 'a4', 1, 0],
+      ]);
+      expect(ack(WORKER_A, 4, 1)).to.have.length(1);
     });
 
     it('keeps group order after a restart', () => {
@@ -417,7 +421,7 @@ describe('a work queue', () => {
       loadRows(rowsOf(tables), copies);
       copy.machine.onRestored(replica.time);
       Object.assign(copy, { time: replica.time, index: replica.index });
-      for (const target of [replica, copy]) target.run(ANN, 3, 'queue.ack', [[[1, 1]], []], { name: 'jobs' });
+      for (const target of [replica, copy]) target.run(WORKER_A, 3, 'queue.ack', [[[1, 1]], []], { name: 'jobs' });
       expect(copy.query('queue.look', ['', 9, 0, 9], 'jobs')).to.deep.equal([
         [2, 'ready', encode('a2'), 0, 0, 0, '', 4],
       ]);
@@ -428,9 +432,9 @@ describe('a work queue', () => {
   it('acknowledges a message and produces its follow-up messages atomically', () => {
     const { ask, produce, consume, states } = createQueueShard({ messages_max: 2 });
     const ack = (id: number, ...to: string[]) =>
-      ask(ANN, 'queue.ack', [[[id, 1]], to.map((name) => [name, encode('result'), 0, 4])]);
+      ask(WORKER_A, 'queue.ack', [[[id, 1]], to.map((name) => [name, encode('result'), 0, 4])]);
     produce('a');
-    consume(ANN);
+    consume(WORKER_A);
     expect(ack(1, 'done', 'done', 'done')).to.equal('QUEUE_FULL');
     expect(ack(1, 'done', '\n')).to.equal('INVALID');
     expect(ack(2, 'done')).to.equal('NOT_FOUND');
@@ -450,11 +454,11 @@ describe('a work queue', () => {
     const ack = (session: number, delivery: number) =>
       ask(session, 'queue.ack', [[[1, delivery]], [['done', encode('result'), 0, 4]]]);
     produce('a');
-    consume(ANN);
+    consume(WORKER_A);
     replica.advance(30_000);
-    consume(BEN);
-    expect(ack(BEN, 2)).to.deep.equal([[0, 2]]);
-    expect([ack(ANN, 1), ack(BEN, 2)]).to.deep.equal(['NOT_FOUND', 'NOT_FOUND']);
+    consume(WORKER_B);
+    expect(ack(WORKER_B, 2)).to.deep.equal([[0, 2]]);
+    expect([ack(WORKER_A, 1), ack(WORKER_B, 2)]).to.deep.equal(['NOT_FOUND', 'NOT_FOUND']);
     expect(states('done')).to.deep.equal([1, 0, 0, 0]);
   });
 
@@ -472,13 +476,13 @@ describe('a work queue', () => {
   it('never expires a message that was delivered to a worker', () => {
     const { replica, produce, consume, nack, end, states } = createQueueShard();
     for (const value of ['failed', 'released', 'timed out', 'worker died']) produce(value, { expire_ms: 1000 });
-    consume(ANN, 2);
-    consume(ANN, 1, 1500);
-    consume(BEN);
+    consume(WORKER_A, 2);
+    consume(WORKER_A, 1, 1500);
+    consume(WORKER_B);
     replica.advance(2000);
-    expect(nack(ANN, 1, 1)).to.deep.equal(['delayed', backoffDelay('jobs', 1, 1)]);
-    expect(nack(ANN, 2, 1, null, true)).to.deep.equal(['ready', 0]);
-    end(BEN);
+    expect(nack(WORKER_A, 1, 1)).to.deep.equal(['delayed', backoffDelay('jobs', 1, 1)]);
+    expect(nack(WORKER_A, 2, 1, null, true)).to.deep.equal(['ready', 0]);
+    end(WORKER_B);
     replica.advance(2000);
     replica.advance(60_000);
     expect(states()).to.deep.equal([4, 0, 0, 0]);
@@ -487,22 +491,22 @@ describe('a work queue', () => {
   it('expires a message whose delivery never reached the worker', () => {
     const { replica, run, produce, ask, states } = createQueueShard();
     produce('a', { expire_ms: 1000 });
-    const { outcome } = run(ANN, 'queue.consume', [1, 0, 0, false]);
+    const { outcome } = run(WORKER_A, 'queue.consume', [1, 0, 0, false]);
     expect(decodeDeliveries(outcome)).to.have.length(1);
     replica.advance(2000);
-    replica.run(ANN, 1, 'lane.void', [], { confirmed: 0 });
+    replica.run(WORKER_A, 1, 'lane.void', [], { confirmed: 0 });
     expect(states()).to.deep.equal([0, 0, 0, 0]);
-    expect(ask(BEN, 'queue.ack', [[[1, 1]], []])).to.deep.equal([[1, 1]]);
+    expect(ask(WORKER_B, 'queue.ack', [[[1, 1]], []])).to.deep.equal([[1, 1]]);
   });
 
   it('rejects extending a timed-out delivery if the queue is at its concurrency limit', () => {
     const { replica, ask, produce, consume, states } = createQueueShard();
     for (const priority of [4, 9]) produce(priority, { priority });
-    consume(ANN, 2, 1000);
+    consume(WORKER_A, 2, 1000);
     ask(PRODUCER, 'queue.set', [1, null, null, null, null]);
-    expect(ask(ANN, 'queue.extend', [1, 1, 5000]), 'the worker still has the message').to.equal(5000);
+    expect(ask(WORKER_A, 'queue.extend', [1, 1, 5000]), 'the worker still has the message').to.equal(5000);
     replica.advance(1000);
-    expect(ask(ANN, 'queue.extend', [2, 1, 5000])).to.equal('STALE_RECEIPT');
+    expect(ask(WORKER_A, 'queue.extend', [2, 1, 5000])).to.equal('STALE_RECEIPT');
     expect(states()).to.deep.equal([1, 0, 1, 0]);
   });
 
@@ -510,8 +514,8 @@ describe('a work queue', () => {
     const addDeadLetters = (jobs: ReturnType<typeof createQueueShard>, count: number) => {
       for (let i = 0; i < count; i++) {
         jobs.produce(i);
-        const [[id, , delivery]] = jobs.consume(ANN) as [[number, unknown, number]];
-        expect(jobs.ask(ANN, 'queue.reject', [id, delivery, ''])).to.equal('dead');
+        const [[id, , delivery]] = jobs.consume(WORKER_A) as [[number, unknown, number]];
+        expect(jobs.ask(WORKER_A, 'queue.reject', [id, delivery, ''])).to.equal('dead');
       }
     };
 
@@ -521,8 +525,8 @@ describe('a work queue', () => {
       for (const value of ['a', 'b']) expect(jobs.produce(value)).to.be.an('array');
       expect(jobs.produce('c')).to.equal('QUEUE_FULL');
       expect(jobs.ask(PRODUCER, 'queue.redrive', [0]), 'the redrive would exceed the limit').to.equal('QUEUE_FULL');
-      jobs.consume(BEN);
-      jobs.ack(BEN, 3, 1);
+      jobs.consume(WORKER_B);
+      jobs.ack(WORKER_B, 3, 1);
       expect(jobs.ask(PRODUCER, 'queue.redrive', [0]), 'one dead letter fits').to.deep.equal([1, 1]);
       expect(jobs.states()).to.deep.equal([2, 0, 0, 1]);
     });
@@ -532,9 +536,9 @@ describe('a work queue', () => {
       addDeadLetters(jobs, 1);
       jobs.produce('a');
       jobs.ask(PRODUCER, 'queue.set', [null, 1, null, null, null]);
-      jobs.consume(ANN);
-      expect(jobs.ask(ANN, 'queue.reject', [2, 1, ''])).to.equal('QUEUE_FULL');
-      expect(jobs.nack(ANN, 2, 1, 500)).to.deep.equal(['delayed', 500]);
+      jobs.consume(WORKER_A);
+      expect(jobs.ask(WORKER_A, 'queue.reject', [2, 1, ''])).to.equal('QUEUE_FULL');
+      expect(jobs.nack(WORKER_A, 2, 1, 500)).to.deep.equal(['delayed', 500]);
     });
 
     it('counts dead letters toward the limit while a member may run an earlier release', () => {
@@ -555,8 +559,8 @@ describe('a work queue', () => {
   it("counts as one queue toward the shard's queue limit, even if it has both messages and waiters", () => {
     const { replica, ask, produce, consume } = createQueueShard({ queues_max: 2 });
     produce('a');
-    consume(ANN);
-    expect(ask(BEN, 'queue.consume', [1, 1000, 0, false])).to.equal('PENDING');
+    consume(WORKER_A);
+    expect(ask(WORKER_B, 'queue.consume', [1, 1000, 0, false])).to.equal('PENDING');
     expect(replica.machine.resourceUsage().queues).to.deep.equal({ held: 1, limit: 2 });
     expect(ask(PRODUCER, 'queue.enqueue', [encode('b')], 'second')).to.equal(1);
     expect(ask(PRODUCER, 'queue.enqueue', [encode('c')], 'third')).to.equal('QUEUE_LIMIT');
@@ -567,14 +571,14 @@ describe('a work queue', () => {
     produce('a');
     produce('later', { delay_ms: 3000 });
     replica.advance(2000);
-    consume(ANN);
-    nack(ANN, 1, 1, 0);
+    consume(WORKER_A);
+    nack(WORKER_A, 1, 1, 0);
     replica.advance(500);
-    consume(ANN);
+    consume(WORKER_A);
     replica.advance(500);
     replica.advance(6500);
-    ack(ANN, 1, 2);
-    consume(ANN);
+    ack(WORKER_A, 1, 2);
+    consume(WORKER_A);
     const { waiting, processing } = counts.latencies;
     expect([waiting.count, waiting.sum], 'waits of 2 s, 0.5 s, and 6.5 s after the delay').to.deep.equal([3, 9]);
     expect([processing.count, processing.sum]).to.deep.equal([1, 7]);
@@ -583,7 +587,7 @@ describe('a work queue', () => {
   it('supports peeking, removing a message, and purging by state', () => {
     const { replica, produce, consume, ask, states } = createQueueShard();
     for (let i = 1; i <= 4; i++) produce(i, { delay_ms: i === 4 ? 9000 : 0 });
-    consume(ANN);
+    consume(WORKER_A);
     replica.advance(2000);
     expect(replica.query('queue.list', ['*', '', 10])).to.deep.equal([
       ['jobs', 2, 1, 1, 0, 2000, 1, [1_000_000, 5, 30_000, 300_000, false]],
@@ -603,8 +607,8 @@ describe('a work queue', () => {
 
   it('rejects invalid arguments and requests that exceed a limit', () => {
     const { ask, produce } = createQueueShard({ dedup_bytes_max: 50, queues_max: 1 });
-    expect(ask(ANN, 'queue.consume', [0, 0, 0, false])).to.equal('INVALID');
-    expect(ask(ANN, 'queue.consume', [1, 0, 43_200_001, false])).to.equal('INVALID');
+    expect(ask(WORKER_A, 'queue.consume', [0, 0, 0, false])).to.equal('INVALID');
+    expect(ask(WORKER_A, 'queue.consume', [1, 0, 43_200_001, false])).to.equal('INVALID');
     expect(ask(PRODUCER, 'queue.set', [null, 256, null, null, null])).to.equal('INVALID');
     produce(1, { dedup: 'a' });
     expect(produce(2, { dedup: 'b' })).to.equal('QUEUE_FULL');
@@ -612,7 +616,7 @@ describe('a work queue', () => {
     expect(ask(PRODUCER, 'queue.set', [1, null, null, null, null], 'other')).to.equal('QUEUE_LIMIT');
     for (const name of Object.keys(OPERATIONS) as OperationName[])
       if (name.startsWith('queue.') && OPERATIONS[name].form === 'command')
-        expect(ask(ANN, name, ['?', '?', '?'] as never), name).to.equal('INVALID');
+        expect(ask(WORKER_A, name, ['?', '?', '?'] as never), name).to.equal('INVALID');
   });
 
   it('encodes deliveries on the fast path to the same bytes as the generic codec', () => {

@@ -21,13 +21,13 @@ describe('semaphore service', () => {
     client.run('sem.acquire', [owner, 'pool', permits, wait]);
   const release = (client: LockSession, permits: number, owner = 1): CommandHandle =>
     client.run('sem.release', [owner, 'pool', permits]);
-  const find = (): unknown => group.c.query('sem.find', ['pool']);
+  const findSemaphore = (): unknown => group.c.query('sem.find', ['pool']);
 
   it('grants permits while enough are free, and lists their holders', () => {
     expect(acquire(a, 2).status).to.deep.equal([3, 1, 2]);
     expect(acquire(b, 1, 0, 9).status).to.deep.equal([3, 0, 1]);
     expect(acquire(b, 1).status).to.equal('WOULD_BLOCK');
-    expect(find()).to.deep.equal([
+    expect(findSemaphore()).to.deep.equal([
       3,
       0,
       [
@@ -118,9 +118,9 @@ describe('semaphore service', () => {
     expect(b.run('sem.set', ['pool', 0]).status).to.deep.equal([0, 0, 1]);
     expect(acquire(b, 1).status).to.equal('INVALID');
     expect(release(a, 1).status).to.deep.equal([0, 0, 0]);
-    expect(find()).to.equal(null);
+    expect(findSemaphore()).to.equal(null);
     expect(b.run('sem.set', ['never', 0]).status).to.deep.equal([0, 0, 0]);
-    expect(group.usage()).to.deep.equal({});
+    expect(group.resourceUsage()).to.deep.equal({});
   });
 
   it('rejects invalid arguments, unknown semaphores and a release by a non-holder', () => {
@@ -194,7 +194,7 @@ describe('semaphore service', () => {
           if (free >= 3) expect(waiting, 'no request waits while enough permits are free').to.equal(0);
         }
         lockGroup.expire(...parties);
-        expect(lockGroup.usage()).to.deep.equal({ semaphores: 1 });
+        expect(lockGroup.resourceUsage()).to.deep.equal({ semaphores: 1 });
         expect(lockGroup.coordination.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
       }),
       { numRuns: 200 },

@@ -12,7 +12,7 @@ import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { SESSION_SERVICE } from '../../../../../protocol/schema/services/sessions.js';
 import { commandEnvelope, responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 
-const ROWS_MAX = SESSION_SERVICE.limits.session_rows_max.value;
+const LISTED_SESSIONS_MAX = SESSION_SERVICE.limits.session_rows_max.value;
 
 function createCoordinationGroup(limits: { sessions_max?: number } = {}) {
   const tables = new Tables();
@@ -85,8 +85,8 @@ describe('session service', () => {
 
   it('lists no more sessions than fit in a frame', () => {
     const { c, openSession } = createCoordinationGroup();
-    for (let i = 0; i <= ROWS_MAX; i++) openSession('é'.repeat(255));
-    expect(c.query('session.list', [])).to.have.length(ROWS_MAX);
+    for (let i = 0; i <= LISTED_SESSIONS_MAX; i++) openSession('é'.repeat(255));
+    expect(c.query('session.list', [])).to.have.length(LISTED_SESSIONS_MAX);
   });
 
   for (const ttl of [0, 999, 3_600_001, 4_294_967_295]) {

@@ -8,20 +8,20 @@ import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../
 import { generateSecret, hashSecret, parseSecret } from '../../../../../protocol/secrets/secret.js';
 import { encodeEnvelope } from '../../../../../protocol/wire/envelope.js';
 
-const ROOT = Buffer.alloc(16, 7);
-const CLUSTER = { tls_name: 'concord', authorityId: ROOT };
+const CA_FINGERPRINT = Buffer.alloc(16, 7);
+const CLUSTER_IDENTITY = { tls_name: 'concord', authorityId: CA_FINGERPRINT };
 const JOBS_PERMISSIONS = [['write', 'queue', 'jobs']] as const;
 
 describe('secret format', () => {
   it("encodes the user, the cluster name and the fingerprint of the cluster's CA", () => {
-    const { text } = generateSecret('resizer', CLUSTER);
+    const { text } = generateSecret('resizer', CLUSTER_IDENTITY);
     expect(text).to.match(/^resizer@concord\/[\w-]{43}$/);
-    expect(parseSecret(text)).to.deep.equal({ user: 'resizer', ...CLUSTER, text });
-    expect(generateSecret('resizer', CLUSTER).text).to.not.equal(text);
+    expect(parseSecret(text)).to.deep.equal({ user: 'resizer', ...CLUSTER_IDENTITY, text });
+    expect(generateSecret('resizer', CLUSTER_IDENTITY).text).to.not.equal(text);
   });
 
   it('rejects a secret with missing or extra characters', () => {
-    const { text } = generateSecret('resizer', CLUSTER);
+    const { text } = generateSecret('resizer', CLUSTER_IDENTITY);
     for (const malformed of [
       '',
       'resizer',
@@ -41,7 +41,7 @@ describe('user service', () => {
   let index = 0;
   let lane = 0;
 
-  function run<N extends OperationName>(name: N, argument: ArgumentOf<N>, time = 0): unknown {
+  function runCommand<N extends OperationName>(name: N, argument: ArgumentOf<N>, time = 0): unknown {
     const isOpen = name === 'session.open';
     const position = { group: 'c', session: isOpen ? 0 : 1, lane: isOpen ? 0 : ++lane, confirmed: 0, deadline_ms: 0 };
     const target = { name: '', fence: '', principal: '' };
@@ -50,20 +50,27 @@ describe('user service', () => {
     const { outcome } = machine.applyEntry(encodeCommandEntry(bytes), { index: ++index, term: 1, time });
     return outcome?.form === 'result' ? decode(outcome.bytes) : outcome?.form === 'refusal' ? outcome.code : outcome;
   }
-  const [first, second, third] = ['1', '2', '3'].map((text) => hashSecret(text)) as [Buffer, Buffer, Buffer];
-  before(() => run('session.open', ['operator', 10_000]));
+  const [firstHash, secondHash, thirdHash] = ['1', '2', '3'].map((text) => hashSecret(text)) as [
+    Buffer,
+    Buffer,
+    Buffer,
+  ];
+  before(() => runCommand('session.open', ['operator', 10_000]));
 
   it('creates a user with permissions and a secret, and keeps the old secret valid during a rotation', () => {
-    expect(run('user.set', ['resizer', JOBS_PERMISSIONS as never, 0, first, 0])).to.deep.equal([JOBS_PERMISSIONS, 1]);
-    expect(run('user.set', ['resizer', null, 1, second, 0])).to.deep.equal([JOBS_PERMISSIONS, 2]);
-    expect([first, second, third].map((hash) => users.verifySecret('resizer', hash))).to.deep.equal([
+    expect(runCommand('user.set', ['resizer', JOBS_PERMISSIONS as never, 0, firstHash, 0])).to.deep.equal([
+      JOBS_PERMISSIONS,
+      1,
+    ]);
+    expect(runCommand('user.set', ['resizer', null, 1, secondHash, 0])).to.deep.equal([JOBS_PERMISSIONS, 2]);
+    expect([firstHash, secondHash, thirdHash].map((hash) => users.verifySecret('resizer', hash))).to.deep.equal([
       true,
       true,
       false,
     ]);
-    expect(run('user.set', ['resizer', null, 1, null, 0])).to.deep.equal([JOBS_PERMISSIONS, 1]);
-    expect([first, second].map((hash) => users.verifySecret('resizer', hash))).to.deep.equal([false, true]);
-    expect(users.verifySecret('nobody', first)).to.equal(false);
+    expect(runCommand('user.set', ['resizer', null, 1, null, 0])).to.deep.equal([JOBS_PERMISSIONS, 1]);
+    expect([firstHash, secondHash].map((hash) => users.verifySecret('resizer', hash))).to.deep.equal([false, true]);
+    expect(users.verifySecret('nobody', firstHash)).to.equal(false);
   });
 
   it('accepts the backup permission only after the switch to the rules of 0.3.0', () => {
@@ -85,35 +92,39 @@ describe('user service', () => {
   });
 
   it('rejects a new user without permissions, with an invalid name or with an invalid hash', () => {
-    expect(run('user.set', ['new', null, 0, first, 0])).to.equal('NO_SUCH_USER');
-    expect(run('user.set', ['a@b', [], 0, first, 0])).to.equal('INVALID');
-    expect(run('user.set', ['new', [], 0, Buffer.alloc(4), 0])).to.equal('INVALID');
+    expect(runCommand('user.set', ['new', null, 0, firstHash, 0])).to.equal('NO_SUCH_USER');
+    expect(runCommand('user.set', ['a@b', [], 0, firstHash, 0])).to.equal('INVALID');
+    expect(runCommand('user.set', ['new', [], 0, Buffer.alloc(4), 0])).to.equal('INVALID');
   });
 
   it('removes a temporary user exactly when its TTL expires', () => {
-    run('user.set', ['join-1', [['join', '', '']], 0, third, 60_000], 1000);
+    runCommand('user.set', ['join-1', [['join', '', '']], 0, thirdHash, 60_000], 1000);
     expect(machine.deadline()).to.be.at.most(61_000);
-    run('user.set', ['other', [], 0, null, 0], 60_999);
-    expect(users.verifySecret('join-1', third)).to.equal(true);
-    run('user.set', ['other', [], 0, null, 0], 61_000);
-    expect(users.verifySecret('join-1', third)).to.equal(false);
+    runCommand('user.set', ['other', [], 0, null, 0], 60_999);
+    expect(users.verifySecret('join-1', thirdHash)).to.equal(true);
+    runCommand('user.set', ['other', [], 0, null, 0], 61_000);
+    expect(users.verifySecret('join-1', thirdHash)).to.equal(false);
   });
 
   it("records the CA of each secret, and can keep a user's secret for the old CA during a CA rotation", () => {
     const next = Buffer.alloc(16, 8);
-    const listed = () => {
+    const listAuthorities = () => {
       const outcome = machine.read(OPERATIONS['user.authorities'].number, encode(['cat', 1]));
       return outcome.form === 'result' ? (decode(outcome.bytes) as [unknown[]])[0] : outcome;
     };
-    run('user.set', ['dan', [], 0, first, 0], 61_000);
-    for (const hash of [second, third]) run('user.secret', ['dan', hash, next, true], 61_000);
-    expect(listed()).to.deep.equal([['dan', [next, null]]]);
-    expect([first, second, third].map((hash) => users.verifySecret('dan', hash))).to.deep.equal([true, false, true]);
-    run('user.secret', ['dan', second, next, false], 61_000);
-    run('user.set', ['dan', JOBS_PERMISSIONS as never, 2, null, 0], 61_000);
-    expect(listed()).to.deep.equal([['dan', [next, next]]]);
-    expect(run('user.secret', ['dan', second, Buffer.alloc(3), false], 61_000)).to.equal('INVALID');
-    expect(run('user.secret', ['nobody', second, next, false], 61_000)).to.equal('NO_SUCH_USER');
+    runCommand('user.set', ['dan', [], 0, firstHash, 0], 61_000);
+    for (const hash of [secondHash, thirdHash]) runCommand('user.secret', ['dan', hash, next, true], 61_000);
+    expect(listAuthorities()).to.deep.equal([['dan', [next, null]]]);
+    expect([firstHash, secondHash, thirdHash].map((hash) => users.verifySecret('dan', hash))).to.deep.equal([
+      true,
+      false,
+      true,
+    ]);
+    runCommand('user.secret', ['dan', secondHash, next, false], 61_000);
+    runCommand('user.set', ['dan', JOBS_PERMISSIONS as never, 2, null, 0], 61_000);
+    expect(listAuthorities()).to.deep.equal([['dan', [next, next]]]);
+    expect(runCommand('user.secret', ['dan', secondHash, Buffer.alloc(3), false], 61_000)).to.equal('INVALID');
+    expect(runCommand('user.secret', ['nobody', secondHash, next, false], 61_000)).to.equal('NO_SUCH_USER');
   });
 
   it('restores users after a restart', () => {
@@ -122,14 +133,14 @@ describe('user service', () => {
     for (const [key, value] of tables.rows()) restoredTables.loadRow(key, value);
     restarted.machine.onRestored(61_000);
     ({ machine, users } = restarted);
-    expect(users.verifySecret('resizer', second)).to.equal(true);
+    expect(users.verifySecret('resizer', secondHash)).to.equal(true);
     expect(users.find('dan')?.authorities).to.have.length(2);
     expect(restoredTables.fingerprint()).to.equal(tables.fingerprint());
   });
 
   it('removes a user, and returns null for a repeated removal', () => {
-    expect(run('user.remove', ['resizer'])).to.equal('resizer');
-    expect(run('user.remove', ['resizer'])).to.equal(null);
+    expect(runCommand('user.remove', ['resizer'])).to.equal('resizer');
+    expect(runCommand('user.remove', ['resizer'])).to.equal(null);
     expect(users.find('resizer')).to.equal(undefined);
   });
 });

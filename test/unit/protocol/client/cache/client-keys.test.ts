@@ -13,22 +13,22 @@ import { type RequestDestination, routeQueue } from '../../../../../protocol/sch
 import { CACHE_SERVICE, TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 
-const SHARDS = 3;
+const SHARD_COUNT = 3;
 
 describe('client listing of keys by prefix', () => {
   function createFixture() {
     const shards = new Map(
-      Array.from({ length: SHARDS }, (_, i) => [`s${i}`, new TestReplica(createShardMachine(`s${i}`))]),
+      Array.from({ length: SHARD_COUNT }, (_, i) => [`s${i}`, new TestReplica(createShardMachine(`s${i}`))]),
     );
     const lanes = new Map<string, number>();
     /** Runs a command on the shard that stores `key`. */
-    const run = <N extends 'line.write' | 'line.take'>(
+    const runCommand = <N extends 'line.write' | 'line.take'>(
       session: number,
       name: N,
       argument: ArgumentOf<N>,
       key: string,
     ) => {
-      const { group } = routeQueue(key, SHARDS);
+      const { group } = routeQueue(key, SHARD_COUNT);
       const lane = (lanes.get(group + session) ?? 0) + 1;
       lanes.set(group + session, lane);
       return shards.get(group)?.run(session, lane, name, argument, { name: key, confirmed: lane - 1 });
@@ -36,7 +36,7 @@ describe('client listing of keys by prefix', () => {
     const cacheLookups: (readonly string[])[] = [];
     const connection = {
       checkCall() {},
-      links: { shards: SHARDS },
+      links: { shards: SHARD_COUNT },
       async readAt(
         { group }: RequestDestination,
         _: string,
@@ -47,7 +47,7 @@ describe('client listing of keys by prefix', () => {
         return onResponse({ value: shards.get(group)?.query('line.keys', argument) });
       },
     };
-    const listed = async (prefix: string, options?: KeysOptions, cachedKeys: readonly string[] = []) => {
+    const collectKeys = async (prefix: string, options?: KeysOptions, cachedKeys: readonly string[] = []) => {
       const has = async (keys: readonly string[]) => {
         cacheLookups.push(keys);
         return new Set(keys.filter((key) => cachedKeys.includes(key)));
@@ -58,9 +58,9 @@ describe('client listing of keys by prefix', () => {
     };
     return {
       cacheLookups,
-      listKeys: listed,
-      write: (key: string) => run(1, 'line.write', [encode(1), 0, null], key),
-      take: (key: string) => run(2, 'line.take', [TAKE_MODE.X, 0], key),
+      listKeys: collectKeys,
+      write: (key: string) => runCommand(1, 'line.write', [encode(1), 0, null], key),
+      take: (key: string) => runCommand(2, 'line.take', [TAKE_MODE.X, 0], key),
     };
   }
 

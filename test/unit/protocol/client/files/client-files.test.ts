@@ -166,7 +166,7 @@ describe('client file storage', () => {
     await env.pass(100);
     aborter.abort();
     expect(await errorOf(stored)).to.include({ code: 'CANCELLED', definite: true });
-    expect(files.rows.size).to.equal(0);
+    expect(files.versionsByPath.size).to.equal(0);
   });
 
   it('cancels an upload immediately, even during retry backoff', async () => {
@@ -188,7 +188,7 @@ describe('client file storage', () => {
     await env.until(() => files.chunkWrites.length > 2);
     await env.result(cluster.close());
     expect(await failed).to.include({ code: 'CLOSED', definite: true });
-    expect(files.rows.size).to.equal(0);
+    expect(files.versionsByPath.size).to.equal(0);
   });
 
   for (const method of ['put', 'append', 'get'] as const)
@@ -346,7 +346,7 @@ describe('client file storage', () => {
       throw new Error('the tape is torn');
     };
     expect((await errorOf(cluster.files.put('a', broken()))).message).to.equal('the tape is torn');
-    expect(files.rows.size).to.equal(0);
+    expect(files.versionsByPath.size).to.equal(0);
   });
 
   it('fails with the error of a source stream that failed before reading began', async () => {

@@ -13,7 +13,7 @@ describe('HTTP request body as a file source', () => {
   let server: Server;
   /** The server's upload handler. Returns the HTTP status. */
   let handleUpload: (source: Awaited<ReturnType<typeof openSource>>) => Promise<number>;
-  let connections = 0;
+  let connectionCount = 0;
 
   before(async () => {
     server = createServer(async (upload, response) => {
@@ -22,7 +22,7 @@ describe('HTTP request body as a file source', () => {
       source.close();
       response.end('told');
     });
-    server.on('connection', () => connections++);
+    server.on('connection', () => connectionCount++);
     server.listen(0, '127.0.0.1');
     await once(server, 'listening');
   });
@@ -32,7 +32,7 @@ describe('HTTP request body as a file source', () => {
     server.close();
   });
 
-  async function send(bytes: number): Promise<number | undefined> {
+  async function sendUpload(bytes: number): Promise<number | undefined> {
     const { port } = server.address() as AddressInfo;
     const outgoing = request({ port, host: '127.0.0.1', method: 'PUT', agent });
     outgoing.end(Buffer.alloc(bytes, 7));
@@ -56,9 +56,9 @@ describe('HTTP request body as a file source', () => {
     const statuses: unknown[] = [];
     for (const handler of [readAll, readPart, async () => 409, readAll]) {
       handleUpload = handler;
-      statuses.push(await send(3_000_000));
+      statuses.push(await sendUpload(3_000_000));
     }
     expect(statuses).to.deep.equal([201, 413, 409, 201]);
-    expect(connections, 'all uploads share one connection').to.equal(1);
+    expect(connectionCount, 'all uploads share one connection').to.equal(1);
   });
 });

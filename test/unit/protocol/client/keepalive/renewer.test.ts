@@ -75,7 +75,7 @@ describe('client keepalive thread', () => {
   it('does not revive an expired session, and the client detects the expiry once its event loop resumes', async () => {
     const lock = await env.result(cluster.lock('k').acquire());
     env.blockClient();
-    fake.expire(cluster.session.id);
+    fake.expireSession(cluster.session.id);
     await env.pass(TTL_MS);
     expect(lock.state).to.equal('lost');
     env.resumeClient();

@@ -18,9 +18,9 @@ describe('client locks of one owner', () => {
       expect(context.held).to.deep.equal([first, second]);
       await env.result(second.release());
       expect(first?.state).to.equal('held');
-      expect(service.held('k')).to.equal(1);
+      expect(service.holdCount('k')).to.equal(1);
       await env.result(Promise.all(context.held.map((lock) => lock.release())));
-      expect(service.held('k')).to.equal(0);
+      expect(service.holdCount('k')).to.equal(0);
       expect(context.held).to.deep.equal([]);
     });
 
@@ -82,13 +82,13 @@ describe('client locks of one owner', () => {
 
     it('reverts a cancelled upgrade that the cluster had already granted', async () => {
       const { env, fake, service, failure } = clients();
-      fake.node('n1').mute = true;
+      fake.node('n1').dropsResponses = true;
       const controller = new AbortController();
       const call = failure(lock.convert('x', { signal: controller.signal }));
       await env.until(() => service.mode('k') === LOCK_MODES.x);
       controller.abort();
       expect(await call).to.include({ code: 'CANCELLED' });
-      fake.node('n1').mute = false;
+      fake.node('n1').dropsResponses = false;
       fake.node('n1').resetConnections();
       await env.until(() => service.mode('k') === LOCK_MODES.s);
       await env.pass(50);
@@ -98,10 +98,10 @@ describe('client locks of one owner', () => {
     it('applies a downgrade immediately, and completes it even after the call times out', async () => {
       const { env, fake, service, failure } = clients();
       await env.result(lock.convert('x'));
-      fake.node('n1').mute = true;
+      fake.node('n1').dropsResponses = true;
       expect(await failure(lock.convert('s', { timeout_ms: 300 }))).to.include({ code: 'TIMEOUT' });
       expect(lock.mode).to.equal('s');
-      fake.node('n1').mute = false;
+      fake.node('n1').dropsResponses = false;
       fake.node('n1').resetConnections();
       await env.pass(500);
       expect(lock).to.include({ mode: 's', token: service.rows.get('k')?.token });

@@ -89,7 +89,7 @@ describe('client lock events', () => {
     await acquire('a');
     await acquire('b');
     await env.pass(100);
-    fake.node('n1').mute = true;
+    fake.node('n1').dropsResponses = true;
     service.injectEvent('asked', 'a', 1);
     service.injectEvent('asked', 'b', 2);
     await env.pass(100);
@@ -107,7 +107,7 @@ describe('client lock events', () => {
     await acquire('k');
     service.injectEvent('asked', 'k', 1);
     await env.until(() => events.length === 1);
-    fake.expire(cluster.session.id);
+    fake.expireSession(cluster.session.id);
     await env.until(() => cluster.session.state === 'ended');
     await acquire('k');
     service.injectEvent('asked', 'k', 2);
@@ -186,13 +186,13 @@ describe('client lock events', () => {
       delayedSends.push(() => reply(...sent));
     };
     const call = errorOf(context.acquire(['k', 'j']));
-    await env.until(() => service.held('k') === 1);
+    await env.until(() => service.holdCount('k') === 1);
     service.injectEvent('revoked', 'k');
     await env.until(() => events.length === 1);
     leader.reply = reply;
     for (const send of delayedSends) send();
     expect(await call).to.include({ code: 'LOCK_LOST' });
-    await env.until(() => service.held('j') === 0);
+    await env.until(() => service.holdCount('j') === 0);
     // Shared holders have the same token, so the grant may be newer than the event. Only this client can release it.
     await env.until(() => service.executed.some(([name, , lockName]) => name === 'lock.release' && lockName === 'k'));
     expect(context.held.map(({ name }) => name)).to.deep.equal(['other']);

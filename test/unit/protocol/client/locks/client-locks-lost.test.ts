@@ -30,7 +30,7 @@ describe('client lock loss', () => {
   const connectClient = (options: Partial<ConnectOptions> = {}) =>
     env.result(connect({ nodes: fake.addresses, env, ttl_ms: TTL_MS, ...options }));
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
-  const lost = { code: 'LOCK_LOST', definite: true };
+  const LOCK_LOST_ERROR = { code: 'LOCK_LOST', definite: true };
   /** Lists the lock operations that ran, in order, with their lock names. */
   const lockOperations = () => service.executed.map(([name, , lockName]) => `${name} ${String(lockName)}`);
 
@@ -57,7 +57,7 @@ describe('client lock loss', () => {
     await env.until(() => aborted_ms > 0);
     expect(aborted_ms - leaderLost_ms).to.be.within(LEASE_MS - TTL_MS / 3 - 1, LEASE_MS + 1);
     expect(lock.state).to.equal('lost');
-    expect(lock.signal.reason).to.include(lost);
+    expect(lock.signal.reason).to.include(LOCK_LOST_ERROR);
     expect(() => lock.signal.throwIfAborted()).to.throw('lock k is lost');
   });
 
@@ -65,9 +65,9 @@ describe('client lock loss', () => {
     fake.elect('c', '');
     await env.until(() => lock.state === 'lost');
     const before = env.scheduler.now();
-    expect(await errorOf(lock.release())).to.include(lost);
-    expect(await errorOf(lock.convert('s'))).to.include(lost);
-    expect(await errorOf(Promise.resolve(lock[Symbol.asyncDispose]()))).to.include(lost);
+    expect(await errorOf(lock.release())).to.include(LOCK_LOST_ERROR);
+    expect(await errorOf(lock.convert('s'))).to.include(LOCK_LOST_ERROR);
+    expect(await errorOf(Promise.resolve(lock[Symbol.asyncDispose]()))).to.include(LOCK_LOST_ERROR);
     expect(env.scheduler.now()).to.equal(before);
   });
 
@@ -108,7 +108,7 @@ describe('client lock loss', () => {
 
     it('fails with LOCK_LOST if the first call after the pause is a release', async () => {
       await resumeAfterLease();
-      expect(await errorOf(lock.release())).to.include(lost);
+      expect(await errorOf(lock.release())).to.include(LOCK_LOST_ERROR);
     });
 
     it('notifies abort listeners as soon as the first timer runs', async () => {
@@ -155,7 +155,7 @@ describe('client lock loss', () => {
       );
       expect(tail[4]).to.equal('lock.acquire a,k');
       expect([a?.state, k?.state]).to.deep.equal(['held', 'held']);
-      expect([service.held('a'), service.held('b'), service.held('k')]).to.deep.equal([1, 0, 1]);
+      expect([service.holdCount('a'), service.holdCount('b'), service.holdCount('k')]).to.deep.equal([1, 0, 1]);
     });
 
     it('keeps a lost lock in the lost state', async () => {
@@ -164,7 +164,7 @@ describe('client lock loss', () => {
       fake.elect('c', 'n2');
       await env.until(() => cluster.session.state === 'open');
       expect(lock.state).to.equal('lost');
-      await env.until(() => service.held('k') === 0);
+      await env.until(() => service.holdCount('k') === 0);
     });
   });
 
@@ -179,7 +179,7 @@ describe('client lock loss', () => {
       fake.node('n1').intercept = (message) => message.kind === 'keepalive';
       await env.until(() => lock.state === 'lost');
       call = cluster.lock('n').acquire({ timeout_ms, wait_ms: 0, signal: controller.signal });
-      await env.until(() => service.held('n') === 1);
+      await env.until(() => service.holdCount('n') === 1);
       await env.pass(100);
       return () => {
         fake.node('n1').intercept = intercept;
@@ -206,7 +206,7 @@ describe('client lock loss', () => {
     it('releases the lock if the call times out before the session lease is confirmed', async () => {
       const restoreKeepalives = await suspendSessionAndAcquire(1000);
       expect(await errorOf(call)).to.include({ code: 'LOCK_LOST' });
-      await env.until(() => service.held('n') === 0);
+      await env.until(() => service.holdCount('n') === 0);
       restoreKeepalives();
     });
 
@@ -214,7 +214,7 @@ describe('client lock loss', () => {
       const restoreKeepalives = await suspendSessionAndAcquire();
       controller.abort();
       expect(await errorOf(call)).to.include({ code: 'CANCELLED' });
-      await env.until(() => service.held('n') === 0);
+      await env.until(() => service.holdCount('n') === 0);
       restoreKeepalives();
     });
   });
@@ -222,7 +222,7 @@ describe('client lock loss', () => {
   describe('when the session has ended', () => {
     it('marks locks as lost as soon as it learns of the expiry, and opens a new session for the next command', async () => {
       const { id } = cluster.session;
-      fake.expire(id);
+      fake.expireSession(id);
       await env.until(() => lock.state === 'lost', TTL_MS / 3 + 100);
       const next = await env.result(cluster.lock('k').acquire());
       expect(cluster.session.id).to.be.above(id);
@@ -235,9 +235,9 @@ describe('client lock loss', () => {
       const other = await connectClient();
       await env.result(other.lock('w').acquire());
       const call = errorOf(cluster.lock('w').acquire());
-      await env.until(() => service.waiting >= 1);
+      await env.until(() => service.waiterCount >= 1);
       await env.pass(20);
-      fake.expire(cluster.session.id);
+      fake.expireSession(cluster.session.id);
       expect(await call).to.include({ code: 'SESSION_EXPIRED' });
       await env.result(other.close());
     });
@@ -246,7 +246,7 @@ describe('client lock loss', () => {
       fake.commitsBlocked = true;
       const call = lock.release();
       await env.pass(10);
-      fake.expire(cluster.session.id);
+      fake.expireSession(cluster.session.id);
       fake.commitsBlocked = false;
       fake.commit();
       await env.result(call);
@@ -262,8 +262,8 @@ describe('client lock loss', () => {
     expect(await waiting).to.include({ code: 'CLOSED' });
     await env.result(closed);
     expect(signal.aborted).to.equal(true);
-    expect(service.held('k')).to.equal(0);
-    expect(await errorOf(lock.release())).to.include(lost);
+    expect(service.holdCount('k')).to.equal(0);
+    expect(await errorOf(lock.release())).to.include(LOCK_LOST_ERROR);
   });
 
   it('rejects `withLock` with LOCK_LOST after the callback ends, with the callback error as the cause', async () => {
@@ -280,7 +280,7 @@ describe('client lock loss', () => {
       throw callbackError;
     });
     fake.elect('c', 'n1');
-    await env.until(() => service.held('w') === 1);
+    await env.until(() => service.holdCount('w') === 1);
     await env.pass(100);
     fake.elect('c', '');
     const error = await errorOf(call);

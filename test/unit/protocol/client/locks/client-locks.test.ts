@@ -59,67 +59,67 @@ describe('client locks', () => {
     it('releases a lock that was granted before the cancellation', async () => {
       const { env, fake, service, cluster, other, failure } = clients();
       await env.result(cluster.lock('warm').acquire());
-      fake.node('n1').mute = true;
+      fake.node('n1').dropsResponses = true;
       const call = failure(cluster.lock('k').acquire({ signal: controller.signal }));
-      await env.until(() => service.held('k') === 1);
+      await env.until(() => service.holdCount('k') === 1);
       controller.abort();
       expect(await call).to.include({ code: 'CANCELLED', definite: false });
-      fake.node('n1').mute = false;
+      fake.node('n1').dropsResponses = false;
       fake.node('n1').resetConnections();
-      await env.until(() => service.held('k') === 0);
+      await env.until(() => service.holdCount('k') === 0);
       expect(await env.result(other.lock('k').acquire({ wait_ms: 0 }))).to.include({ state: 'held' });
     });
 
     it('releases a lock whose grant response did not arrive before the timeout', async () => {
       const { env, fake, service, cluster, failure } = clients();
       await env.result(cluster.lock('warm').acquire());
-      fake.node('n1').mute = true;
+      fake.node('n1').dropsResponses = true;
       expect(await failure(cluster.lock('k').acquire({ wait_ms: 0, timeout_ms: 300 }))).to.include({ code: 'TIMEOUT' });
-      expect(service.held('k')).to.equal(1);
-      fake.node('n1').mute = false;
+      expect(service.holdCount('k')).to.equal(1);
+      fake.node('n1').dropsResponses = false;
       fake.node('n1').resetConnections();
-      await env.until(() => service.held('k') === 0);
+      await env.until(() => service.holdCount('k') === 0);
     });
 
     it('leaves the wait queue if it is still waiting', async () => {
       const { env, service, cluster, other, failure } = clients();
       const lock = await env.result(other.lock('k').acquire());
       const call = failure(cluster.lock('k').acquire({ signal: controller.signal }));
-      await env.until(() => service.waiting === 1);
+      await env.until(() => service.waiterCount === 1);
       await env.pass(20);
       controller.abort();
       expect(await call).to.include({ code: 'CANCELLED' });
-      await env.until(() => service.waiting === 0);
+      await env.until(() => service.waiterCount === 0);
       await env.result(lock.release());
-      expect(service.held('k')).to.equal(0);
+      expect(service.holdCount('k')).to.equal(0);
     });
 
     it('releases all locks of a multi-lock request that was granted just as it was cancelled', async () => {
       const { env, service, cluster, other, failure } = clients();
       const lock = await env.result(other.lock('b').acquire());
       const call = failure(cluster.lockContext().acquire(['a', 'b', 'c'], { signal: controller.signal }));
-      await env.until(() => service.waiting === 1);
+      await env.until(() => service.waiterCount === 1);
       await env.pass(20);
       const released = lock.release();
-      await env.until(() => service.held('a') === 1);
+      await env.until(() => service.holdCount('a') === 1);
       controller.abort();
       expect(await call).to.include({ code: 'CANCELLED' });
       await env.result(released);
-      await env.until(() => ['a', 'b', 'c'].every((name) => service.held(name) === 0));
+      await env.until(() => ['a', 'b', 'c'].every((name) => service.holdCount(name) === 0));
     });
 
     it('does not release a lock that the same owner already held', async () => {
       const { env, fake, service, cluster, failure } = clients();
       const context = cluster.lockContext();
       const [lock] = await env.result(context.acquire('k'));
-      fake.node('n1').mute = true;
+      fake.node('n1').dropsResponses = true;
       const call = failure(context.acquire('k', { signal: controller.signal }));
-      await env.until(() => service.held('k') === 2);
+      await env.until(() => service.holdCount('k') === 2);
       controller.abort();
       await call;
-      fake.node('n1').mute = false;
+      fake.node('n1').dropsResponses = false;
       fake.node('n1').resetConnections();
-      await env.until(() => service.held('k') === 1);
+      await env.until(() => service.holdCount('k') === 1);
       expect(context.held).to.deep.equal([lock]);
       expect(lock?.state).to.equal('held');
     });
@@ -136,7 +136,7 @@ describe('client locks', () => {
     it('grants the lock to the next waiter', async () => {
       const { env, service, other } = clients();
       const next = other.lock('k').acquire();
-      await env.until(() => service.waiting === 1);
+      await env.until(() => service.waiterCount === 1);
       await env.result(lock.release());
       expect(lock.state).to.equal('released');
       expect((await env.result(next)).state).to.equal('held');
@@ -159,10 +159,10 @@ describe('client locks', () => {
         await using early = await cluster.lock('early').acquire();
         await early.release();
         expect(held.token).to.be.at.least(token);
-        expect(service.held('k')).to.equal(1);
+        expect(service.holdCount('k')).to.equal(1);
       };
       await env.result(runInScope());
-      expect(service.held('k')).to.equal(0);
+      expect(service.holdCount('k')).to.equal(0);
       expect(releaseCount()).to.equal(3);
     });
 
@@ -172,9 +172,9 @@ describe('client locks', () => {
       await env.pass(20);
       const error = await failure(lock.release({ timeout_ms: 400 }));
       expect(error).to.include({ code: 'TIMEOUT', definite: false });
-      expect(service.held('k')).to.equal(1);
+      expect(service.holdCount('k')).to.equal(1);
       fake.elect('c', 'n2');
-      await env.until(() => service.held('k') === 0);
+      await env.until(() => service.holdCount('k') === 0);
     });
 
     it('releases the lock even if the signal is aborted before or during the call', async () => {
@@ -183,10 +183,10 @@ describe('client locks', () => {
       const call = failure(lock.release({ signal: controller.signal }));
       controller.abort();
       expect(await call).to.include({ code: 'CANCELLED', definite: false });
-      await env.until(() => service.held('k') === 0);
+      await env.until(() => service.holdCount('k') === 0);
       const reacquired = await env.result(cluster.lock('k').acquire());
       await env.result(reacquired.release({ signal: controller.signal }));
-      expect(service.held('k')).to.equal(0);
+      expect(service.holdCount('k')).to.equal(0);
     });
 
     it('retries after DEADLINE rejections, and releases only once despite a lost connection', async () => {
@@ -202,9 +202,9 @@ describe('client locks', () => {
       };
       const call = lock.release();
       await env.until(() => rejectionsLeft === 0);
-      leader.mute = true;
-      await env.until(() => service.held('k') === 0);
-      leader.mute = false;
+      leader.dropsResponses = true;
+      await env.until(() => service.holdCount('k') === 0);
+      leader.dropsResponses = false;
       leader.resetConnections();
       await env.result(call);
       expect(releaseCount()).to.equal(1);
@@ -216,7 +216,7 @@ describe('client locks', () => {
       expect(await failure(lock.release({ fence: 'guard:8' }))).to.include({ code: 'FENCED' });
       expect(lock.state).to.equal('held');
       await env.result(lock.release());
-      expect(service.held('k')).to.equal(0);
+      expect(service.holdCount('k')).to.equal(0);
     });
 
     it('fails with LOCK_LOST if the cluster no longer has the lock', async () => {

@@ -20,7 +20,7 @@ describe('client semaphores', () => {
     expect(two).to.include({ name: 's', permits: 2, state: 'held' });
     expect(await failure(cluster.semaphore('s').acquire(2, { wait_ms: 0 }))).to.include({ code: 'WOULD_BLOCK' });
     const next = cluster.semaphore('s').acquire(2);
-    await env.until(() => service.waiting === 1);
+    await env.until(() => service.waiterCount === 1);
     await env.result(two.release());
     const runInScope = async () => {
       await using permits = await next;
@@ -43,13 +43,13 @@ describe('client semaphores', () => {
   it('releases permits that were granted to a cancelled request', async () => {
     const { env, fake, cluster, failure } = clients();
     await env.result(cluster.lock('warm').acquire());
-    fake.node('n1').mute = true;
+    fake.node('n1').dropsResponses = true;
     const controller = new AbortController();
     const call = failure(cluster.semaphore('s').acquire(1, { signal: controller.signal }));
     await env.until(() => heldPermits() === 1);
     controller.abort();
     expect(await call).to.include({ code: 'CANCELLED' });
-    fake.node('n1').mute = false;
+    fake.node('n1').dropsResponses = false;
     fake.node('n1').resetConnections();
     await env.until(() => heldPermits() === 0);
   });
@@ -57,7 +57,7 @@ describe('client semaphores', () => {
   it('marks permits as lost when the session ends', async () => {
     const { env, fake, cluster, failure } = clients();
     const permits = await env.result(cluster.semaphore('s').acquire());
-    fake.expire(cluster.session.id);
+    fake.expireSession(cluster.session.id);
     await env.until(() => permits.state === 'lost');
     expect(permits.signal.aborted).to.equal(true);
     expect(await failure(permits.release())).to.include({ code: 'LOCK_LOST' });

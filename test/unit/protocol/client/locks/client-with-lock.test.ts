@@ -25,7 +25,7 @@ describe('withLock', () => {
     );
     expect(maxActive).to.equal(1);
     expect(new Set(tokens).size).to.equal(20);
-    expect(service.held('k')).to.equal(0);
+    expect(service.holdCount('k')).to.equal(0);
   });
 
   it('releases the lock and passes on the result or error of the callback', async () => {
@@ -40,16 +40,16 @@ describe('withLock', () => {
       return 'early';
     });
     expect(await env.result(early)).to.equal('early');
-    expect(service.held('k')).to.equal(0);
+    expect(service.holdCount('k')).to.equal(0);
   });
 
   it('resolves even if the release cannot be confirmed, because the lock was held throughout the callback', async () => {
     const { env, fake, service, cluster } = clients();
     const call = cluster.withLock('k', () => fake.elect('c', ''), { timeout_ms: 500 });
     await env.result(call);
-    expect(service.held('k')).to.equal(1);
+    expect(service.holdCount('k')).to.equal(1);
     fake.elect('c', 'n3');
-    await env.until(() => service.held('k') === 0);
+    await env.until(() => service.holdCount('k') === 0);
   });
 
   it('does not run the callback if the lock cannot be acquired', async () => {

@@ -49,12 +49,12 @@ describe('client batching of enqueues in the same tick', () => {
 
   it('falls back to single enqueues if the whole batch does not fit or the nodes do not support batches', async () => {
     for (const code of ['QUEUE_FULL', 'UNKNOWN_COMMAND']) {
-      fake.groups.s0.work.produceErrorCode = code;
+      fake.groups.s0.workQueues.produceErrorCode = code;
       fake.groups.s0.executed.length = 0;
       await env.result(enqueueAll('a', 'b'));
       expect(queueCommands(), code).to.deep.equal(['queue.produce', 'queue.enqueue', 'queue.enqueue']);
     }
-    fake.groups.s0.work.produceErrorCode = '';
+    fake.groups.s0.workQueues.produceErrorCode = '';
     for (const expected of [['queue.enqueue', 'queue.enqueue'], ['queue.produce']]) {
       fake.groups.s0.executed.length = 0;
       await env.result(enqueueAll('a', 'b'));
@@ -64,7 +64,7 @@ describe('client batching of enqueues in the same tick', () => {
   });
 
   it('fails the enqueues of a rejected batch instead of retrying them if a later command to the queue was already sent', async () => {
-    fake.groups.s0.work.produceErrorCode = 'QUEUE_FULL';
+    fake.groups.s0.workQueues.produceErrorCode = 'QUEUE_FULL';
     const batch = ['a', 'b'].map((value) => env.failure<ConcordError>(enqueue(value)));
     await env.result(cluster.queue().enqueue('c', {}));
     expect((await Promise.all(batch)).map(({ code }) => code)).to.deep.equal(['QUEUE_FULL', 'QUEUE_FULL']);
@@ -76,7 +76,7 @@ describe('client batching of enqueues in the same tick', () => {
     fake.commitsBlocked = true;
     const calls = [1, 2].map((value) => env.failure<ConcordError>(enqueue(value)));
     await env.until(() => fake.proposals.length > 0);
-    fake.expire(1);
+    fake.expireSession(1);
     fake.node('n1').resetConnections();
     fake.commitsBlocked = false;
     const [firstError, secondError] = await Promise.all(calls);

@@ -10,10 +10,10 @@ import { decodeEnvelope } from '../../../../../protocol/wire/envelope.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 
-const CONSUME = OPERATIONS['queue.consume'].number;
-const NO_COMMAND = { operation: 0, body: Buffer.alloc(0) };
+const CONSUME_OPERATION = OPERATIONS['queue.consume'].number;
+const EMPTY_ENVELOPE = { operation: 0, body: Buffer.alloc(0) };
 
-interface Job {
+interface ResizeJob {
   readonly resize: string;
 }
 
@@ -30,14 +30,14 @@ describe('client job queues', () => {
 
   afterEach(() => env.result(cluster.close()));
 
-  const queueService = () => fake.groups.s0.work;
+  const queueService = () => fake.groups.s0.workQueues;
   const messageStates = () =>
     queueService()
       .queue('jobs')
       .map(({ state }) => state);
   const commandsNamed = (name: string) => queueService().executed.filter(([operation]) => operation === name);
   const produce = (...files: string[]) =>
-    env.result(cluster.queue<Job>('jobs').produceMany(files.map((resize) => ({ resize }))));
+    env.result(cluster.queue<ResizeJob>('jobs').produceMany(files.map((resize) => ({ resize }))));
 
   it('allows queue methods to be called without their queue object', async () => {
     const { enqueue, produce, dequeue, size } = cluster.queue();
@@ -48,7 +48,7 @@ describe('client job queues', () => {
 
   describe('consumed messages', () => {
     it('redelivers an unacknowledged message, and rejects its first receipt as stale', async () => {
-      const jobs = cluster.queue<Job>('jobs');
+      const jobs = cluster.queue<ResizeJob>('jobs');
       expect(await env.result(jobs.produce({ resize: 'a.png' }))).to.deep.equal({ id: 1, duplicate: false });
       const [first] = await env.result(jobs.consume({ visibility_ms: 2000 }));
       expect(first).to.include({ id: 1, deliveries: 1, failures: 0, receipt: 's0.jobs.1.1' });
@@ -66,14 +66,14 @@ describe('client job queues', () => {
 
     it('batches acknowledgements from the same tick into one command', async () => {
       await produce('a', 'b', 'c');
-      const messages = await env.result(cluster.queue<Job>('jobs').consume({ n: 10 }));
+      const messages = await env.result(cluster.queue<ResizeJob>('jobs').consume({ n: 10 }));
       await env.result(Promise.all(messages.map((message) => message.ack())));
       expect([messageStates(), commandsNamed('queue.ack').length]).to.deep.equal([['done', 'done', 'done'], 1]);
     });
 
     it('sends pending acknowledgements before a later consume, because a queue can limit messages in flight', async () => {
       await produce('a', 'b', 'c');
-      const jobs = cluster.queue<Job>('jobs');
+      const jobs = cluster.queue<ResizeJob>('jobs');
       const messages = await env.result(jobs.consume({ n: 2 }));
       const acks = messages.map((message) => message.ack());
       await env.result(Promise.all([...acks, jobs.consume()]));
@@ -87,7 +87,7 @@ describe('client job queues', () => {
 
     it('returns a separate result for each acknowledgement in a batch', async () => {
       await produce('a', 'b');
-      const jobs = cluster.queue<Job>('jobs');
+      const jobs = cluster.queue<ResizeJob>('jobs');
       const [lost] = await env.result(jobs.consume({ visibility_ms: 1000 }));
       const [kept] = await env.result(jobs.consume());
       await env.pass(1000);
@@ -114,7 +114,7 @@ describe('client job queues', () => {
     it('supports delivery counts close to 2^32', async () => {
       await produce('a', 'b', 'c');
       for (const message of queueService().queue('jobs')) message.deliveries = 2 ** 32 - 3;
-      const jobs = cluster.queue<Job>('jobs');
+      const jobs = cluster.queue<ResizeJob>('jobs');
       const [first, second, third] = await env.result(jobs.consume({ n: 3 }));
       expect(first?.receipt).to.equal(`s0.jobs.1.${2 ** 32 - 2}`);
       expect(parseReceipt(first?.receipt ?? '')).to.include({ delivery: 2 ** 32 - 2 });
@@ -142,11 +142,15 @@ describe('client job queues', () => {
 
   describe('workers', () => {
     /** Runs a worker until `count` messages have completed or failed. */
-    async function runWorker(count: number, handler: (job: Job, task: Task<Job>) => unknown, concurrency = 1) {
+    async function runWorker(
+      count: number,
+      handler: (job: ResizeJob, task: Task<ResizeJob>) => unknown,
+      concurrency = 1,
+    ) {
       const controller = new AbortController();
-      const failures: WorkFailure<Job>[] = [];
+      const failures: WorkFailure<ResizeJob>[] = [];
       const progress = await env.result(
-        cluster.queue<Job>('jobs').work(handler, {
+        cluster.queue<ResizeJob>('jobs').work(handler, {
           concurrency,
           signal: controller.signal,
           onFailure: (failure) => failures.push(failure),
@@ -189,7 +193,7 @@ describe('client job queues', () => {
        */
       const confirmed = () =>
         fake.node('n1').received.flatMap((message) => {
-          const { operation, body } = message.kind === 'command' ? decodeEnvelope(message.envelope) : NO_COMMAND;
+          const { operation, body } = message.kind === 'command' ? decodeEnvelope(message.envelope) : EMPTY_ENVELOPE;
           return operation === OPERATIONS['lane.confirm'].number ? [decode(body)] : [];
         });
       let seen = 0;
@@ -228,22 +232,22 @@ describe('client job queues', () => {
     });
 
     describe('with a job timeout (`limit_ms`)', () => {
-      const runWorkerWithTimeout = (handler: (job: Job, task: Task<Job>) => unknown, settled: number) => {
+      const runWorkerWithTimeout = (handler: (job: ResizeJob, task: Task<ResizeJob>) => unknown, settled: number) => {
         const controller = new AbortController();
-        const failures: WorkFailure<Job>[] = [];
-        const onFailure = (failure: WorkFailure<Job>) => void failures.push(failure);
+        const failures: WorkFailure<ResizeJob>[] = [];
+        const onFailure = (failure: WorkFailure<ResizeJob>) => void failures.push(failure);
         const onProgress = ({ done, failed }: { done: number; failed: number }) => {
           if (done + failed >= settled) controller.abort();
         };
         const options = { limit_ms: 5000, signal: controller.signal, onFailure, onProgress };
-        return env.result(cluster.queue<Job>('jobs').work(handler, options)).then(() => failures);
+        return env.result(cluster.queue<ResizeJob>('jobs').work(handler, options)).then(() => failures);
       };
 
       it('fails a message whose handler never returns, aborts its signal, and continues with the next message', async () => {
         await produce('a', 'b');
         const start_ms = env.scheduler.now();
         let signal: AbortSignal | undefined;
-        const handler = (job: Job, task: Task<Job>) => {
+        const handler = (job: ResizeJob, task: Task<ResizeJob>) => {
           if (job.resize === 'b') return undefined;
           signal = task.signal;
           return new Promise(() => {});
@@ -285,7 +289,7 @@ describe('client job queues', () => {
     it('sends a failure reason for any thrown value, and falls back to a nack for older nodes', async () => {
       const thrown = [new Error('no such file'), 'gone', { message: 7 }, Object.create(null), null];
       await produce(...thrown.map((_, i) => `${i}`));
-      const once = (_: Job, { id, deliveries }: Task<Job>) => {
+      const once = (_: ResizeJob, { id, deliveries }: Task<ResizeJob>) => {
         if (deliveries === 1) throw thrown[id - 1];
       };
       await runWorker(2 * thrown.length, once);
@@ -362,7 +366,7 @@ describe('client job queues', () => {
       await produce('a');
       const warned = once(process, 'warning');
       const controller = new AbortController();
-      const workerDone = cluster.queue<Job>('jobs').work(
+      const workerDone = cluster.queue<ResizeJob>('jobs').work(
         async (_, task) => {
           await task.ack();
           controller.abort();
@@ -389,9 +393,9 @@ describe('client job queues', () => {
     it('aborts the handler if another worker may have the message, such as after a long process pause', async () => {
       await produce('a');
       const controller = new AbortController();
-      let task: Task<Job> | undefined;
-      const failures: WorkFailure<Job>[] = [];
-      const workerDone = cluster.queue<Job>('jobs').work(
+      let task: Task<ResizeJob> | undefined;
+      const failures: WorkFailure<ResizeJob>[] = [];
+      const workerDone = cluster.queue<ResizeJob>('jobs').work(
         (_, currentTask) => {
           task = currentTask;
           return new Promise((resolve) => currentTask.signal.addEventListener('abort', resolve));
@@ -399,10 +403,10 @@ describe('client job queues', () => {
         { signal: controller.signal, onFailure: (failure) => failures.push(failure) },
       );
       await env.until(() => task !== undefined);
-      const other = fake.groups.s0.work;
+      const other = fake.groups.s0.workQueues;
       env.pauseClient();
       await env.pass(20_000);
-      fake.expire(cluster.session.id);
+      fake.expireSession(cluster.session.id);
       other.apply('queue.consume', 'jobs', 999, 1, encode([1, 0, 0, false]));
       env.resumeClient();
       await env.until(() => task?.signal.aborted === true);
@@ -416,8 +420,8 @@ describe('client job queues', () => {
     it('aborts the handler of a redelivered message soon after the session ends', async () => {
       await produce('a', 'b');
       const controller = new AbortController();
-      const tasks: Task<Job>[] = [];
-      const workerDone = cluster.queue<Job>('jobs').work(
+      const tasks: Task<ResizeJob>[] = [];
+      const workerDone = cluster.queue<ResizeJob>('jobs').work(
         (_, task) => {
           tasks.push(task);
           return once(task.signal, 'abort');
@@ -425,7 +429,7 @@ describe('client job queues', () => {
         { signal: controller.signal, concurrency: 2, drain_ms: 0, onFailure: () => {} },
       );
       await env.until(() => tasks.length === 2);
-      fake.expire(cluster.session.id);
+      fake.expireSession(cluster.session.id);
       queueService().apply('queue.consume', 'jobs', 999, 1, encode([1, 0, 0, false]));
       await env.pass(10_000);
       // The second message was not delivered to another worker, so its handler continues.
@@ -437,7 +441,7 @@ describe('client job queues', () => {
     it('finishes running handlers when it is stopped, and takes no more messages', async () => {
       await produce('a', 'b');
       const controller = new AbortController();
-      const workerDone = cluster.queue<Job>('jobs').work(
+      const workerDone = cluster.queue<ResizeJob>('jobs').work(
         () => {
           controller.abort();
           return new Promise((resolve) => env.scheduler.after(5000, () => resolve(undefined)));
@@ -464,7 +468,7 @@ describe('client job queues', () => {
     it('requeues a message without counting a failure if its handler exceeds `drain_ms`', async () => {
       await produce('a');
       const controller = new AbortController();
-      const workerDone = cluster.queue<Job>('jobs').work(
+      const workerDone = cluster.queue<ResizeJob>('jobs').work(
         () => {
           controller.abort();
           return new Promise(() => {});
@@ -478,7 +482,7 @@ describe('client job queues', () => {
     it('requeues a message whose handler returned only because the shutdown aborted it', async () => {
       await produce('a');
       const controller = new AbortController();
-      const workerDone = cluster.queue<Job>('jobs').work(
+      const workerDone = cluster.queue<ResizeJob>('jobs').work(
         (_, { signal }) => {
           controller.abort();
           return once(signal, 'abort');
@@ -499,7 +503,7 @@ describe('client job queues', () => {
         fake.elect('c', '');
         signal.addEventListener('abort', () => {
           fake.elect('c', 'n1');
-          fake.expire(cluster.session.id);
+          fake.expireSession(cluster.session.id);
           fake.commitsBlocked = false;
           fake.commit();
         });
@@ -513,7 +517,7 @@ describe('client job queues', () => {
     it('does not requeue completed messages whose acknowledgements are still pending when `drain_ms` expires', async () => {
       await produce('a', 'b');
       const controller = new AbortController();
-      const workerDone = cluster.queue<Job>('jobs').work(
+      const workerDone = cluster.queue<ResizeJob>('jobs').work(
         (job) => {
           fake.commitsBlocked = true;
           // After 50 ms the first acknowledgement is in flight, so the second acknowledgement waits for it.
@@ -534,7 +538,7 @@ describe('client job queues', () => {
       await produce('a');
       const listenersBefore = process.listenerCount('SIGTERM');
       let hasStarted = false;
-      const workerDone = cluster.queue<Job>('jobs').work(() => {
+      const workerDone = cluster.queue<ResizeJob>('jobs').work(() => {
         hasStarted = true;
         return new Promise(() => {});
       });
@@ -550,9 +554,11 @@ describe('client job queues', () => {
       await produce('a');
       let finish: (() => void) | undefined;
       const failures: unknown[] = [];
-      const workerDone = cluster.queue<Job>('jobs').work(() => new Promise<void>((resolve) => (finish = resolve)), {
-        onFailure: ({ error }) => failures.push(error),
-      });
+      const workerDone = cluster
+        .queue<ResizeJob>('jobs')
+        .work(() => new Promise<void>((resolve) => (finish = resolve)), {
+          onFailure: ({ error }) => failures.push(error),
+        });
       await env.until(() => finish !== undefined);
       await env.result(cluster.close());
       await env.result(workerDone);
@@ -590,7 +596,7 @@ describe('client job queues', () => {
       const { s0 } = fake.groups;
       const apply = s0.apply.bind(s0);
       const rejection = { ok: false, result: encode(['INVALID', 'no such name', {}]) };
-      s0.apply = (command) => (command.operation === CONSUME ? rejection : apply(command));
+      s0.apply = (command) => (command.operation === CONSUME_OPERATION ? rejection : apply(command));
       expect(await env.failure(cluster.queue('jobs').work(() => {}))).to.include({ code: 'INVALID' });
     });
 
@@ -600,7 +606,7 @@ describe('client job queues', () => {
       const controller = new AbortController();
       const nullCallbacks = { onFailure: null as never, onProgress: null as never };
       const workerDone = longTimeoutClient
-        .queue<Job>('jobs')
+        .queue<ResizeJob>('jobs')
         .work(() => controller.abort(), { signal: controller.signal, ...nullCallbacks });
       expect(await env.result(workerDone)).to.include({ done: 1 });
       await env.result(longTimeoutClient.close());
@@ -612,7 +618,7 @@ describe('client job queues', () => {
       const apply = s0.apply.bind(s0);
       const until_ms = env.scheduler.now() + 3000;
       s0.apply = (command) => {
-        const isOld = command.operation === CONSUME && env.scheduler.now() < until_ms;
+        const isOld = command.operation === CONSUME_OPERATION && env.scheduler.now() < until_ms;
         return apply(isOld ? { ...command, operation: 99 } : command);
       };
       const { progress, failures } = await runWorker(1, () => {});
@@ -651,7 +657,7 @@ describe('client job queues', () => {
         done.toSorted((a, b) => Number(a) - Number(b)),
         `seed ${seed}`,
       ).to.deep.equal(Array.from({ length: 60 }, (_, i) => i));
-      const unfinished = nodes.groups.s0.work.queue('jobs').filter(({ state }) => state !== 'done');
+      const unfinished = nodes.groups.s0.workQueues.queue('jobs').filter(({ state }) => state !== 'done');
       expect(unfinished, `seed ${seed}`).to.deep.equal([]);
       await chaosEnv.result(Promise.all(clients.map((client) => client.close())));
     }

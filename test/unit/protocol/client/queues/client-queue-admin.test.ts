@@ -4,7 +4,7 @@ import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-ad
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import type { RequestDestination } from '../../../../../protocol/schema/routing.js';
-import { ANN, createQueueShard, PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
+import { createQueueShard, PRODUCER, WORKER_A } from '../../../../support/services/queue-shard-fixture.js';
 
 describe('client: queue administration', () => {
   function createQueueAdmin(name = 'jobs') {
@@ -62,7 +62,7 @@ describe('client: queue administration', () => {
       workers: 0,
     });
     for (const delay_ms of [0, 0, 5000]) produce('a', { delay_ms });
-    consume(ANN);
+    consume(WORKER_A);
     replica.advance(700);
     expect(await queue.counts()).to.deep.equal({
       ready: 1,
@@ -79,8 +79,8 @@ describe('client: queue administration', () => {
     const { queue, produce, consume, ask, useOldRelease } = createQueueAdmin();
     produce('a');
     produce('b');
-    consume(ANN);
-    ask(ANN, 'queue.reject', [1, 1, 'no picture']);
+    consume(WORKER_A);
+    ask(WORKER_A, 'queue.reject', [1, 1, 'no picture']);
     useOldRelease();
     expect(await queue.counts()).to.include({ ready: 1, dead: 1 });
     expect(await queue.settings()).to.include({ concurrency: 0, max_deliver: 5 });
@@ -104,10 +104,10 @@ describe('client: queue administration', () => {
     const { queue, produce, consume, ask } = createQueueAdmin();
     await queue.settings({ max_deliver: 1 });
     for (const value of ['a', 'b', 'c']) produce(value);
-    consume(ANN, 3);
+    consume(WORKER_A, 3);
     for (const id of [1, 2])
-      ask(ANN, 'queue.fail', [id, 1, null, `no file ${id}`, `Error: no file ${id}\n    at x.js:1`]);
-    ask(ANN, 'queue.reject', [3, 1, 'no picture']);
+      ask(WORKER_A, 'queue.fail', [id, 1, null, `no file ${id}`, `Error: no file ${id}\n    at x.js:1`]);
+    ask(WORKER_A, 'queue.reject', [3, 1, 'no picture']);
     const letters = await queue.dead();
     expect(letters.map(({ id, body, reason, stack }) => [id, body, reason, stack])).to.deep.equal([
       [1, 'a', 'no file 1', 'Error: no file 1\n    at x.js:1'],
@@ -125,14 +125,14 @@ describe('client: queue administration', () => {
     const { queue, produce, consume } = createQueueAdmin();
     produce('a');
     await queue.pause();
-    expect(consume(ANN)).to.deep.equal([]);
+    expect(consume(WORKER_A)).to.deep.equal([]);
     expect(await queue.settings({ concurrency: 3, visibility_ms: 5000 })).to.deep.equal({
       ...{ concurrency: 3, max_deliver: 5, visibility_ms: 5000, dedup_window_ms: 300_000, paused: true },
       keep_ms: 0,
       rate: 0,
     });
     await queue.resume();
-    expect(consume(ANN)).to.have.length(1);
+    expect(consume(WORKER_A)).to.have.length(1);
     expect(await queue.settings({ concurrency: 0 })).to.include({ concurrency: 0, paused: false, visibility_ms: 5000 });
   });
 

@@ -20,17 +20,17 @@ describe('graceful shutdown of a process with workers', () => {
   }
 
   /** Waits until a repeated signal no longer counts as a duplicate. */
-  const waitOutDuplicates = () => new Promise((resolve) => setTimeout(resolve, SIGNAL_DEBOUNCE_MS + 50));
+  const waitForSignalDebounce = () => new Promise((resolve) => setTimeout(resolve, SIGNAL_DEBOUNCE_MS + 50));
 
   it('notifies all workers on the first signal, and restores the default handling for a second signal', async () => {
     const process = new FakeProcess();
     const notified: string[] = [];
-    const termination = new ShutdownSignals(process);
-    termination.listen(() => notified.push('a'));
-    termination.listen(() => notified.push('b'));
+    const shutdownSignals = new ShutdownSignals(process);
+    shutdownSignals.listen(() => notified.push('a'));
+    shutdownSignals.listen(() => notified.push('b'));
     process.emit('SIGTERM', 'SIGTERM');
     expect(notified).to.deep.equal(['a', 'b']);
-    await waitOutDuplicates();
+    await waitForSignalDebounce();
     expect([process.listenerCount('SIGTERM'), process.listenerCount('SIGINT')]).to.deep.equal([0, 0]);
   });
 
@@ -42,7 +42,7 @@ describe('graceful shutdown of a process with workers', () => {
       expect(process.listenerCount('SIGINT'), 'otherwise the signal would interrupt the job').to.equal(1);
       process.emit('SIGINT', 'SIGINT');
     }
-    await waitOutDuplicates();
+    await waitForSignalDebounce();
     expect(notified).to.equal(1);
     expect(process.listenerCount('SIGINT'), 'a later signal terminates the process').to.equal(0);
   });
@@ -70,7 +70,7 @@ describe('graceful shutdown of a process with workers', () => {
     const busy = new FakeProcess(1);
     new ShutdownSignals(busy).listen(() => {});
     busy.emit('SIGINT', 'SIGINT');
-    await waitOutDuplicates();
+    await waitForSignalDebounce();
     const exited = once(busy, 'ended');
     busy.emit('SIGINT', 'SIGINT');
     expect(await exited, 'exits on the second signal').to.deep.equal(['exit', 130]);
@@ -78,23 +78,23 @@ describe('graceful shutdown of a process with workers', () => {
 
   it('notifies workers that start after the signal', async () => {
     const process = new FakeProcess();
-    const termination = new ShutdownSignals(process);
-    termination.listen(() => {});
+    const shutdownSignals = new ShutdownSignals(process);
+    shutdownSignals.listen(() => {});
     process.emit('SIGTERM', 'SIGTERM');
-    await new Promise<void>((notified) => termination.listen(notified));
-    await waitOutDuplicates();
+    await new Promise<void>((notified) => shutdownSignals.listen(notified));
+    await waitForSignalDebounce();
     expect(process.listenerCount('SIGTERM'), 'a second signal ends the process immediately').to.equal(0);
   });
 
   it('does not end a process that has its own signal handler, and lets later workers run', async () => {
     const process = new FakeProcess();
     process.on('SIGINT', () => {});
-    const termination = new ShutdownSignals(process, 1);
-    const finished = termination.listen(() => finished());
+    const shutdownSignals = new ShutdownSignals(process, 1);
+    const finished = shutdownSignals.listen(() => finished());
     process.emit('SIGINT', 'SIGINT');
     await new Promise((resolve) => setTimeout(resolve, 10));
     let notified = 0;
-    termination.listen(() => notified++);
+    shutdownSignals.listen(() => notified++);
     await new Promise(setImmediate);
     expect(notified).to.equal(0);
     process.emit('SIGINT', 'SIGINT');

@@ -8,10 +8,10 @@ import { LIMITS } from '../../../../../protocol/limits.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 
-const BODY = Buffer.alloc(990_000);
-const SHARDS = 12;
+const LARGE_BODY = Buffer.alloc(990_000);
+const SHARD_COUNT = 12;
 /** Enough messages to exceed the outgoing buffer limit of a connection. */
-const MESSAGE_COUNT = Math.ceil((1.2 * LIMITS.outgoing_bytes_max) / BODY.length);
+const MESSAGE_COUNT = Math.ceil((1.2 * LIMITS.outgoing_bytes_max) / LARGE_BODY.length);
 
 describe('client backpressure on a full connection', () => {
   let env: FakeEnv;
@@ -20,7 +20,7 @@ describe('client backpressure on a full connection', () => {
 
   beforeEach(async () => {
     env = new FakeEnv(23);
-    fake = new FakeCluster(env, 1, undefined, { shards: SHARDS, replicas: 1 });
+    fake = new FakeCluster(env, 1, undefined, { shards: SHARD_COUNT, replicas: 1 });
     cluster = await env.result(connect({ nodes: fake.addresses, env }));
   });
 
@@ -28,7 +28,7 @@ describe('client backpressure on a full connection', () => {
 
   it('sends every command once over the same connection, without starving any shard', async () => {
     const [connection] = fake.node('n1').connections;
-    const calls = Array.from({ length: MESSAGE_COUNT }, (_, i) => cluster.queue(`q${i % 40}`).enqueue(BODY));
+    const calls = Array.from({ length: MESSAGE_COUNT }, (_, i) => cluster.queue(`q${i % 40}`).enqueue(LARGE_BODY));
     await env.result(Promise.all(calls));
     expect([...fake.node('n1').connections]).to.deep.equal([connection]);
     const sent = fake.node('n1').received.filter(({ kind }) => kind === 'command');

@@ -19,8 +19,8 @@ interface ClusterLayout {
   readonly queues: readonly string[];
 }
 
-const ONE_SHARD: ClusterLayout = { nodes: 3, placement: { shards: 1, replicas: 3 }, queues: ['default'] };
-const SEVERAL_SHARDS: ClusterLayout = {
+const ONE_SHARD_LAYOUT: ClusterLayout = { nodes: 3, placement: { shards: 1, replicas: 3 }, queues: ['default'] };
+const MULTI_SHARD_LAYOUT: ClusterLayout = {
   nodes: 5,
   placement: { shards: 4, replicas: 3 },
   queues: ['default', 'a', 'b', 'c', 'd'],
@@ -41,7 +41,7 @@ function injectRandomFault(env: FakeEnv, fake: FakeCluster): void {
   const holder = holders[env.randomBelow(holders.length)] as FakeNode;
   switch (env.randomBelow(9)) {
     case 0:
-      if (!node.replicaGroups.has(shard)) fake.move(shard, holder.id, node.id);
+      if (!node.replicaGroups.has(shard)) fake.moveReplica(shard, holder.id, node.id);
       fake.knowsAllLeaders = !fake.knowsAllLeaders;
       break;
     case 1:
@@ -58,8 +58,8 @@ function injectRandomFault(env: FakeEnv, fake: FakeCluster): void {
       else node.stop();
       break;
     case 5:
-      node.mute = !node.mute;
-      if (!node.mute) node.resetConnections();
+      node.dropsResponses = !node.dropsResponses;
+      if (!node.dropsResponses) node.resetConnections();
       break;
     case 6:
       node.intercept = createRandomRejecter(env, node);
@@ -85,11 +85,11 @@ function createRandomRejecter(env: FakeEnv, node: FakeNode): FakeNode['intercept
   };
 }
 
-function heal(fake: FakeCluster): void {
+function clearFaults(fake: FakeCluster): void {
   fake.commitsBlocked = false;
   for (const node of fake.nodes) {
     node.intercept = () => false;
-    node.mute = false;
+    node.dropsResponses = false;
     if (node.stopped) node.resume();
     node.resetConnections();
   }
@@ -121,7 +121,7 @@ async function enqueueAll(
   await Promise.all(calls);
 }
 
-async function runProducers(seed: number, { nodes, placement, queues }: ClusterLayout): Promise<void> {
+async function runProducerScenario(seed: number, { nodes, placement, queues }: ClusterLayout): Promise<void> {
   const env = new FakeEnv(seed);
   const fake = new FakeCluster(env, nodes, undefined, placement);
   const clusters = await env.result(
@@ -137,10 +137,10 @@ async function runProducers(seed: number, { nodes, placement, queues }: ClusterL
   while (!done) {
     await env.pass(env.randomBelow(300));
     if (env.scheduler.now() < 30_000) injectRandomFault(env, fake);
-    else heal(fake);
+    else clearFaults(fake);
   }
   await work;
-  heal(fake);
+  clearFaults(fake);
   const enqueued = () => fake.shards.flatMap((shard) => shard.enqueued);
   expect(results.length).to.equal(2 * COMMANDS_PER_CLIENT);
   expect(new Set(enqueued()).size, 'nothing runs twice').to.equal(enqueued().length);
@@ -151,7 +151,7 @@ async function runProducers(seed: number, { nodes, placement, queues }: ClusterL
     if (error?.definite)
       expect(enqueued(), `${value} ran despite the definite error ${error.code}`).not.to.include(value);
   }
-  for (const { clientId } of clusters) for (const shard of fake.shards) checkOrder(shard, clientId);
+  for (const { clientId } of clusters) for (const shard of fake.shards) expectCallOrder(shard, clientId);
   // Every lane must still accept commands, even after calls were abandoned.
   const finalCalls = clusters.flatMap((cluster) =>
     queues.map((name) => cluster.queue(name).enqueue(`${cluster.clientId}-end ${name}`, { timeout_ms: 20_000 })),
@@ -167,7 +167,7 @@ async function runProducers(seed: number, { nodes, placement, queues }: ClusterL
   expect(enqueued().length).to.equal(before);
 }
 
-function checkOrder({ enqueued }: FakeGroup, clientId: string): void {
+function expectCallOrder({ enqueued }: FakeGroup, clientId: string): void {
   const ownValues = enqueued.map(String).filter((value) => value.startsWith(clientId));
   const order = ownValues.map((value) => Number(value.slice(2)));
   expect(order, 'commands run in call order').to.deep.equal([...order].sort((a, b) => a - b));
@@ -176,7 +176,7 @@ function checkOrder({ enqueued }: FakeGroup, clientId: string): void {
 /**
  * Runs four dequeue loops until `stop` returns true. Returns the received bodies and the number of indefinite errors.
  */
-async function consume(
+async function consumeUntilStopped(
   env: FakeEnv,
   cluster: Cluster,
   stop: () => boolean,
@@ -200,7 +200,7 @@ async function consume(
   return { bodies, indefiniteErrors };
 }
 
-async function runConsumers(seed: number): Promise<void> {
+async function runConsumerScenario(seed: number): Promise<void> {
   const env = new FakeEnv(seed);
   const fake = new FakeCluster(env);
   const clusters = await env.result(
@@ -211,20 +211,21 @@ async function runConsumers(seed: number): Promise<void> {
   let produced = false;
   let stop = false;
   let done = false;
-  const production = enqueueAll(env, producer, 'a', ONE_SHARD.queues, results).then(() => {
+  const production = enqueueAll(env, producer, 'a', ONE_SHARD_LAYOUT.queues, results).then(() => {
     produced = true;
   });
-  const consumption = Promise.all(consumers.map((cluster) => consume(env, cluster, () => stop)));
+  const consumption = Promise.all(consumers.map((cluster) => consumeUntilStopped(env, cluster, () => stop)));
   void consumption.then(() => {
     done = true;
   });
   while (!produced || env.scheduler.now() < 8000) {
     await env.pass(env.randomBelow(300));
-    if (env.scheduler.now() >= 30_000) heal(fake);
-    else if (env.randomBelow(12) === 0) fake.expire(consumers[env.randomBelow(consumers.length)]?.session.id ?? 0);
+    if (env.scheduler.now() >= 30_000) clearFaults(fake);
+    else if (env.randomBelow(12) === 0)
+      fake.expireSession(consumers[env.randomBelow(consumers.length)]?.session.id ?? 0);
     else injectRandomFault(env, fake);
   }
-  heal(fake);
+  clearFaults(fake);
   await production;
   await env.pass(5000);
   stop = true;
@@ -253,12 +254,13 @@ function sleep(env: FakeEnv, ms: number): Promise<void> {
 describe('the client under random faults', () => {
   for (let seed = 1; seed <= 12; seed++) {
     it(`runs commands exactly once and in order, and never after a definite error (seed ${seed})`, () =>
-      runProducers(seed, ONE_SHARD));
+      runProducerScenario(seed, ONE_SHARD_LAYOUT));
     it(`runs commands exactly once and in order while shards move between nodes (seed ${seed})`, () =>
-      runProducers(seed, SEVERAL_SHARDS));
-    it(`loses no message to waiting consumers while their sessions expire (seed ${seed})`, () => runConsumers(seed));
+      runProducerScenario(seed, MULTI_SHARD_LAYOUT));
+    it(`loses no message to waiting consumers while their sessions expire (seed ${seed})`, () =>
+      runConsumerScenario(seed));
   }
   for (const seed of [75, 84])
     it(`does not reuse the sequence number of a command that was resent while its response was arriving (seed ${seed})`, () =>
-      runProducers(seed, SEVERAL_SHARDS));
+      runProducerScenario(seed, MULTI_SHARD_LAYOUT));
 });

@@ -96,7 +96,7 @@ describe('client command ordering and retries', () => {
     // n2 is the new leader, but no status push reports it. The client learns it only from the redirect by n1.
     for (const node of fake.nodes) node.learnLeader = () => {};
     fake.elect('s0', 'n2');
-    for (const id of ['n1', 'n2']) fake.node(id).view.set('s0', { term: 2, leader: 'n2' });
+    for (const id of ['n1', 'n2']) fake.node(id).leaderViews.set('s0', { term: 2, leader: 'n2' });
     await env.result(enqueueAll([1, 2, 3]));
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 1, 2, 3]);
     expect(cluster.leaderOf('s0')).to.equal('n2');
@@ -105,11 +105,11 @@ describe('client command ordering and retries', () => {
   it('resends all pending commands after a reconnect, and runs each once and in order', async () => {
     await connectClient();
     await env.result(enqueue(0));
-    fake.node('n1').mute = true;
+    fake.node('n1').dropsResponses = true;
     const calls = enqueueAll(range(50, 1));
     await env.until(() => fake.groups.s0.enqueued.length === 20 + 1 || fake.groups.s0.enqueued.length === 51);
     fake.node('n1').resetConnections();
-    fake.node('n1').mute = false;
+    fake.node('n1').dropsResponses = false;
     await env.result(calls);
     expect(fake.groups.s0.enqueued).to.deep.equal(range(51));
   });
@@ -181,7 +181,7 @@ describe('client command ordering and retries', () => {
     await env.pass(100);
     for (const node of fake.nodes) node.learnLeader = () => {};
     fake.elect('s0', 'n3');
-    fake.node('n3').view.set('s0', { term: fake.groups.s0.term, leader: 'n3' });
+    fake.node('n3').leaderViews.set('s0', { term: fake.groups.s0.term, leader: 'n3' });
     await env.result(enqueueAll([1, 2]));
     expect(cluster.leaderOf('s0')).to.equal('n3');
   });

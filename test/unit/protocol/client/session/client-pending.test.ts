@@ -12,7 +12,7 @@ describe('client commands that wait on the server', () => {
   let env: FakeEnv;
   let fake: FakeCluster;
   let cluster: Cluster;
-  let other: Cluster;
+  let otherClient: Cluster;
 
   const connectClient = () => env.result(connect({ nodes: fake.addresses, env }));
   const dequeue = (wait_ms: number, timeout_ms = 5000) => cluster.queue().dequeue({ wait_ms, timeout_ms });
@@ -22,18 +22,18 @@ describe('client commands that wait on the server', () => {
     env = new FakeEnv(13);
     fake = new FakeCluster(env);
     cluster = await connectClient();
-    other = await connectClient();
+    otherClient = await connectClient();
   });
 
   afterEach(async () => {
-    await env.result(Promise.all([cluster.close(), other.close()]));
+    await env.result(Promise.all([cluster.close(), otherClient.close()]));
   });
 
   it('resolves with the outcome that the leader pushes, and confirms its receipt', async () => {
     const call = dequeue(10_000);
     await env.until(hasUnconfirmed(1));
     await env.pass(100);
-    await env.result(other.queue().enqueue('hello'));
+    await env.result(otherClient.queue().enqueue('hello'));
     expect(await env.result(call)).to.deep.equal({ id: 1, body: 'hello' });
     await env.until(hasUnconfirmed(0));
   });
@@ -52,20 +52,20 @@ describe('client commands that wait on the server', () => {
   it('adds the wait time to the call timeout', async () => {
     const call = cluster.queue().dequeue({ wait_ms: 8000, timeout_ms: 500 });
     await env.pass(7000);
-    await env.result(other.queue().enqueue('late'));
+    await env.result(otherClient.queue().enqueue('late'));
     expect(await env.result(call)).to.deep.equal({ id: 1, body: 'late' });
   });
 
   it('resends the command to recover an outcome that was lost with the connection', async () => {
-    await env.result(other.queue().dequeue());
+    await env.result(otherClient.queue().dequeue());
     const call = dequeue(10_000);
     await env.until(hasUnconfirmed(1));
     await env.pass(20);
-    fake.node('n1').mute = true;
-    const producer = other.queue().enqueue('hello');
+    fake.node('n1').dropsResponses = true;
+    const producer = otherClient.queue().enqueue('hello');
     await env.until(() => fake.groups.s0.enqueued.length === 1);
     fake.node('n1').resetConnections();
-    fake.node('n1').mute = false;
+    fake.node('n1').dropsResponses = false;
     await env.result(producer);
     expect(await env.result(call)).to.deep.equal({ id: 1, body: 'hello' });
     await env.until(hasUnconfirmed(0));
@@ -79,7 +79,7 @@ describe('client commands that wait on the server', () => {
     fake.elect('c', 'n3');
     await env.pass(100);
     fake.node('n1').kill();
-    await env.result(other.queue().enqueue('hello'));
+    await env.result(otherClient.queue().enqueue('hello'));
     expect(await env.result(call)).to.deep.equal({ id: 1, body: 'hello' });
     await env.until(hasUnconfirmed(0));
   });
@@ -98,7 +98,7 @@ describe('client commands that wait on the server', () => {
     await env.pass(10);
     fake.elect('s0', successor.id);
     await env.result(size);
-    await env.result(other.queue().enqueue('hello'));
+    await env.result(otherClient.queue().enqueue('hello'));
     expect(await env.result(call)).to.deep.equal({ id: 1, body: 'hello' });
   });
 
@@ -143,7 +143,7 @@ describe('client commands that wait on the server', () => {
         result: Buffer.from([0xc0]),
       });
     await env.pass(100);
-    await env.result(other.queue().enqueue('mine'));
+    await env.result(otherClient.queue().enqueue('mine'));
     expect(await env.result(call)).to.deep.equal({ id: 1, body: 'mine' });
   });
 
@@ -165,7 +165,7 @@ describe('client commands that wait on the server', () => {
     fake.commitsBlocked = true;
     await env.until(() => fake.proposals.length === 1);
     const [session] = [...fake.groups.s0.lanes.keys()];
-    fake.expire(session ?? 0);
+    fake.expireSession(session ?? 0);
     fake.commitsBlocked = false;
     fake.commit();
     await env.until(() => cluster.session.state === 'ended');
@@ -191,7 +191,7 @@ describe('client commands that wait on the server', () => {
     expect(await call).to.include({ code: 'CANCELLED', definite: false });
     await env.pass(100);
     expect(unconfirmedCount()).to.equal(0);
-    await env.result(other.queue().enqueue('kept'));
+    await env.result(otherClient.queue().enqueue('kept'));
     expect(await env.result(cluster.queue().dequeue())).to.deep.equal({ id: 1, body: 'kept' });
   });
 

@@ -50,11 +50,11 @@ describe('the client session', () => {
 
   it('opens once for concurrent commands, and opens again if the first response is lost', async () => {
     await connectClient();
-    fake.node('n1').mute = true;
+    fake.node('n1').dropsResponses = true;
     const calls = Promise.all([1, 2, 3].map(enqueue));
     await env.until(() => fake.groups.c.sessions.size === 1);
     fake.node('n1').resetConnections();
-    fake.node('n1').mute = false;
+    fake.node('n1').dropsResponses = false;
     await env.result(calls);
     expect(fake.groups.c.sessions.size).to.equal(2);
     expect(cluster.session.id).to.equal(2);
@@ -127,7 +127,7 @@ describe('the client session', () => {
   it('ends when a keepalive reports its expiry, and is replaced on the next command', async () => {
     await connectClient();
     await env.result(enqueue(1));
-    fake.expire(1);
+    fake.expireSession(1);
     await env.until(() => cluster.session.state === 'ended');
     expect(cluster.session.id).to.equal(1);
     await env.result(enqueue(2));
@@ -141,7 +141,7 @@ describe('the client session', () => {
     async function blockUntilExpired(): Promise<void> {
       env.pauseClient();
       await env.pass(20_000);
-      fake.expire(1);
+      fake.expireSession(1);
       await env.pass(100);
       env.resumeClient();
     }
@@ -160,7 +160,7 @@ describe('the client session', () => {
     });
 
     it('retries the command that discovers the expiry in a new session', async () => {
-      fake.expire(1);
+      fake.expireSession(1);
       expect(await env.result(enqueue('next'))).to.equal(2);
     });
 
@@ -199,7 +199,7 @@ describe('the client session', () => {
     const sent = Promise.allSettled(Array.from({ length: 1030 }, (_, i) => enqueue(i)));
     await env.until(() => fake.proposals.length === 1024);
     fake.proposals.length = 0;
-    fake.expire(1);
+    fake.expireSession(1);
     fake.node('n1').resetConnections();
     fake.commitsBlocked = false;
     const results = await env.result(sent);
@@ -216,7 +216,7 @@ describe('the client session', () => {
     const call = env.failure<ConcordError>(cluster.queue().dequeue({ wait_ms: 60_000 }));
     await env.until(() => fake.groups.s0.executed.length === 1);
     await env.pass(20);
-    fake.expire(cluster.session.id);
+    fake.expireSession(cluster.session.id);
     expect(await call).to.include({ code: 'SESSION_EXPIRED', definite: false });
   });
 

@@ -110,8 +110,8 @@ describe('client shard routing', () => {
     for (const queue of QUEUE_NAMES) {
       const { name, enqueued } = shardOf(queue);
       for (const to of ['n5', 'n1', 'n4', 'n2']) {
-        fake.move(name, shardOf(queue).leader, to);
-        fake.node(to).view.set(name, { term: shardOf(queue).term, leader: to });
+        fake.moveReplica(name, shardOf(queue).leader, to);
+        fake.node(to).leaderViews.set(name, { term: shardOf(queue).term, leader: to });
         const [start_ms, before] = [env.scheduler.now(), total(receivedCounts('command'))];
         const value = enqueued.length;
         await enqueueAll(queue, [value]);
@@ -150,7 +150,7 @@ describe('client shard routing', () => {
         const first = enqueued.length;
         const calls = enqueueAll(queue, range(100, first));
         await env.until(() => fake.proposals.length > 0);
-        fake.move(name, leader, fake.nodes.find(({ replicaGroups }) => !replicaGroups.has(name))?.id ?? '');
+        fake.moveReplica(name, leader, fake.nodes.find(({ replicaGroups }) => !replicaGroups.has(name))?.id ?? '');
         await calls;
         expect(enqueued, `${fate}, ${informed}`).to.deep.equal(range(first + 100));
       }

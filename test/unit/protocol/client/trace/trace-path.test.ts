@@ -44,7 +44,7 @@ function formatWaits(spans: readonly PathSegment[]): string[] {
     .map(({ what, where, who, from, to }) => `${what} ${[where, who].filter(Boolean).join('-')} ${from}-${to}`);
 }
 
-function path(
+function buildCallPath(
   hops: readonly TraceHop[],
   ended_ms: number,
   entries: Record<string, TracedEntry> = {},
@@ -64,7 +64,7 @@ describe('critical path of a traced call', () => {
       { appended: at(1), saved: at(15), committed: at(16), members },
       { n2: 12, n3: 5 },
     );
-    const spans = path([request], 22, { 's0 5': committedEntry });
+    const spans = buildCallPath([request], 22, { 's0 5': committedEntry });
     expect(formatWaits(spans)).to.deep.equal([
       'work client 0-1',
       'way client-n1 1-2',
@@ -83,14 +83,14 @@ describe('critical path of a traced call', () => {
 
   it("attributes the wait to the leader's disk if the leader's own sync completed the quorum", () => {
     const committedEntry = entryTimings({ appended: 1, saved: 9, committed: 9, members: [['n2', 1, 3]] }, { n2: 1 });
-    const spans = path([createHop({ sent: 0, answered: 10, index: 5, told: serverTimings(0, 10) })], 10, {
+    const spans = buildCallPath([createHop({ sent: 0, answered: 10, index: 5, told: serverTimings(0, 10) })], 10, {
       's0 5': committedEntry,
     });
     expect(formatWaits(spans)).to.deep.equal(['work n1 0-1', 'disk n1 1-9', 'work n1 9-10']);
   });
 
   it('includes rejected attempts and the wait for a leader', () => {
-    const spans = path(
+    const spans = buildCallPath(
       [
         createHop({ node: 'n2', sent: 0, answered: 4, refused: 'NO_LEADER' }),
         createHop({ sent: 50, answered: 60, told: serverTimings(0, 10) }),
@@ -98,7 +98,7 @@ describe('critical path of a traced call', () => {
       60,
     );
     expect(formatWaits(spans)).to.deep.equal(['refused n2-NO_LEADER 0-4', 'leader s0 4-50', 'work n1 50-60']);
-    const late = path([createHop({ sent: 30, answered: 40, told: serverTimings(0, 10) })], 40, {}, 's0');
+    const late = buildCallPath([createHop({ sent: 30, answered: 40, told: serverTimings(0, 10) })], 40, {}, 's0');
     expect(formatWaits(late)[0], 'the client knew no leader').to.equal('leader s0 0-30');
   });
 
@@ -117,7 +117,7 @@ describe('critical path of a traced call', () => {
       { n2: 8 },
       'ada',
     );
-    const spans = path([request], 310, { 'c 9': releaseEntry, 'c 5': entryTimings({}) });
+    const spans = buildCallPath([request], 310, { 'c 9': releaseEntry, 'c 5': entryTimings({}) });
     expect(formatWaits(spans)).to.deep.equal([
       'work n1 0-2',
       'line c-ada 2-300',
@@ -128,7 +128,7 @@ describe('critical path of a traced call', () => {
 
   it('names the lock holder if the command timed out without the lock', () => {
     const request = createHop({ group: 'c', sent: 0, answered: 2, index: 5, ended: 100, endedBy: 9, heldBy: 'ada' });
-    expect(formatWaits(path([request], 100))).to.deep.equal(['member n1 0-2', 'line c-ada 2-100']);
+    expect(formatWaits(buildCallPath([request], 100))).to.deep.equal(['member n1 0-2', 'line c-ada 2-100']);
   });
 
   it('extends the wait in the queue to the end of the call if the command is still waiting', () => {
@@ -140,7 +140,7 @@ describe('critical path of a traced call', () => {
       isWaiting: true,
       told: serverTimings(100, 102),
     });
-    expect(formatWaits(path([request], 200))).to.deep.equal(['work n1 0-2', 'line c 2-200']);
+    expect(formatWaits(buildCallPath([request], 200))).to.deep.equal(['work n1 0-2', 'line c 2-200']);
   });
 
   it("includes the requests that a node's cache sends on the call's behalf", () => {
@@ -156,7 +156,7 @@ describe('critical path of a traced call', () => {
       { appended: 51, saved: 57, committed: 57, members: [['n2', 51, 59]] },
       { n2: 2 },
     );
-    const spans = path([request], 20, { 's3 7': committedEntry });
+    const spans = buildCallPath([request], 20, { 's3 7': committedEntry });
     expect(formatWaits(spans)).to.deep.equal([
       'work n2 0-4',
       'way n2-n1 4-6',
@@ -164,16 +164,16 @@ describe('critical path of a traced call', () => {
       'way n2-n1 12-14',
       'work n2 14-20',
     ]);
-    const beside = spans.filter((span) => span.isConcurrent);
+    const concurrentSpans = spans.filter((span) => span.isConcurrent);
     expect(
-      beside.every(({ from, to }) => from >= 0 && to <= 20),
+      concurrentSpans.every(({ from, to }) => from >= 0 && to <= 20),
       "parallel spans are converted to the client's clock too",
     ).to.equal(true);
   });
 
   it('names the member that had to confirm a read', () => {
     const request = createHop({ group: '', sent: 0, answered: 12, told: serverTimings(0, 10, { by: 'n3' }) });
-    expect(formatWaits(path([request], 12))).to.deep.equal([
+    expect(formatWaits(buildCallPath([request], 12))).to.deep.equal([
       'way client-n1 0-1',
       'way n1-n3 1-11',
       'way client-n1 11-12',
@@ -187,11 +187,11 @@ describe('critical path of a traced call', () => {
       answered: 10,
       told: serverTimings(0, 10, { by: 'n3', stored: true }),
     });
-    expect(formatWaits(path([request], 10))).to.deep.equal(['member n3 0-10']);
+    expect(formatWaits(buildCallPath([request], 10))).to.deep.equal(['member n3 0-10']);
   });
 
   it('shows a single span for a node of an earlier release', () => {
-    expect(formatWaits(path([createHop({ sent: 1, answered: 9, index: 5 })], 10))).to.deep.equal([
+    expect(formatWaits(buildCallPath([createHop({ sent: 1, answered: 9, index: 5 })], 10))).to.deep.equal([
       'work client 0-1',
       'member n1 1-9',
       'work client 9-10',
@@ -199,7 +199,7 @@ describe('critical path of a traced call', () => {
   });
 
   it('includes only those concurrent requests that delayed the call', () => {
-    const spans = path(
+    const spans = buildCallPath(
       [
         createHop({ node: 'n1', sent: 0, answered: 3 }),
         createHop({ node: 'n2', sent: 0, answered: 8 }),
@@ -213,15 +213,20 @@ describe('critical path of a traced call', () => {
   it('has no gaps and sums to the total time for any reported timings', () => {
     const numbers = [0, 3, 7, 12, 13, 40, 200];
     for (const arrived of numbers)
-      for (const stay of numbers)
+      for (const serverTime_ms of numbers)
         for (const sent of [0, 5]) {
-          const request = createHop({ sent, answered: 100, index: 5, told: serverTimings(arrived, arrived + stay) });
-          const times = { appended: arrived + 1, saved: arrived + 2, committed: arrived + stay / 2 };
-          const spans = path([request], 110, { 's0 5': entryTimings(times) }).filter(
+          const request = createHop({
+            sent,
+            answered: 100,
+            index: 5,
+            told: serverTimings(arrived, arrived + serverTime_ms),
+          });
+          const times = { appended: arrived + 1, saved: arrived + 2, committed: arrived + serverTime_ms / 2 };
+          const spans = buildCallPath([request], 110, { 's0 5': entryTimings(times) }).filter(
             ({ isConcurrent }) => !isConcurrent,
           );
           const sum = spans.reduce((total, { from, to }) => total + to - from, 0);
-          expect(sum, `${arrived} ${stay} ${sent}`).to.be.closeTo(110, 0.001);
+          expect(sum, `${arrived} ${serverTime_ms} ${sent}`).to.be.closeTo(110, 0.001);
           expect(spans.every((span, i) => i === 0 || span.from === spans[i - 1]?.to)).to.equal(true);
         }
   });

@@ -2,16 +2,16 @@
 import { expect } from 'chai';
 import type { Cache, WriteOptions } from '../../../../../protocol/client/types.js';
 import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
-import { createContext, FakeCluster, runForResult, runLine } from '../../../../support/tui/command-fakes.js';
+import { createCommandContext, FakeCluster, runForResult, runLine } from '../../../../support/tui/command-fakes.js';
 
-const ENTRY = { value: 11 as never, version: 3, state: 'E', source: 'hit', node: 'n1' } as const;
+const CACHE_ENTRY = { value: 11 as never, version: 3, state: 'E', source: 'hit', node: 'n1' } as const;
 
 describe('CLI cache commands', () => {
   it('passes --if-version of `write` and `del` to the library', async () => {
     const calls: [string, number | undefined][] = [];
     const written = { version: 4, state: 'M', durability: 'memory' } as const;
     const cache: Partial<Cache> = {
-      entry: async () => ENTRY,
+      entry: async () => CACHE_ENTRY,
       set: async (key, _value, options: WriteOptions = {}) => {
         calls.push([key, options.ifVersion]);
         return written;
@@ -21,7 +21,7 @@ describe('CLI cache commands', () => {
         return written;
       },
     };
-    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    const context = createCommandContext(Object.assign(new FakeCluster(), { cache: () => cache }));
     for (const line of ['write seat 12 --if-version 3', 'del seat --if-version 0', 'write seat 12'])
       await runForResult(context, line);
     expect(calls).to.deep.equal([
@@ -33,7 +33,7 @@ describe('CLI cache commands', () => {
 
   it('explains that `keys` takes a prefix if a pattern matches nothing', async () => {
     const cache = { async *keys() {} } as unknown as Cache;
-    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    const context = createCommandContext(Object.assign(new FakeCluster(), { cache: () => cache }));
     expect((await runLine(context, 'keys user:*')).notes).to.deep.equal([
       '`keys` takes a prefix, not a pattern: omit the *',
     ]);
@@ -43,13 +43,13 @@ describe('CLI cache commands', () => {
   it('reports that `del` found no such key, because the key may be mistyped', async () => {
     const deleted: string[] = [];
     const cache: Partial<Cache> = {
-      entry: async (key) => (key === 'seat' ? (ENTRY as never) : undefined),
+      entry: async (key) => (key === 'seat' ? (CACHE_ENTRY as never) : undefined),
       delete: async (key) => {
         deleted.push(key);
         return { version: 4, state: 'M', durability: 'memory' };
       },
     };
-    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    const context = createCommandContext(Object.assign(new FakeCluster(), { cache: () => cache }));
     const messageOf = async (line: string) => summarizeReply(await runLine(context, line));
     expect(await messageOf('del seta')).to.equal('key seta does not exist: nothing was deleted');
     expect(await messageOf('del seat')).to.equal('deleted key seat');
@@ -63,7 +63,7 @@ describe('CLI cache commands', () => {
         yield* all.filter((key) => key.startsWith(prefix) && key > after);
       },
     };
-    const context = createContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    const context = createCommandContext(Object.assign(new FakeCluster(), { cache: () => cache }));
     const first = await runLine(context, 'keys user: --n 2');
     expect(first.result).to.deep.equal([{ key: 'user:1' }, { key: 'user:2' }]);
     expect(first.notes).to.deep.equal(['more keys exist: continue with `keys user: --after user:2`']);
@@ -78,7 +78,7 @@ describe('CLI cache commands', () => {
       { id: 9, client: 'near:shop' },
     ];
     const holdersOf = async (found: readonly unknown[]) => {
-      const context = createContext(new FakeCluster({ 'line.find': found, sessions, lines: [] }));
+      const context = createCommandContext(new FakeCluster({ 'line.find': found, sessions, lines: [] }));
       const { owner, backup, sharers } = (await runForResult(context, 'line seat @n2')) as Record<string, unknown>;
       return { owner, backup, sharers };
     };

@@ -8,21 +8,21 @@ import { describeFaults } from '../../../../../tui/health/fault-text.js';
 import { renderText } from '../../../../../tui/line-mode/render.js';
 import type { Supervisor } from '../../../../../tui/supervisor/types.js';
 import {
-  createContext,
+  createCommandContext,
   FakeCluster,
   FakeSupervisor,
   nodeState,
   type RecordedRequest,
 } from '../../../../support/tui/command-fakes.js';
 
-const EMPTY_FIELDS = { peer: null, way: null, ms: null, percent: null } as const;
+const EMPTY_FAULT_FIELDS = { peer: null, way: null, ms: null, percent: null } as const;
 const partitionFrom = (peer: string, way: Fault['way'] = 'both'): Fault => ({
-  ...EMPTY_FIELDS,
+  ...EMPTY_FAULT_FIELDS,
   fault: 'partition',
   peer,
   way,
 });
-const FILL_FAULT: Fault = { ...EMPTY_FIELDS, fault: 'fill' };
+const DISK_FULL_FAULT: Fault = { ...EMPTY_FAULT_FIELDS, fault: 'fill' };
 
 /** A node's active faults, null if fault injection is disabled, or 'down' if the node does not respond. */
 type ActiveFaults = readonly Fault[] | null | 'down';
@@ -53,7 +53,7 @@ describe('CLI fault injection commands', () => {
   });
 
   function run(line: string, supervisor: Supervisor | null = null): Promise<Reply> {
-    return executeLine(line, createContext(cluster, supervisor), new AbortController().signal);
+    return executeLine(line, createCommandContext(cluster, supervisor), new AbortController().signal);
   }
 
   /** Runs a command line and returns the fault requests that it sent. */
@@ -105,7 +105,7 @@ describe('CLI fault injection commands', () => {
   });
 
   it('returns the active faults of all nodes after a change', async () => {
-    activeFaults = { n1: [FILL_FAULT], n2: [], n3: null };
+    activeFaults = { n1: [DISK_FULL_FAULT], n2: [], n3: null };
     const none = { peer: null, way: null, ms: null, percent: null };
     expect((await run('fill n2')).result).to.deep.equal({
       faults: [
@@ -148,7 +148,7 @@ describe('CLI fault injection commands', () => {
   });
 
   it('rejects injecting or healing faults in read-only mode', async () => {
-    const readonly = createContext(cluster, null, true);
+    const readonly = createCommandContext(cluster, null, true);
     for (const line of ['partition n1 | n2', 'slow n1 1s', 'lose n1 1%', 'fill n1', 'heal'])
       expect((await executeLine(line, readonly, new AbortController().signal)).error?.code, line).to.equal(
         'NOT_ALLOWED',
@@ -157,7 +157,7 @@ describe('CLI fault injection commands', () => {
   });
 
   it('prints the active faults as a table, or "no faults"', async () => {
-    activeFaults['n1'] = [partitionFrom('n2', 'out'), FILL_FAULT];
+    activeFaults['n1'] = [partitionFrom('n2', 'out'), DISK_FULL_FAULT];
     expect(renderText(await run('faults'), 'faults')).to.equal(
       [
         'node  fault      peer  way  ms  percent',
@@ -179,8 +179,8 @@ describe('CLI fault injection commands', () => {
 
 describe('text description of faults', () => {
   it('uses one phrase per kind of fault, listing all affected peers', () => {
-    const slow = (peer: string | null, ms: number): Fault => ({ ...EMPTY_FIELDS, fault: 'slow', peer, ms });
-    const lose: Fault = { ...EMPTY_FIELDS, fault: 'lose', peer: 'n3', percent: 2.5 };
+    const slow = (peer: string | null, ms: number): Fault => ({ ...EMPTY_FAULT_FIELDS, fault: 'slow', peer, ms });
+    const lose: Fault = { ...EMPTY_FAULT_FIELDS, fault: 'lose', peer: 'n3', percent: 2.5 };
     expect(
       describeFaults([
         partitionFrom('n2'),
@@ -196,7 +196,7 @@ describe('text description of faults', () => {
       'cannot receive from n4',
       'adds 200 ms delay to n2 n3',
     ]);
-    expect(describeFaults([lose, FILL_FAULT, slow(null, 10)])).to.deep.equal([
+    expect(describeFaults([lose, DISK_FULL_FAULT, slow(null, 10)])).to.deep.equal([
       'drops 2.5% of traffic to n3',
       'disk full',
       'fsync takes 10 ms',

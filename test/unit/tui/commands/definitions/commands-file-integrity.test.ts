@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { exitCodeOf } from '../../../../../tui/line-mode/exit-code.js';
 import {
-  createContext,
+  createCommandContext,
   FakeCluster,
   FakeSupervisor,
   runForErrorCode,
@@ -24,7 +24,7 @@ describe('CLI file integrity commands', () => {
     cluster.members = cluster.members.map((member) => ({ ...member, connected: member.id === 'n1' }));
     const supervisor = new FakeSupervisor();
     supervisor.updateNode('n3', { state: 'stopped', pid: null });
-    expect(await runForResult(createContext(cluster, supervisor), 'verify docs/a')).to.deep.equal([
+    expect(await runForResult(createCommandContext(cluster, supervisor), 'verify docs/a')).to.deep.equal([
       { node: 'n1', checked: 3, bad: 1, repaired: 0, bytes: 10 },
       { node: 'n2', checked: 4, bad: 1, repaired: 0, bytes: 10 },
       { node: 'n3', checked: null, bad: null, repaired: null, bytes: null },
@@ -38,19 +38,22 @@ describe('CLI file integrity commands', () => {
           ? new ConcordError('UNREACHABLE', 'lost the connection to n2', { definite: false })
           : { checked: 4, bad: 0, repaired: 0, bytes: 10, done: true },
     });
-    const [n1, n2] = (await runForResult(createContext(cluster), 'verify')) as object[];
+    const [n1, n2] = (await runForResult(createCommandContext(cluster), 'verify')) as object[];
     expect([n1, n2]).to.deep.equal([
       { node: 'n1', checked: 4, bad: 0, repaired: 0, bytes: 10 },
       { node: 'n2', checked: null, bad: null, repaired: null, bytes: null },
     ]);
-    expect(await runForErrorCode(createContext(cluster), 'verify @n2')).to.equal('UNREACHABLE');
+    expect(await runForErrorCode(createCommandContext(cluster), 'verify @n2')).to.equal('UNREACHABLE');
   });
 
   it('exits with code 1 if corruption remains or a node could not be checked', async () => {
     const exitCodeFor = async (line: string, bad: number, repaired: number) => {
       const response = { checked: 4, bad, repaired, bytes: 10, done: true };
       return exitCodeOf(
-        await runLine(createContext(new FakeCluster({ verify: response, repair: response, scrub: response })), line),
+        await runLine(
+          createCommandContext(new FakeCluster({ verify: response, repair: response, scrub: response })),
+          line,
+        ),
       );
     };
     expect([await exitCodeFor('verify', 0, 0), await exitCodeFor('verify @n2', 1, 0)]).to.deep.equal([0, 1]);
@@ -61,7 +64,7 @@ describe('CLI file integrity commands', () => {
           ? new ConcordError('UNREACHABLE')
           : { checked: 4, bad: 0, repaired: 0, bytes: 1, done: true },
     });
-    const { notes, unwell } = await runLine(createContext(cluster), 'verify');
+    const { notes, unwell } = await runLine(createCommandContext(cluster), 'verify');
     expect({ notes, unwell }).to.deep.equal({
       notes: ['n3 could not be reached: the files there were not checked'],
       unwell: true,
@@ -73,7 +76,7 @@ describe('CLI file integrity commands', () => {
       locate: { file: 'files/3', offset: 100, bytes: 20 },
       flip: { file: '', offset: 110, before: 1, after: 0 },
     });
-    expect(await runForResult(createContext(cluster), 'rot n2 docs/a')).to.include({ node: 'n2', offset: 110 });
+    expect(await runForResult(createCommandContext(cluster), 'rot n2 docs/a')).to.include({ node: 'n2', offset: 110 });
     expect(cluster.requests.at(-1)?.argument).to.deep.equal({ file: 'files/3', offset: 110, bit: 0 });
   });
 });

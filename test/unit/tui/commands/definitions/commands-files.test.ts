@@ -29,7 +29,7 @@ import { ProgressMeter } from '../../../../../tui/commands/definitions/progress-
 import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
 import type { CommandContext, RawStreams } from '../../../../../tui/connection/command-call.js';
 import { renderText } from '../../../../../tui/line-mode/render.js';
-import { createContext, FakeCluster } from '../../../../support/tui/command-fakes.js';
+import { createCommandContext, FakeCluster } from '../../../../support/tui/command-fakes.js';
 
 const NEVER_ABORTED = new AbortController().signal;
 
@@ -80,7 +80,7 @@ describe('CLI file commands', () => {
     };
     files.versions = async () => versions;
     const context: CommandContext = {
-      ...createContext(Object.assign(new FakeCluster(), { files: files as Files })),
+      ...createCommandContext(Object.assign(new FakeCluster(), { files: files as Files })),
       ...(streams && { streams }),
     };
     return { puts, attributes, run: (line: string, signal = NEVER_ABORTED) => executeLine(line, context, signal) };
@@ -90,7 +90,7 @@ describe('CLI file commands', () => {
     for (const text of content()) yield Buffer.from(text);
   }
 
-  const hello = () => ['hel', 'lo'];
+  const helloContent = () => ['hel', 'lo'];
   function* failingContent(): Generator<string> {
     yield 'hel';
     throw new Error('connection lost');
@@ -104,7 +104,7 @@ describe('CLI file commands', () => {
       input = null;
       return taken;
     };
-    const { puts, run } = createCli(hello, { input: take, output: null });
+    const { puts, run } = createCli(helloContent, { input: take, output: null });
     expect(await run(`put ${localPath('a')} docs/a --create --w all`)).to.include({ ok: true });
     expect(await run('put - docs/b --if-version 3')).to.include({ ok: true });
     expect((await run('put - docs/c')).error).to.include({ code: 'USAGE' });
@@ -135,7 +135,7 @@ describe('CLI file commands', () => {
 
   it('suggests `write` if the local file of `put` does not exist and has no extension', async () => {
     const put = () => Promise.reject(new ConcordError('LOCAL_FILE', 'unreadable'));
-    const context = createContext(Object.assign(new FakeCluster(), { files: { put } as unknown as Files }));
+    const context = createCommandContext(Object.assign(new FakeCluster(), { files: { put } as unknown as Files }));
     const errorOf = async (line: string) => (await executeLine(line, context, NEVER_ABORTED)).error;
     const error = await errorOf('put city Oslo');
     expect(error?.code).to.equal('LOCAL_FILE');
@@ -146,7 +146,7 @@ describe('CLI file commands', () => {
 
   it('stores the content type and metadata with `put`, and shows them with `stat`', async () => {
     writeFileSync(localPath('a'), 'png');
-    const { attributes, run } = createCli(hello);
+    const { attributes, run } = createCli(helloContent);
     await run(`put ${localPath('a')} img/a --content-type image/png --metadata {owner: "ada"}`);
     expect(attributes.get('img/a')).to.deep.equal({ contentType: 'image/png', metadata: { owner: 'ada' } });
     expect((await run('stat img/a')).result).to.deep.include({ contentType: 'image/png', metadata: { owner: 'ada' } });
@@ -154,7 +154,7 @@ describe('CLI file commands', () => {
 
   it('clears the content type and metadata if `put` is given empty values for them', async () => {
     writeFileSync(localPath('a'), 'png');
-    const { attributes, run } = createCli(hello);
+    const { attributes, run } = createCli(helloContent);
     await run(`put ${localPath('a')} img/a --content-type "" --metadata {}`);
     expect(attributes.get('img/a')).to.deep.equal({ contentType: '', metadata: {} });
   });
@@ -163,7 +163,7 @@ describe('CLI file commands', () => {
     writeFileSync(localPath('old'), 'old');
     chmodSync(localPath('old'), 0o600);
     symlinkSync('old', localPath('link'));
-    const { run } = createCli(hello);
+    const { run } = createCli(helloContent);
     expect((await run(`get docs/a ${localPath('new')}`)).result).to.include({
       version: 3,
       from: 'n2',
@@ -185,8 +185,11 @@ describe('CLI file commands', () => {
       age_ms: 0,
     });
     const notes = async (...before: FileVersion[]) =>
-      (await createCli(hello, undefined, [version(3, 0), ...before]).run(`put ${localPath('empty')} "shop backup"`))
-        .notes;
+      (
+        await createCli(helloContent, undefined, [version(3, 0), ...before]).run(
+          `put ${localPath('empty')} "shop backup"`,
+        )
+      ).notes;
     expect(await notes(version(2, 1200))).to.deep.equal([
       'version 2 of "shop backup", 1.2 kB, was replaced by an empty file: `revert "shop backup" 2` restores it',
     ]);
@@ -199,7 +202,7 @@ describe('CLI file commands', () => {
 
   it('follows a dangling symlink as the destination of `get`', async () => {
     symlinkSync('later', localPath('link'));
-    const { run } = createCli(hello);
+    const { run } = createCli(helloContent);
     expect(await run(`get docs/a ${localPath('link')}`)).to.include({ ok: true });
     expect(readdirSync(directory).sort()).to.deep.equal(['later', 'link']);
     expect(readFileSync(localPath('later'), 'utf8')).to.equal('hello');
@@ -221,7 +224,7 @@ describe('CLI file commands', () => {
   it('writes `get` output to a FIFO once it has a reader, and can be cancelled until then', async function () {
     if (process.platform === 'win32') this.skip();
     execFileSync('mkfifo', [localPath('pipe')]);
-    const { run } = createCli(hello);
+    const { run } = createCli(helloContent);
     const controller = new AbortController();
     const waiting = run(`get docs/a ${localPath('pipe')}`, controller.signal);
     setTimeout(() => controller.abort(), 50);
@@ -247,20 +250,20 @@ describe('CLI file commands', () => {
   });
 
   it('does not let `get` overwrite a file in the working directory without an explicit destination', async () => {
-    const { run } = createCli(hello);
+    const { run } = createCli(helloContent);
     expect((await run('get docs/package.json')).error?.message).to.include('name the destination');
   });
 
   it('writes raw bytes with `cat` to an output stream, and otherwise returns the text in the reply', async () => {
     const out: Uint8Array[] = [];
     const output = { closed: false, write: async (bytes: Uint8Array) => void out.push(bytes) };
-    const piped = createCli(hello, { input: () => null, output });
+    const piped = createCli(helloContent, { input: () => null, output });
     const silent = await piped.run('cat docs/a');
     expect(silent.result).to.equal(null);
     expect(renderText(silent, 'cat')).to.equal('');
     expect(Buffer.concat(out).toString()).to.equal('hello');
     expect((await piped.run('cat docs/a --json')).result).to.include({ text: 'hello', from: 'n2' });
-    expect((await createCli(hello).run('cat large')).error).to.include({ code: 'TOO_BIG' });
+    expect((await createCli(helloContent).run('cat large')).error).to.include({ code: 'TOO_BIG' });
   });
 
   it('escapes terminal control sequences in the output of `cat`', async () => {

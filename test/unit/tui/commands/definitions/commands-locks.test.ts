@@ -15,7 +15,7 @@ import { replyRows } from '../../../../../tui/screen/view/output-rows.js';
 import { rowText } from '../../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';
 import {
-  createContext,
+  createCommandContext,
   FakeCluster,
   type RecordedRequest,
   runForErrorCode,
@@ -29,7 +29,7 @@ const RESPONSE_METADATA = { node: 'n1', group: 'c', term: 3, index: 118, ms: 2 }
 describe('`acquire` command', () => {
   it('acquires a lock with the given options, and returns the fencing token', async () => {
     const cluster = new FakeCluster();
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     expect(await runLine(context, 'acquire build --hold 1m --delay 2s --note night --timeout 1s')).to.deep.include({
       ok: true,
       result: { lock: 'build', mode: 'x', token: 118, session: 7 },
@@ -44,7 +44,7 @@ describe('`acquire` command', () => {
 
   it('returns an array for several locks, with either one mode for all or one mode per lock', async () => {
     const cluster = new FakeCluster();
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     const rows = (await runForResult(context, 'acquire(a, b) --mode s,x')) as { lock: string; mode: string }[];
     expect(rows.map(({ lock, mode }) => [lock, mode])).to.deep.equal([
       ['a', 's'],
@@ -61,7 +61,7 @@ describe('`acquire` command', () => {
   it('waits for the --wait duration, whereas `try` does not wait', async () => {
     const cluster = new FakeCluster();
     for (const line of ['acquire a --wait 5s', 'acquire a --wait 0', 'try a'])
-      await runForResult(createContext(cluster), line);
+      await runForResult(createCommandContext(cluster), line);
     const waits = cluster.locks.calls.map(({ options }) => (options as { wait_ms: number }).wait_ms);
     expect(waits).to.deep.equal([5000, 0, 0]);
   });
@@ -77,7 +77,7 @@ describe('`acquire` command', () => {
     const cluster = new FakeCluster({ 'lock.find': find });
     const progressText = await new Promise<string>((onProgress) => {
       cluster.locks.grantGate = new Promise(() => {});
-      void runLine({ ...createContext(cluster), onProgress }, 'acquire docs build');
+      void runLine({ ...createCommandContext(cluster), onProgress }, 'acquire docs build');
     });
     expect(progressText).to.equal('ci-7 holds build, and you are waiter 2 of 2');
   });
@@ -86,7 +86,7 @@ describe('`acquire` command', () => {
     const cluster = new FakeCluster();
     const holders = [{ session: 14, client: 'ci', owner: 1, lock: 'a', mode: 3 }];
     cluster.locks.nextError = new ConcordError('LOCK_TIMEOUT', 'a is held', { details: { holders, position: 1 } });
-    const { ok, error } = await runLine(createContext(cluster), 'acquire a');
+    const { ok, error } = await runLine(createCommandContext(cluster), 'acquire a');
     expect([ok, error?.code, error?.message, error?.definite]).to.deep.equal([
       false,
       'LOCK_TIMEOUT',
@@ -98,7 +98,7 @@ describe('`acquire` command', () => {
     cluster.locks.nextError = new ConcordError('DEADLOCK', undefined, {
       details: { reason: 'cycle', birth: 5, cycle },
     });
-    const deadlock = await runLine(createContext(cluster), 'acquire a');
+    const deadlock = await runLine(createCommandContext(cluster), 'acquire a');
     expect(deadlock.error?.details).to.deep.equal({
       reason: 'cycle',
       birth: 5,
@@ -108,7 +108,7 @@ describe('`acquire` command', () => {
 
   it('sends the --fence value only with the command that has the flag, not with later commands', async () => {
     const cluster = new FakeCluster({ 'queue.size': 0 });
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     await runForResult(context, 'size --fence build:118');
     await runForResult(context, 'size');
     expect(cluster.requests.map(({ options }) => options?.fence)).to.deep.equal(['build:118', undefined]);
@@ -117,14 +117,14 @@ describe('`acquire` command', () => {
 
 describe('`release` and `convert` commands', () => {
   it('include the response metadata in their replies', async () => {
-    const context = createContext(new FakeCluster());
+    const context = createCommandContext(new FakeCluster());
     for (const line of ['acquire a', 'convert a s', 'release a'])
       expect(await runLine(context, line)).to.include(RESPONSE_METADATA);
   });
 
   it("act on the CLI's own locks, and need two releases for a lock that was acquired twice", async () => {
     const cluster = new FakeCluster();
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     await runForResult(context, 'acquire a');
     await runForResult(context, 'acquire a');
     expect(await runForResult(context, 'release a')).to.deep.equal({ lock: 'a', held: 1 });
@@ -144,7 +144,7 @@ describe('`release` and `convert` commands', () => {
       'lock.release': new ConcordError('NOT_HOLDER'),
       'lock.convert': new ConcordError('NOT_HOLDER'),
     });
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     expect(await runForErrorCode(context, 'release a')).to.equal('NOT_HOLDER');
     expect(await runForErrorCode(context, 'convert a s')).to.equal('NOT_HOLDER');
     await runForResult(context, 'acquire a');
@@ -180,7 +180,7 @@ const LOCK_DETAILS = [
 describe('lock inspection commands', () => {
   it("lists every held lock with `locks`, and only this session's locks with `holds`", async () => {
     const cluster = new FakeCluster({ 'lock.list': LOCK_LIST, sessions: SESSIONS });
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     expect(await runForResult(context, 'locks')).to.deep.equal([
       { lock: 'build', mode: 'x', holders: 1, queue: 2, lastToken: 118, sessions: [14], clients: ['ci'] },
       // Session 17 has ended in the meantime.
@@ -210,7 +210,7 @@ describe('lock inspection commands', () => {
       },
       sessions: SESSIONS,
     });
-    const rows = (await runForResult(createContext(cluster), 'locks')) as { lock: string }[];
+    const rows = (await runForResult(createCommandContext(cluster), 'locks')) as { lock: string }[];
     expect(rows.map(({ lock }) => lock)).to.deep.equal(all.map(([name]) => name));
   });
 
@@ -228,8 +228,8 @@ describe('lock inspection commands', () => {
     const withoutPagination = (name: keyof typeof pages) => (request: RecordedRequest) =>
       (request.argument as unknown[]).length > 1 ? new ConcordError('INVALID') : pages[name](request);
     const lengths = async (cluster: FakeCluster) => {
-      const lock = (await runForResult(createContext(cluster), 'lock k')) as { holders: unknown[] };
-      const waits = (await runForResult(createContext(cluster), 'waits')) as { edges: unknown[] };
+      const lock = (await runForResult(createCommandContext(cluster), 'lock k')) as { holders: unknown[] };
+      const waits = (await runForResult(createCommandContext(cluster), 'waits')) as { edges: unknown[] };
       return [lock.holders.length, waits.edges.length];
     };
     expect(await lengths(new FakeCluster(pages))).to.deep.equal([700, 520]);
@@ -244,12 +244,12 @@ describe('lock inspection commands', () => {
   it('sends no query for `holds` if there is no session yet', async () => {
     const cluster = new FakeCluster({ 'lock.list': LOCK_LIST });
     Object.assign(cluster, { session: { id: 0, state: 'none' } });
-    expect(await runForResult(createContext(cluster), 'holds')).to.deep.equal([]);
+    expect(await runForResult(createCommandContext(cluster), 'holds')).to.deep.equal([]);
     expect(cluster.requests).to.deep.equal([]);
   });
 
   it('shows the holders and waiters with `lock`, or empty lists for an unused lock', async () => {
-    const context = createContext(new FakeCluster({ 'lock.find': LOCK_DETAILS }));
+    const context = createCommandContext(new FakeCluster({ 'lock.find': LOCK_DETAILS }));
     expect(await runForResult(context, 'lock build')).to.deep.equal({
       lock: 'build',
       mode: 'x',
@@ -258,7 +258,7 @@ describe('lock inspection commands', () => {
       lastToken: 118,
       delay: null,
     });
-    expect(await runForResult(createContext(new FakeCluster({ 'lock.find': null })), 'lock a')).to.deep.equal({
+    expect(await runForResult(createCommandContext(new FakeCluster({ 'lock.find': null })), 'lock a')).to.deep.equal({
       lock: 'a',
       mode: null,
       holders: [],
@@ -269,7 +269,7 @@ describe('lock inspection commands', () => {
   });
 
   it('returns one edge per waiter for `waits`, and renders the edges as text', async () => {
-    const context = createContext(
+    const context = createCommandContext(
       new FakeCluster({ 'lock.waits': [[15, 1, 1, 14, 2, 'build', 3]], sessions: SESSIONS }),
     );
     const response = await runLine(context, 'waits');
@@ -285,18 +285,20 @@ describe('lock inspection commands', () => {
     const lines = ['ci holds build (x)', '  cli-2 waits for build (s), held by ci (x)'];
     expect(renderText(response, 'waits')).to.equal(lines.join('\n'));
     expect(renderOnScreen(response)).to.contain(lines[0]).and.contain(lines[1]);
-    const none = await runLine(createContext(new FakeCluster({ 'lock.waits': [] })), 'waits');
+    const none = await runLine(createCommandContext(new FakeCluster({ 'lock.waits': [] })), 'waits');
     expect(renderOnScreen(none)).to.contain('no lock has waiters');
     expect(JSON.parse(renderJson(none)).result).to.deep.equal({ edges: [] });
   });
 
   it('reports with `fence` whether a token belongs to a current holder', async () => {
     const fenced = (value: unknown) =>
-      runForResult(createContext(new FakeCluster({ 'lock.fence': value })), 'fence build:118');
+      runForResult(createCommandContext(new FakeCluster({ 'lock.fence': value })), 'fence build:118');
     expect(await fenced([true, 118])).to.deep.equal({ lock: 'build', token: 118, valid: true, current: 118 });
     expect(await fenced([false, 0])).to.deep.equal({ lock: 'build', token: 118, valid: false, current: null });
     const exitCode = async (valid: boolean) =>
-      exitCodeOf(await runLine(createContext(new FakeCluster({ 'lock.fence': [valid, 118] })), 'fence build:118'));
+      exitCodeOf(
+        await runLine(createCommandContext(new FakeCluster({ 'lock.fence': [valid, 118] })), 'fence build:118'),
+      );
     expect([await exitCode(true), await exitCode(false)]).to.deep.equal([0, 1]);
   });
 });
@@ -304,7 +306,7 @@ describe('lock inspection commands', () => {
 describe('`revoke` command', () => {
   it('needs --yes, revokes immediately or after a delay, and reports the revoked token', async () => {
     const cluster = new FakeCluster({ 'lock.revoke': [118, 1] });
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     expect(await runForErrorCode(context, 'revoke build')).to.equal('CONFIRM');
     expect(cluster.requests).to.deep.equal([]);
     expect(await runForResult(context, 'revoke build --yes')).to.deep.equal({ lock: 'build', burnt: 118, holders: 1 });
@@ -313,7 +315,7 @@ describe('`revoke` command', () => {
       ['build', 0],
       ['build', 10_000],
     ]);
-    const free = createContext(new FakeCluster({ 'lock.revoke': [0, 0] }));
+    const free = createCommandContext(new FakeCluster({ 'lock.revoke': [0, 0] }));
     expect(await runForResult(free, 'revoke build --yes')).to.deep.equal({ lock: 'build', burnt: null, holders: 0 });
   });
 });
@@ -326,7 +328,7 @@ describe('`sem` command', () => {
       'sem.release': [3, 2, 1],
       'sem.find': [3, 2, [[7, 'test', 1, 1]], 0],
     });
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     expect(await runForResult(context, 'sem pool set 3')).to.deep.equal({ name: 'pool', limit: 3, free: 3, held: 0 });
     expect(await runForResult(context, 'sem pool acquire 2 --wait 1s --timeout 2s')).to.include({ free: 1, held: 2 });
     await runForResult(context, 'sem pool release');
@@ -341,7 +343,7 @@ describe('`sem` command', () => {
   });
 
   it('rejects an unknown semaphore and invalid arguments', async () => {
-    const context = createContext(new FakeCluster({ 'sem.find': null }));
+    const context = createCommandContext(new FakeCluster({ 'sem.find': null }));
     expect(await runForErrorCode(context, 'sem pool')).to.equal('NO_SUCH_SEMAPHORE');
     expect(await runForErrorCode(context, 'sem pool set')).to.equal('USAGE');
     expect(await runForErrorCode(context, 'sem pool release --wait 1s')).to.equal('USAGE');
@@ -350,7 +352,7 @@ describe('`sem` command', () => {
 
 describe('text output of `lock`', () => {
   it('has a summary line, a table of holders and a table of waiters', async () => {
-    const context = createContext(new FakeCluster({ 'lock.find': LOCK_DETAILS }));
+    const context = createCommandContext(new FakeCluster({ 'lock.find': LOCK_DETAILS }));
     expect(renderText(await runLine(context, 'lock build'), 'lock').split('\n')).to.deep.equal([
       'lock build  mode x  lastToken 118  delay -',
       'holders',
@@ -379,7 +381,7 @@ describe('lock loss notification in the CLI', () => {
 
   it("appears immediately on stderr, followed by a new prompt, and only for the CLI's own locks", async () => {
     const cluster = new FakeCluster();
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     const input = new PassThrough({ encoding: 'utf8', objectMode: true });
     let out = '';
     let notes = '';

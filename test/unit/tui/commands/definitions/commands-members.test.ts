@@ -5,7 +5,7 @@ import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
 import type { CommandContext } from '../../../../../tui/connection/command-call.js';
 import { describeActivity } from '../../../../../tui/health/status-rows.js';
 import {
-  createContext,
+  createCommandContext,
   FakeCluster,
   FakeSupervisor,
   groupState,
@@ -15,7 +15,7 @@ import {
   runForErrorCode,
   runForResult,
   runLine,
-  statusWithout,
+  statusWithNodesDown,
 } from '../../../../support/tui/command-fakes.js';
 
 type MemberRow = [id: string, address: string, incarnation: string, state: string, since: number];
@@ -33,10 +33,10 @@ class FakeMembershipCluster extends FakeCluster {
 
   constructor(responses: PresetResponses = {}) {
     super({
-      'member.list': () => this.#list(),
+      'member.list': () => this.#pollMembers(),
       'shard.map': () => ['s0', 's1'].map((group) => [group, this.#activeMembers(), 'n1', 2, true]),
       'member.leave': ({ argument }: RecordedRequest) => this.#leave((argument as [string])[0]),
-      status: statusWithout(),
+      status: statusWithNodesDown(),
       ...responses,
     });
   }
@@ -45,7 +45,7 @@ class FakeMembershipCluster extends FakeCluster {
     return [...this.states].filter(([, state]) => state !== 'removed').map(([id]) => id);
   }
 
-  #list(): MemberRow[] {
+  #pollMembers(): MemberRow[] {
     for (const [id, state] of this.states)
       if (state === 'leaving' && --this.pollsUntilRemoved < 0) this.states.set(id, 'removed');
     return [...this.states].map(([id, state]) => [id, '', '', state, 1]);
@@ -60,7 +60,7 @@ class FakeMembershipCluster extends FakeCluster {
 }
 
 /** Runs a command line and returns its progress messages. */
-async function progressOf(context: CommandContext, line: string): Promise<string[]> {
+async function runForProgress(context: CommandContext, line: string): Promise<string[]> {
   const messages: string[] = [];
   await executeLine(line, { ...context, onProgress: (text) => messages.push(text) }, new AbortController().signal);
   return messages;
@@ -69,7 +69,7 @@ async function progressOf(context: CommandContext, line: string): Promise<string
 describe('`add` command', () => {
   it('starts a local node under the next name that has never been used', async () => {
     const supervisor = new FakeSupervisor();
-    const context = createContext(new FakeMembershipCluster(), supervisor);
+    const context = createCommandContext(new FakeMembershipCluster(), supervisor);
     expect(await runForResult(context, 'add')).to.deep.equal({ node: 'n8', state: 'member', moved: 0 });
     expect(supervisor.nodes.at(-1)).to.include({ id: 'n8', address: '127.0.0.1:7104' });
     expect(await runForResult(context, 'add')).to.deep.include({ node: 'n9' });
@@ -77,7 +77,7 @@ describe('`add` command', () => {
 
   it('accepts a node name or an address', async () => {
     const supervisor = new FakeSupervisor();
-    const context = createContext(new FakeMembershipCluster(), supervisor);
+    const context = createCommandContext(new FakeMembershipCluster(), supervisor);
     expect(await runForResult(context, 'add extra')).to.deep.include({ node: 'extra' });
     expect(await runForResult(context, 'add 127.0.0.1:7110')).to.deep.include({ node: 'n8' });
     expect(supervisor.nodes.at(-1)).to.include({ address: '127.0.0.1:7110' });
@@ -85,13 +85,13 @@ describe('`add` command', () => {
   });
 
   it('rejects the name of a current or removed member', async () => {
-    const context = createContext(new FakeMembershipCluster(), new FakeSupervisor());
+    const context = createCommandContext(new FakeMembershipCluster(), new FakeSupervisor());
     expect(await runForErrorCode(context, 'add n2')).to.equal('ALREADY');
     expect(await runForErrorCode(context, 'add n7')).to.equal('NAME_TAKEN');
   });
 
   it('prints the command to start the node manually if there is no supervisor', async () => {
-    const { error } = await runLine(createContext(new FakeMembershipCluster()), 'add 10.0.0.4:7101');
+    const { error } = await runLine(createCommandContext(new FakeMembershipCluster()), 'add 10.0.0.4:7101');
     expect(error).to.deep.include({ code: 'NO_KEEPER' });
     expect(error?.message).to.contain('concord-node --id n8 --listen 10.0.0.4:7101 --data n8 --join 127.0.0.1:7101');
   });
@@ -101,7 +101,7 @@ describe('`remove` command', () => {
   it('makes the node leave, waits for its removal, and stops its process permanently', async () => {
     const cluster = new FakeMembershipCluster();
     const supervisor = new FakeSupervisor();
-    const context = createContext(cluster, supervisor);
+    const context = createCommandContext(cluster, supervisor);
     context.view.select({ use: 'n3' });
     expect(await runForErrorCode(context, 'remove n3')).to.equal('CONFIRM');
     expect(await runForResult(context, 'remove n3 --yes')).to.deep.equal({ node: 'n3', state: 'removed', moved: 2 });
@@ -111,7 +111,7 @@ describe('`remove` command', () => {
   });
 
   it('reports how many shards have moved', async () => {
-    expect(await progressOf(createContext(new FakeMembershipCluster()), 'remove n3 --yes')).to.deep.equal([
+    expect(await runForProgress(createCommandContext(new FakeMembershipCluster()), 'remove n3 --yes')).to.deep.equal([
       'removing n3: 0 of 2 shards have moved',
     ]);
   });
@@ -120,14 +120,14 @@ describe('`remove` command', () => {
     let polls = 0;
     const map = () => ['s0', 's1'].map((group, i) => [group, i === 0 || polls++ > 0 ? ['n3'] : ['n1'], 'n1', 2, true]);
     expect(
-      await progressOf(createContext(new FakeMembershipCluster({ 'shard.map': map })), 'remove n3 --yes'),
+      await runForProgress(createCommandContext(new FakeMembershipCluster({ 'shard.map': map })), 'remove n3 --yes'),
     ).to.deep.equal(['removing n3: 0 of 2 shards have moved']);
   });
 
   it('names other nodes that are down in the progress message, because they may have to take over shards', async () => {
     const cluster = new FakeMembershipCluster();
     cluster.members[0] = { id: 'n1', address: '127.0.0.1:7101', connected: false };
-    expect(await progressOf(createContext(cluster), 'remove n3 --yes')).to.deep.equal([
+    expect(await runForProgress(createCommandContext(cluster), 'remove n3 --yes')).to.deep.equal([
       'removing n3: 0 of 2 shards have moved, and n1 is down',
     ]);
   });
@@ -135,7 +135,7 @@ describe('`remove` command', () => {
   it('can time out or be cancelled while the node keeps leaving, and waits again if repeated', async () => {
     const cluster = new FakeMembershipCluster();
     cluster.pollsUntilRemoved = 1000;
-    const context = createContext(cluster, new FakeSupervisor());
+    const context = createCommandContext(cluster, new FakeSupervisor());
     const { error } = await runLine(context, 'remove n3 --yes --timeout 5ms');
     expect(error).to.deep.include({ code: 'TIMEOUT', definite: false });
     expect(error?.message).to.contain('n3 is still leaving');
@@ -150,9 +150,9 @@ describe('`remove` command', () => {
   });
 
   it('requires --force for an unresponsive node, and then kills its process first', async () => {
-    const cluster = new FakeMembershipCluster({ status: statusWithout('n3') });
+    const cluster = new FakeMembershipCluster({ status: statusWithNodesDown('n3') });
     const supervisor = new FakeSupervisor();
-    const context = createContext(cluster, supervisor);
+    const context = createCommandContext(cluster, supervisor);
     const { error } = await runLine(context, 'remove n3 --yes');
     expect(error).to.deep.include({ code: 'NOT_RUNNING' });
     expect(error?.message).to.contain('--force');
@@ -166,9 +166,9 @@ describe('`remove` command', () => {
   it("returns the cluster's error for the last member or an unknown node, but deletes a local node that never joined", async () => {
     const supervisor = new FakeSupervisor();
     const last = new FakeMembershipCluster({ 'member.leave': new ConcordError('LAST_MEMBER') });
-    expect(await runForErrorCode(createContext(last, supervisor), 'remove n1 --yes')).to.equal('LAST_MEMBER');
+    expect(await runForErrorCode(createCommandContext(last, supervisor), 'remove n1 --yes')).to.equal('LAST_MEMBER');
     expect(supervisor.nodes).to.have.length(3);
-    const context = createContext(new FakeMembershipCluster(), supervisor);
+    const context = createCommandContext(new FakeMembershipCluster(), supervisor);
     expect(await runForErrorCode(context, 'remove n9 --yes')).to.equal('UNKNOWN_NODE');
     await supervisor.add('n9', '');
     expect(await runForResult(context, 'remove n9 --yes')).to.deep.include({ node: 'n9', moved: 0 });
@@ -181,13 +181,15 @@ describe('`ring` command', () => {
     const nodes = [{ id: 'n1', share: 0.5, replicas: 3 }];
     const cluster = new FakeCluster({ ring: { nodes } });
     cluster.groups = ['c', 's0', 's1', 's2'];
-    expect(await runForResult(createContext(cluster), 'ring')).to.deep.equal({ nodes: [{ ...nodes[0], leads: 3 }] });
+    expect(await runForResult(createCommandContext(cluster), 'ring')).to.deep.equal({
+      nodes: [{ ...nodes[0], leads: 3 }],
+    });
   });
 
   it("shows a queue's shard, current leader and the reason for its placement", async () => {
     const response = { name: 'jobs', group: 's2', replicas: ['n1', 'n2'], leader: 'n2', epoch: 4, why: 'its hash' };
     const cluster = new FakeCluster({ ring: response });
-    expect(await runForResult(createContext(cluster), 'ring jobs')).to.deep.equal({ ...response, leader: 'n1' });
+    expect(await runForResult(createCommandContext(cluster), 'ring jobs')).to.deep.equal({ ...response, leader: 'n1' });
     expect(cluster.requests[0]).to.deep.include({ name: 'ring', argument: { name: 'jobs' } });
   });
 });
@@ -201,8 +203,8 @@ describe('`health` on a cluster that has just started', () => {
       const groups = { c: groupState({ leader: '' }), s0: groupState({ leader: '' }) };
       return nodeState(id, { started_ms: 100 * polls, ...(polls < 3 ? { groups } : {}) });
     };
-    const context = createContext(new FakeCluster({ status }));
-    expect(await progressOf(context, 'health')).to.deep.equal(['the cluster is starting']);
+    const context = createCommandContext(new FakeCluster({ status }));
+    expect(await runForProgress(context, 'health')).to.deep.equal(['the cluster is starting']);
     expect(await runForResult(context, 'health')).to.deep.equal({ healthy: true, problems: [] });
   });
 
@@ -210,7 +212,7 @@ describe('`health` on a cluster that has just started', () => {
     let polls = 0;
     const status = ({ options }: RecordedRequest) =>
       nodeState(options?.node ?? '', { started_ms: 900 * ++polls, groups: {} });
-    const response = await runForResult(createContext(new FakeCluster({ status })), 'health');
+    const response = await runForResult(createCommandContext(new FakeCluster({ status })), 'health');
     expect(response).to.deep.include({ healthy: false });
   });
 });
@@ -225,7 +227,7 @@ describe('status of a cluster during a membership change', () => {
     return nodeState(id, { members, groups: { c: groupState({ role: 'leader' }), s0 } });
   };
   const context = () =>
-    createContext(new FakeCluster({ status: ({ options }: RecordedRequest) => response(options?.node ?? '') }));
+    createCommandContext(new FakeCluster({ status: ({ options }: RecordedRequest) => response(options?.node ?? '') }));
 
   it('shows leaving nodes, learners, and nodes that are not members of a Raft group', async () => {
     const rows = async (line: string) =>

@@ -5,7 +5,7 @@ import { ConcordError } from '../../../../../protocol/errors.js';
 import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
 import { renderText } from '../../../../../tui/line-mode/render.js';
 import {
-  createContext,
+  createCommandContext,
   FakeCluster,
   type RecordedRequest,
   runForErrorCode,
@@ -13,23 +13,28 @@ import {
   runLine,
 } from '../../../../support/tui/command-fakes.js';
 
-const SETTINGS = [1_000_000, 5, 30_000, 300_000, false];
-const QUEUE_DETAILS = [0, 0, 0, 0, 0, 0, SETTINGS, 0, 0];
+const DEFAULT_SETTINGS = [1_000_000, 5, 30_000, 300_000, false];
+const QUEUE_DETAILS = [0, 0, 0, 0, 0, 0, DEFAULT_SETTINGS, 0, 0];
 /** The responses about a queue with default settings. */
-const CONFIGURED = { 'queue.set': SETTINGS, 'queue.find': QUEUE_DETAILS, 'queue.configure': [], 'queue.settings': [] };
-const configure = (change: object) => ['queue.configure', [Object.entries(change)]];
+const SETTINGS_RESPONSES = {
+  'queue.set': DEFAULT_SETTINGS,
+  'queue.find': QUEUE_DETAILS,
+  'queue.configure': [],
+  'queue.settings': [],
+};
+const configureRequest = (change: object) => ['queue.configure', [Object.entries(change)]];
 
 describe('CLI queue commands', () => {
   /** Runs `line` and returns the operation, argument and queue of each request that it sent. */
   async function sentRequests(line: string, responses: Record<string, unknown>) {
     const cluster = new FakeCluster(responses);
-    await runForResult(createContext(cluster), line);
+    await runForResult(createCommandContext(cluster), line);
     return cluster.requests.map(({ name, argument, options }) => [name, argument, options?.queue]);
   }
 
   it('adds a message with `produce` or `publish`, passing all options', async () => {
     const responses = { 'queue.produce': [[12, false]] };
-    expect(await runForResult(createContext(new FakeCluster(responses)), 'produce jobs {id: 7}')).to.deep.equal({
+    expect(await runForResult(createCommandContext(new FakeCluster(responses)), 'produce jobs {id: 7}')).to.deep.equal({
       queue: 'jobs',
       id: 12,
       duplicate: false,
@@ -37,7 +42,9 @@ describe('CLI queue commands', () => {
     expect(
       await sentRequests('publish(mail, hi) --delay 5s --priority 9 --dedup a --expire 1m --every 1h', responses),
     ).to.deep.equal([['queue.produce', [[[encode('hi'), 5000, 9, 'a', 60_000]], 3_600_000], 'mail']]);
-    expect(await runForErrorCode(createContext(new FakeCluster()), 'produce jobs 5 --priority 10')).to.equal('USAGE');
+    expect(await runForErrorCode(createCommandContext(new FakeCluster()), 'produce jobs 5 --priority 10')).to.equal(
+      'USAGE',
+    );
   });
 
   it('adds a message to a message group with `produce --group`', async () => {
@@ -46,13 +53,13 @@ describe('CLI queue commands', () => {
       ['queue.line', ['customer 7', [[encode({ pay: 7 }), 0, 9, '', 0]]], 'jobs'],
     ]);
     expect(
-      await runForErrorCode(createContext(new FakeCluster(responses)), 'produce jobs 5 --group a --delay 1s'),
+      await runForErrorCode(createCommandContext(new FakeCluster(responses)), 'produce jobs 5 --group a --delay 1s'),
     ).to.equal('USAGE');
   });
 
   it('returns a receipt from `consume` that `ack` accepts', async () => {
     const cluster = new FakeCluster({ 'queue.consume': [[3, encode('a'), 2, 1]], 'queue.ack': [[1, 2]] });
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     const row = { id: 3, body: 'a', receipt: 's0.jobs.3.2', deliveries: 2, failures: 1 };
     expect(await runForResult(context, 'consume jobs --n 5 --wait 1s --visibility 2s')).to.deep.equal([row]);
     expect(await runForResult(context, `ack ${row.receipt}`)).to.deep.equal([{ receipt: row.receipt, late: true }]);
@@ -65,7 +72,7 @@ describe('CLI queue commands', () => {
   it('reports progress for `consume` and `dequeue` only if they have to wait', async () => {
     const progressMessages: string[] = [];
     const context = (responses: Record<string, unknown>) => ({
-      ...createContext(new FakeCluster(responses)),
+      ...createCommandContext(new FakeCluster(responses)),
       onProgress: (text: string) => void progressMessages.push(text),
     });
     await runForResult(context({ 'queue.dequeue': [1, encode(5)] }), 'dequeue --wait 5s');
@@ -82,7 +89,7 @@ describe('CLI queue commands', () => {
   it('removes messages, settings and deduplication IDs with `queue delete`', async () => {
     const custom = { concurrency: 3, max_deliver: 1, visibility_ms: 1, dedup_window_ms: 0, paused: true };
     const responses = {
-      ...CONFIGURED,
+      ...SETTINGS_RESPONSES,
       'queue.clear': [3, 0],
       'queue.configure': Object.entries({ ...custom, keep_ms: 1, rate: 1 }),
     };
@@ -94,8 +101,8 @@ describe('CLI queue commands', () => {
       ['queue.schedules', ['', 1000]],
       ['queue.clear', ['', 0]],
       ['queue.clear', ['taken', 0]],
-      configure({ dedup_window_ms: 0 }),
-      configure({
+      configureRequest({ dedup_window_ms: 0 }),
+      configureRequest({
         concurrency: 1_000_000,
         max_deliver: 5,
         visibility_ms: 30_000,
@@ -115,10 +122,12 @@ describe('CLI queue commands', () => {
     expect(await sentRequests(line, { 'queue.ack': [[0, 1]] })).to.deep.equal([
       ['queue.ack', [[[3, 1]], [['done{a}', encode({ id: 7 }), 0, 4]]], 'jobs{a}'],
     ]);
-    expect(await runForErrorCode(createContext(new FakeCluster()), 'ack s0.a.1.1 --produce done')).to.equal('USAGE');
-    expect(await runForErrorCode(createContext(new FakeCluster()), 'ack s0.a.1.1 s0.b.1.1 --produce c 5')).to.equal(
+    expect(await runForErrorCode(createCommandContext(new FakeCluster()), 'ack s0.a.1.1 --produce done')).to.equal(
       'USAGE',
     );
+    expect(
+      await runForErrorCode(createCommandContext(new FakeCluster()), 'ack s0.a.1.1 s0.b.1.1 --produce c 5'),
+    ).to.equal('USAGE');
   });
 
   it('reports which receipts of an `ack` were stale and which were acknowledged', async () => {
@@ -128,7 +137,7 @@ describe('CLI queue commands', () => {
         [2, 4],
       ],
     });
-    const { error } = await runLine(createContext(cluster), 'ack s0.jobs.1.1 s0.jobs.2.3');
+    const { error } = await runLine(createCommandContext(cluster), 'ack s0.jobs.1.1 s0.jobs.2.3');
     expect(error).to.include({ code: 'STALE_RECEIPT', definite: false });
     expect(error?.message).to.equal(
       'stale receipt: message 2 in queue jobs was redelivered (current delivery: 4); these receipts were acknowledged: s0.jobs.1.1',
@@ -137,8 +146,8 @@ describe('CLI queue commands', () => {
 
   it('rejects a malformed receipt or a receipt from another cluster', async () => {
     for (const line of ['ack 17', 'nack jobs', 'extend s0.jobs.1'])
-      expect(await runForErrorCode(createContext(new FakeCluster()), line)).to.equal('USAGE');
-    expect(await runForErrorCode(createContext(new FakeCluster()), 'ack s7.jobs.1.1')).to.equal('INVALID');
+      expect(await runForErrorCode(createCommandContext(new FakeCluster()), line)).to.equal('USAGE');
+    expect(await runForErrorCode(createCommandContext(new FakeCluster()), 'ack s7.jobs.1.1')).to.equal('INVALID');
   });
 
   it("returns the message's new state from `nack`, `extend` and `reject`", async () => {
@@ -147,7 +156,7 @@ describe('CLI queue commands', () => {
       'queue.extend': 120_000,
       'queue.reject': 'dead',
     });
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     expect(await runForResult(context, 'nack s0.jobs.3.1')).to.deep.equal({ id: 3, state: 'delayed', until: 900 });
     expect(await runForResult(context, 'extend s0.jobs.3.1 2m')).to.deep.equal({
       id: 3,
@@ -167,7 +176,7 @@ describe('CLI queue commands', () => {
   });
 
   it('returns no retry time from `nack` if the message became a dead letter', async () => {
-    const context = createContext(new FakeCluster({ 'queue.nack': ['dead', 0] }));
+    const context = createCommandContext(new FakeCluster({ 'queue.nack': ['dead', 0] }));
     expect(await runForResult(context, 'nack s0.jobs.3.1')).to.deep.equal({ id: 3, state: 'dead', until: null });
   });
 
@@ -178,10 +187,16 @@ describe('CLI queue commands', () => {
       return [10_000, left];
     };
     const cluster = new FakeCluster({ 'queue.redrive': redriveBatch, 'queue.clear': [3, 0] });
-    expect(await runForResult(createContext(cluster), 'redrive jobs')).to.deep.equal({ queue: 'jobs', count: 20_000 });
-    expect(await runForErrorCode(createContext(cluster), 'purge jobs')).to.equal('CONFIRM');
-    expect(await runForResult(createContext(cluster), 'purge jobs --yes')).to.deep.equal({ queue: 'jobs', count: 3 });
-    expect(await runForResult(createContext(cluster), 'purge jobs dead --yes')).to.deep.equal({
+    expect(await runForResult(createCommandContext(cluster), 'redrive jobs')).to.deep.equal({
+      queue: 'jobs',
+      count: 20_000,
+    });
+    expect(await runForErrorCode(createCommandContext(cluster), 'purge jobs')).to.equal('CONFIRM');
+    expect(await runForResult(createCommandContext(cluster), 'purge jobs --yes')).to.deep.equal({
+      queue: 'jobs',
+      count: 3,
+    });
+    expect(await runForResult(createCommandContext(cluster), 'purge jobs dead --yes')).to.deep.equal({
       queue: 'jobs',
       count: 3,
     });
@@ -201,7 +216,7 @@ describe('CLI queue commands', () => {
       'queue.stacks': ['at a.js:7', ''],
     });
     const ids = async (line: string) =>
-      ((await runForResult(createContext(cluster), line)) as { id: number }[]).map((row) => row.id);
+      ((await runForResult(createCommandContext(cluster), line)) as { id: number }[]).map((row) => row.id);
     expect(await ids('peek jobs')).to.deep.equal([1, 2, 3]);
     expect(cluster.requests.map(({ argument }) => argument)).to.deep.equal([
       ['', 9, 0, 20],
@@ -210,7 +225,7 @@ describe('CLI queue commands', () => {
       ['', 7, 3, 17],
     ]);
     id = 0;
-    const deadLetters = (await runForResult(createContext(cluster), 'dead jobs 2')) as {
+    const deadLetters = (await runForResult(createCommandContext(cluster), 'dead jobs 2')) as {
       id: number;
       stack: string | null;
     }[];
@@ -221,10 +236,10 @@ describe('CLI queue commands', () => {
   });
 
   it("queries every shard for `queues`, and shows each queue's counts", async () => {
-    const cluster = new FakeCluster({ 'queue.list': [['jobs', 5, 8, 2, 0, 1200, 3, SETTINGS, 7]] });
+    const cluster = new FakeCluster({ 'queue.list': [['jobs', 5, 8, 2, 0, 1200, 3, DEFAULT_SETTINGS, 7]] });
     const settings = { concurrency: null, maxDeliver: 5, visibility: 30_000, dedupWindow: 300_000, paused: false };
     const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
-    const response = await runLine(createContext(cluster), 'queues jo*');
+    const response = await runLine(createCommandContext(cluster), 'queues jo*');
     expect(response.result).to.deep.equal([{ queue: 'jobs', ...counts, group: 's0', settings }]);
     expect(renderText(response, 'queues')).to.match(/^queue +ready.*\njobs +5 +1 +7 +2 +0 +1s +3 +s0/);
     expect(cluster.requests[0]).to.deep.include({ name: 'queue.list', argument: ['jo*', '', 1000] });
@@ -246,7 +261,7 @@ describe('CLI queue commands', () => {
     const limits = { concurrency: 3, maxDeliver: null, visibility: 30_000, dedupWindow: 0, paused: true };
     const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
     const settings = { ...limits, keep: 3_600_000, rate: 10 };
-    expect(await runForResult(createContext(cluster), 'queue jobs')).to.deep.equal({
+    expect(await runForResult(createCommandContext(cluster), 'queue jobs')).to.deep.equal({
       queue: 'jobs',
       ...counts,
       group: 's0',
@@ -257,7 +272,7 @@ describe('CLI queue commands', () => {
   it('returns the next three run times from `schedule --every`, starting at the stored next run', async () => {
     const pulse = ['pulse', encode(1), 4, '', '', 3_600_000, false, 600_000];
     const cluster = new FakeCluster({ 'queue.schedule': true, 'queue.schedules': [pulse] });
-    const { next } = (await runForResult(createContext(cluster), 'schedule jobs pulse 1 --every 1h')) as {
+    const { next } = (await runForResult(createCommandContext(cluster), 'schedule jobs pulse 1 --every 1h')) as {
       next: string[];
     };
     expect(next.map((run) => Math.round((Date.parse(run) - Date.now()) / 600_000))).to.deep.equal([1, 7, 13]);
@@ -269,9 +284,9 @@ describe('CLI queue commands', () => {
       'queue.schedules': ({ argument }: RecordedRequest) => ((argument as [string])[0] === '' ? rows : []),
       'queue.unschedule': true,
       'queue.clear': [0, 0],
-      ...CONFIGURED,
+      ...SETTINGS_RESPONSES,
     });
-    expect(summarizeReply(await runLine(createContext(cluster), 'queue jobs delete --yes'))).to.contain(
+    expect(summarizeReply(await runLine(createCommandContext(cluster), 'queue jobs delete --yes'))).to.contain(
       'and 2 schedules',
     );
     const names = cluster.requests.map(({ name }) => name);
@@ -286,7 +301,7 @@ describe('CLI queue commands', () => {
       'queue.schedules': ({ argument }: RecordedRequest) => ((argument as [string])[0] === '' ? [nightly, pulse] : []),
       'queue.unschedule': ({ argument }: RecordedRequest) => (argument as [string])[0] === 'pulse',
     });
-    const messageOf = async (line: string) => summarizeReply(await runLine(createContext(cluster), line));
+    const messageOf = async (line: string) => summarizeReply(await runLine(createCommandContext(cluster), line));
     expect(await messageOf('schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin')).to.match(
       /^scheduled nightly in queue jobs with cron 0 3 \* \* \*; next: ([\d-]{10}T03:00:00\+0[12]:00(, |$)){3}$/,
     );
@@ -297,8 +312,8 @@ describe('CLI queue commands', () => {
       ['nightly', encode({ clean: true }), 4, '0 3 * * *', 'Europe/Berlin', 0, false],
       ['pulse', encode(1), 9, '', '', 60_000, true],
     ]);
-    expect(await runForErrorCode(createContext(cluster), 'schedule jobs never 1')).to.equal('INVALID');
-    const text = renderText(await runLine(createContext(cluster), 'schedules jobs'), 'schedules');
+    expect(await runForErrorCode(createCommandContext(cluster), 'schedule jobs never 1')).to.equal('INVALID');
+    const text = renderText(await runLine(createCommandContext(cluster), 'schedules jobs'), 'schedules');
     expect(text).to.match(
       /\nnightly +2h +0 3 \* \* \* +UTC +- +once +4 +{"clean":true} +-\npulse +- +- +- +60s +skip +9 +1/,
     );
@@ -307,18 +322,21 @@ describe('CLI queue commands', () => {
   });
 
   it('pauses a queue, changes its settings and removes a single message with `queue`', async () => {
-    const responses = { ...CONFIGURED, 'queue.discard': 'delayed', 'queue.list': [] };
+    const responses = { ...SETTINGS_RESPONSES, 'queue.discard': 'delayed', 'queue.list': [] };
     const firstRequest = async (line: string) => (await sentRequests(line, responses))[0];
     expect(await firstRequest('queue jobs pause')).to.deep.equal(['queue.set', [null, null, null, null, true], 'jobs']);
     expect(await firstRequest('queue jobs set concurrency=3 visibility=2m')).to.deep.equal([
-      ...configure({ concurrency: 3, visibility_ms: 120_000 }),
+      ...configureRequest({ concurrency: 3, visibility_ms: 120_000 }),
       'jobs',
     ]);
     expect(await firstRequest('queue jobs set concurrency=0 max-deliver=0'), 'no limits').to.deep.equal([
-      ...configure({ concurrency: 1_000_000, max_deliver: 0 }),
+      ...configureRequest({ concurrency: 1_000_000, max_deliver: 0 }),
       'jobs',
     ]);
-    expect(await firstRequest('queue jobs set keep=1h')).to.deep.equal([...configure({ keep_ms: 3_600_000 }), 'jobs']);
+    expect(await firstRequest('queue jobs set keep=1h')).to.deep.equal([
+      ...configureRequest({ keep_ms: 3_600_000 }),
+      'jobs',
+    ]);
     expect(await firstRequest('queue jobs remove 17 --yes')).to.deep.equal(['queue.discard', [17], 'jobs']);
     for (const line of [
       'queue jobs set',
@@ -327,11 +345,11 @@ describe('CLI queue commands', () => {
       'queue jobs pause now',
       'queue jobs remove a --yes',
     ])
-      expect(await runForErrorCode(createContext(new FakeCluster(responses)), line), line).to.equal('USAGE');
+      expect(await runForErrorCode(createCommandContext(new FakeCluster(responses)), line), line).to.equal('USAGE');
   });
 
   it('suggests `produce` if `enqueue` is given a second value', async () => {
-    const { error } = await runLine(createContext(new ConcordError('UNREACHABLE')), 'enqueue(jobs, 5)');
+    const { error } = await runLine(createCommandContext(new ConcordError('UNREACHABLE')), 'enqueue(jobs, 5)');
     expect(error?.message).to.contain('produce jobs 5');
   });
 });

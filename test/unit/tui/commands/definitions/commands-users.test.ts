@@ -7,14 +7,14 @@ import { rowText } from '../../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';
 import { okReply } from '../../../../support/tui/fake-cluster.js';
 
-const look = createTheme({ ascii: false, colour: false });
+const theme = createTheme({ ascii: false, colour: false });
 const secret = `resizer@concord/${'k'.repeat(43)}`;
 const result = { user: 'resizer', may: 'write queue=jobs*', secrets: 1, secret };
 
 describe('`user` command', () => {
   it('shows a secret untruncated, even on a narrow screen', () => {
-    const rows = replyRows(okReply('user resizer write queue=jobs*', result, { ms: 2 }), 70, look);
-    const lines = rows.map((row) => rowText(row, look).trim());
+    const rows = replyRows(okReply('user resizer write queue=jobs*', result, { ms: 2 }), 70, theme);
+    const lines = rows.map((row) => rowText(row, theme).trim());
     expect(lines).to.include(secret);
     expect(parseSecret(secret)?.user).to.equal('resizer');
   });

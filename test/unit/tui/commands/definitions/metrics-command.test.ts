@@ -11,13 +11,13 @@ import { rowText } from '../../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';
 import { displayWidth } from '../../../../../tui/terminal/cells.js';
 import {
-  createContext,
+  createCommandContext,
   FakeCluster,
   FakeSupervisor,
   type RecordedRequest,
 } from '../../../../support/tui/command-fakes.js';
 
-const row = (name: string, labels: Record<string, string>, value: number): MetricRow => [
+const metricRow = (name: string, labels: Record<string, string>, value: number): MetricRow => [
   METRIC_PREFIX + name,
   labels,
   value,
@@ -25,19 +25,19 @@ const row = (name: string, labels: Record<string, string>, value: number): Metri
 
 /** The metrics of the leader, n1. */
 const LEADER_ROWS = [
-  row('commands_total', { operation: 'queue.enqueue', outcome: 'done' }, 1_234_567),
-  row('commands_parked', {}, 3),
-  row('commands_parked_limit', {}, 16_384),
-  row('disk_sync_seconds', { quantile: '0.99' }, 0.003_25),
-  row('disk_sync_seconds_count', {}, 20_000),
+  metricRow('commands_total', { operation: 'queue.enqueue', outcome: 'done' }, 1_234_567),
+  metricRow('commands_parked', {}, 3),
+  metricRow('commands_parked_limit', {}, 16_384),
+  metricRow('disk_sync_seconds', { quantile: '0.99' }, 0.003_25),
+  metricRow('disk_sync_seconds_count', {}, 20_000),
 ];
 const FOLLOWER_ROWS = [
-  row('up', {}, 1),
-  row('commands_parked', {}, 0),
-  row('commands_parked_limit', {}, 16_384),
-  row('commit_index', { group: 's0' }, 123_456_789),
-  row('disk_log_bytes', {}, 67_108_864),
-  row('disk_sync_seconds', { quantile: '0.99' }, 0.000_42),
+  metricRow('up', {}, 1),
+  metricRow('commands_parked', {}, 0),
+  metricRow('commands_parked_limit', {}, 16_384),
+  metricRow('commit_index', { group: 's0' }, 123_456_789),
+  metricRow('disk_log_bytes', {}, 67_108_864),
+  metricRow('disk_sync_seconds', { quantile: '0.99' }, 0.000_42),
 ];
 
 /** Creates a fake cluster in which the `down` nodes are unreachable. */
@@ -52,14 +52,14 @@ function clusterWithout(...down: string[]): FakeCluster {
 }
 
 const run = (cluster: FakeCluster, line: string, supervisor: FakeSupervisor | null = null): Promise<Reply> =>
-  executeLine(line, createContext(cluster, supervisor), new AbortController().signal);
+  executeLine(line, createCommandContext(cluster, supervisor), new AbortController().signal);
 
 describe('`metrics` command', () => {
   it('fetches all pages from a node whose metrics exceed one response', async () => {
     const cluster = new FakeCluster({
       metrics: ({ argument }: RecordedRequest) => {
         const { from } = argument as { from: number };
-        return { rows: [row('term', { group: `s${from}` }, from)], next: from === 2 ? null : from + 1 };
+        return { rows: [metricRow('term', { group: `s${from}` }, from)], next: from === 2 ? null : from + 1 };
       },
     });
     for (const [line, nodes] of [
@@ -144,16 +144,16 @@ describe('`metrics` command', () => {
   });
 
   it('prints a row for a limit even if only the limit matches the pattern', async () => {
-    const limits = new FakeCluster({ metrics: [row('commands_parked_limit', {}, 16_384)] });
+    const limits = new FakeCluster({ metrics: [metricRow('commands_parked_limit', {}, 16_384)] });
     expect(renderText(await run(limits, 'metrics *_limit @n1'), 'metrics')).to.equal(
       'metric           n1  limit\ncommands_parked   -  16.4k',
     );
   });
 
   it('shows names, values and limits within an 80-column screen', async () => {
-    const look = createTheme({ ascii: false, colour: false });
-    const rows = replyRows(await run(clusterWithout('n3'), 'metrics'), 78, look);
-    const lines = rows.map((screenRow) => rowText(screenRow, look).trimEnd());
+    const theme = createTheme({ ascii: false, colour: false });
+    const rows = replyRows(await run(clusterWithout('n3'), 'metrics'), 78, theme);
+    const lines = rows.map((screenRow) => rowText(screenRow, theme).trimEnd());
     for (const line of lines) expect(displayWidth(line), line).to.be.at.most(78);
     expect(lines[0]).to.contain('7 rows');
     expect(lines[1]).to.match(/^ +METRIC +N1 +N2 +N3 +LIMIT$/);

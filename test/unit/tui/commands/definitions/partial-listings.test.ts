@@ -6,7 +6,7 @@ import { ConcordError, type ErrorCode } from '../../../../../protocol/errors.js'
 import { exitCodeOf } from '../../../../../tui/line-mode/exit-code.js';
 import { renderJson } from '../../../../../tui/line-mode/render.js';
 import {
-  createContext,
+  createCommandContext,
   FakeCluster,
   type RecordedRequest,
   runForErrorCode,
@@ -18,7 +18,7 @@ describe('cache.keys', () => {
    * Lists the keys of three shards: s0 has key a, s1 fails with `failure`, and s2 has c and d. The owner of d times
    * out.
    */
-  async function list(failure: ErrorCode, options?: KeysOptions): Promise<string[]> {
+  async function collectKeys(failure: ErrorCode, options?: KeysOptions): Promise<string[]> {
     const pages: Record<string, unknown> = {
       s0: [['a', true]],
       s2: [
@@ -39,17 +39,17 @@ describe('cache.keys', () => {
   const codeOf = (listing: Promise<unknown>) => listing.catch((error: ConcordError) => error.code);
 
   it('throws by default if a shard is unavailable', async () => {
-    expect(await codeOf(list('NO_LEADER'))).to.equal('NO_LEADER');
+    expect(await codeOf(collectKeys('NO_LEADER'))).to.equal('NO_LEADER');
   });
 
   it('reports each incomplete shard to onUnavailable and returns the other keys', async () => {
     const shards: string[] = [];
-    expect(await list('NO_LEADER', { onUnavailable: (shard) => shards.push(shard) })).to.deep.equal(['a', 'c']);
+    expect(await collectKeys('NO_LEADER', { onUnavailable: (shard) => shards.push(shard) })).to.deep.equal(['a', 'c']);
     expect(shards).to.have.members(['s1', 's2']);
   });
 
   it('throws an error such as FORBIDDEN even if onUnavailable is set', async () => {
-    expect(await codeOf(list('FORBIDDEN', { onUnavailable() {} }))).to.equal('FORBIDDEN');
+    expect(await codeOf(collectKeys('FORBIDDEN', { onUnavailable() {} }))).to.equal('FORBIDDEN');
   });
 });
 
@@ -60,14 +60,14 @@ describe('CLI listings with unavailable shards or nodes', () => {
       unavailableShards.includes(options?.group ?? '') ? new ConcordError('NO_LEADER') : [row];
     const cluster = new FakeCluster({ 'queue.list': page });
     cluster.groups = ['c', 's0', 's1'];
-    return createContext(cluster);
+    return createCommandContext(cluster);
   }
 
   it('fails with NO_LEADER, not DEADLINE, if the shards have no leader', async () => {
     const cluster = new FakeCluster({ 'queue.list': new ConcordError('DEADLINE') });
-    expect(await runForErrorCode(createContext(cluster), 'queues')).to.equal('DEADLINE');
+    expect(await runForErrorCode(createCommandContext(cluster), 'queues')).to.equal('DEADLINE');
     cluster.leader = '';
-    expect(await runForErrorCode(createContext(cluster), 'queues')).to.equal('NO_LEADER');
+    expect(await runForErrorCode(createCommandContext(cluster), 'queues')).to.equal('NO_LEADER');
   });
 
   it('returns the available queues, names the unavailable shards and exits with 1', async () => {
@@ -84,7 +84,7 @@ describe('CLI listings with unavailable shards or nodes', () => {
 
   it('names the unreachable nodes in the reply of `lines`, which lists cached keys', async () => {
     const lines = ({ options }: RecordedRequest) => (options?.node === 'n2' ? new ConcordError('UNREACHABLE') : []);
-    const { unavailable } = await runLine(createContext(new FakeCluster({ lines })), 'lines');
+    const { unavailable } = await runLine(createCommandContext(new FakeCluster({ lines })), 'lines');
     expect(unavailable).to.deep.equal({ groups: [], nodes: ['n2'] });
   });
 
@@ -93,7 +93,7 @@ describe('CLI listings with unavailable shards or nodes', () => {
     const cluster = Object.assign(new FakeCluster({ compare }), {
       leaderOf: (group = '') => (group === 'c' ? 'n1' : ''),
     });
-    const { unavailable } = await runLine(createContext(cluster), 'compare --timeout 1ms');
+    const { unavailable } = await runLine(createCommandContext(cluster), 'compare --timeout 1ms');
     expect(unavailable).to.deep.equal({ groups: ['s0'], nodes: [] });
   });
 });

@@ -7,7 +7,7 @@ import type { GroupState, NodeState } from '../../../../../protocol/schema/node-
 import { awaitRemoval } from '../../../../../tui/commands/definitions/removal.js';
 import { CommandCall } from '../../../../../tui/connection/command-call.js';
 import {
-  createContext,
+  createCommandContext,
   FakeCluster,
   FakeSupervisor,
   groupState,
@@ -57,7 +57,7 @@ describe('remove command: checks before any change', () => {
     line: string,
     supervisor: FakeSupervisor | null = null,
   ): Promise<string> {
-    const { error } = await runLine(createContext(cluster, supervisor), `${line} --yes`);
+    const { error } = await runLine(createCommandContext(cluster, supervisor), `${line} --yes`);
     expect(error).to.include({ code: 'REMOVAL_BLOCKED', definite: true });
     expect(error?.message).to.contain('is not marked as leaving');
     expect(cluster.requests.map(({ name }) => name)).not.to.include('member.leave');
@@ -80,7 +80,7 @@ describe('remove command: checks before any change', () => {
   });
 
   it('suggests adding a node, exactly once, if the last member is to be removed', async () => {
-    const { error } = await runLine(createContext(createCluster({ size: 1 })), 'remove n1 --yes');
+    const { error } = await runLine(createCommandContext(createCluster({ size: 1 })), 'remove n1 --yes');
     expect(`${error?.message} ${error?.hint}`.match(/\bAdd\b/g)).to.have.length(1);
   });
 
@@ -113,7 +113,7 @@ describe('remove command: checks before any change', () => {
       down: ['n5', 'n6'],
       shard: () => ({ voters: ['n1', 'n2', 'n3', 'n4', 'n6'] }),
     });
-    await runLine(createContext(cluster), 'remove n6 --force --yes');
+    await runLine(createCommandContext(cluster), 'remove n6 --force --yes');
     expect(cluster.requests.map(({ name }) => name)).to.include('member.leave');
   });
 
@@ -133,12 +133,12 @@ describe('remove command: after the request is sent', () => {
     signal = new AbortController().signal,
   ): Promise<number | ConcordError> {
     const command = { node: null, line: 'remove', flags: {} };
-    const call = new CommandCall(command, createContext(createCluster(scenario)), signal, () => ({}));
+    const call = new CommandCall(command, createCommandContext(createCluster(scenario)), signal, () => ({}));
     return awaitRemoval('n3', 1, call, timing).catch((error: ConcordError) => error);
   }
 
   it('reports that the member may be marked as leaving if the reply is lost', async () => {
-    const { error } = await runLine(createContext(createCluster({})), 'remove n3 --yes');
+    const { error } = await runLine(createCommandContext(createCluster({})), 'remove n3 --yes');
     expect(error?.message).to.contain('may or may not be marked as leaving');
   });
 

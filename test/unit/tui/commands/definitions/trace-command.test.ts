@@ -12,7 +12,7 @@ import { formatTrace } from '../../../../../tui/format/trace-lines.js';
 import { renderJson } from '../../../../../tui/line-mode/render.js';
 import { failureOf } from '../../../../support/failure.js';
 import {
-  createContext,
+  createCommandContext,
   FakeCluster,
   nodeState,
   type RecordedRequest,
@@ -58,14 +58,14 @@ describe('`trace` command', () => {
   it("returns the traced command's result together with its spans", async () => {
     const cluster = new FakeCluster({ 'queue.size': 3 });
     cluster.traceReport = SAMPLE_TRACE;
-    const response = await runLine(createContext(cluster), 'trace size');
+    const response = await runLine(createCommandContext(cluster), 'trace size');
     expect([response.ok, response.result, response.trace]).to.deep.equal([true, 3, SAMPLE_TRACE]);
     expect(JSON.parse(renderJson(response)).result).to.deep.equal({ reply: 3, spans: SAMPLE_TRACE.spans });
   });
 
   it('does not run the command if the --otlp file cannot be written', async () => {
     const cluster = new FakeCluster({ 'queue.dequeue': [1, null] });
-    const { error } = await runLine(createContext(cluster), 'trace --otlp /nowhere/trace.json dequeue');
+    const { error } = await runLine(createCommandContext(cluster), 'trace --otlp /nowhere/trace.json dequeue');
     expect([error?.code, error?.definite]).to.deep.equal(['LOCAL_FILE', true]);
     expect(cluster.requests).to.deep.equal([]);
   });
@@ -76,7 +76,7 @@ describe('`trace` command', () => {
       const cluster = new FakeCluster({ 'queue.size': 3 });
       cluster.traceReport = SAMPLE_TRACE;
       const file = join(directory, 'trace.json');
-      await runLine(createContext(cluster), `trace size --otlp ${file}`);
+      await runLine(createCommandContext(cluster), `trace size --otlp ${file}`);
       const text = readFileSync(file, 'utf8');
       expect(text.trimEnd()).to.not.include('\n');
       expect(JSON.parse(text).resourceSpans).to.have.length(3);
@@ -109,7 +109,7 @@ describe('`slowest` command', () => {
     });
 
   it('lists the commands of all nodes, slowest first, and names the nodes without data', async () => {
-    const { result, notes } = await runLine(createContext(cluster()), 'slowest');
+    const { result, notes } = await runLine(createCommandContext(cluster()), 'slowest');
     const rows = result as { ms: number; node: string; waits: string }[];
     expect(rows.map(({ ms, node }) => [ms, node])).to.deep.equal([
       [200, 'n2'],
@@ -121,7 +121,7 @@ describe('`slowest` command', () => {
   });
 
   it('queries only the node that is specified with @', async () => {
-    expect(((await runLine(createContext(cluster()), 'slowest @n1')).result as object[]).length).to.equal(2);
+    expect(((await runLine(createCommandContext(cluster()), 'slowest @n1')).result as object[]).length).to.equal(2);
   });
 });
 

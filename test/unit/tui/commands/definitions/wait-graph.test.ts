@@ -14,15 +14,15 @@ function parseEdge(text: string): WaitGraphEdge {
   return { waiter: createOwner(waiter, requestedMode), holder: createOwner(holder, heldMode), lock: lock ?? '' };
 }
 
-const render = (...edges: string[]) => drawWaitGraph(edges.map(parseEdge));
+const renderEdges = (...edges: string[]) => drawWaitGraph(edges.map(parseEdge));
 
 describe('rendering of lock wait chains', () => {
   it('reports that no lock has waiters', () => {
-    expect(render()).to.deep.equal(['no lock has waiters']);
+    expect(renderEdges()).to.deep.equal(['no lock has waiters']);
   });
 
   it('prints a tree for each holder that is not waiting, with its waiters indented below it', () => {
-    expect(render('14/1 build(x) 17/1(s)', '15/1 build(x) 17/1(s)', '17/1 deploy(s) 20/1(x)', '9/1 a(x) 8/2(x)'))
+    expect(renderEdges('14/1 build(x) 17/1(s)', '15/1 build(x) 17/1(s)', '17/1 deploy(s) 20/1(x)', '9/1 a(x) 8/2(x)'))
       .to.deep //
       .equal([
         '20/1 holds deploy (x)',
@@ -53,7 +53,7 @@ describe('rendering of lock wait chains', () => {
   });
 
   it('prints the waiters below an owner only once if that owner waits for several holders', () => {
-    expect(render('3/1 a(x) 1/1(s)', '3/1 a(x) 2/1(s)', '4/1 b(x) 3/1(x)')).to.deep.equal([
+    expect(renderEdges('3/1 a(x) 1/1(s)', '3/1 a(x) 2/1(s)', '4/1 b(x) 3/1(x)')).to.deep.equal([
       '1/1 holds a (s)',
       '  3/1 waits for a (x), held by 1/1 (s)',
       '    4/1 waits for b (x), held by 3/1 (x)',
@@ -63,11 +63,11 @@ describe('rendering of lock wait chains', () => {
   });
 
   it('distinguishes a waiter that is ahead in the queue from a holder', () => {
-    expect(render('2/1 a(s) 1/1(-)')).to.deep.equal(['1/1', '  2/1 waits for a (s), queued behind 1/1']);
+    expect(renderEdges('2/1 a(s) 1/1(-)')).to.deep.equal(['1/1', '  2/1 waits for a (s), queued behind 1/1']);
   });
 
   it('terminates on a cycle and prints each of its edges', () => {
-    expect(render('1/1 a(x) 2/1(x)', '2/1 b(x) 1/1(x)')).to.deep.equal([
+    expect(renderEdges('1/1 a(x) 2/1(x)', '2/1 b(x) 1/1(x)')).to.deep.equal([
       '2/1',
       '  1/1 waits for a (x), held by 2/1 (x)',
       '    2/1 waits for b (x), held by 1/1 (x), as above',
@@ -81,6 +81,6 @@ describe('rendering of lock wait chains', () => {
       .flatMap((layer, i) =>
         layer.flatMap((waiterName) => (layers[i] ?? []).map((holderName) => `${waiterName} k${i}(s) ${holderName}(x)`)),
       );
-    expect(render(...edges)).to.have.length(edges.length + 2);
+    expect(renderEdges(...edges)).to.have.length(edges.length + 2);
   });
 });

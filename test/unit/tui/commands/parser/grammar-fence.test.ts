@@ -9,14 +9,14 @@ import { isPrefixCommand } from '../../../../../tui/commands/parser/prefix-comma
 import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
 import { failureOf } from '../../../../support/failure.js';
 import { createQueueCluster, runBatchText } from '../../../../support/tui/batch-harness.js';
-import { createContext, type FakeCluster, type RecordedRequest } from '../../../../support/tui/command-fakes.js';
+import { createCommandContext, type FakeCluster, type RecordedRequest } from '../../../../support/tui/command-fakes.js';
 
 const fencesSentTo = ({ requests }: FakeCluster) =>
   requests.map(({ name, options }: RecordedRequest) => [name, options?.fence]);
 
 /** Executes a command line and returns its reply. */
-const reply = (cluster: FakeCluster, line: string) =>
-  executeLine(line, createContext(cluster), new AbortController().signal);
+const runOnCluster = (cluster: FakeCluster, line: string) =>
+  executeLine(line, createCommandContext(cluster), new AbortController().signal);
 
 describe('--fence flag', () => {
   it('parses "lock:token" in every flag syntax', () => {
@@ -60,8 +60,8 @@ describe('--fence flag', () => {
   it('is sent with the requests of queue commands only if it is given', async () => {
     const cluster = createQueueCluster();
     for (const line of ['enqueue 5', 'size', 'dequeue']) {
-      expect(await reply(cluster, `${line} --fence build:118 --timeout 1s`)).to.include({ ok: true });
-      expect(await reply(cluster, line)).to.include({ ok: true });
+      expect(await runOnCluster(cluster, `${line} --fence build:118 --timeout 1s`)).to.include({ ok: true });
+      expect(await runOnCluster(cluster, line)).to.include({ ok: true });
     }
     expect(fencesSentTo(cluster)).to.deep.equal([
       ['queue.enqueue', 'build:118'],
@@ -75,7 +75,7 @@ describe('--fence flag', () => {
 
   it('is rejected by `status` before any request is sent', async () => {
     const cluster = createQueueCluster();
-    const { ok, error } = await reply(cluster, 'status --fence build:118');
+    const { ok, error } = await runOnCluster(cluster, 'status --fence build:118');
     expect(ok).to.equal(false);
     expect(error).to.include({ code: 'USAGE', definite: true });
     expect(cluster.requests).to.be.empty;

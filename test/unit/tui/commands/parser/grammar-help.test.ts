@@ -5,17 +5,17 @@ import { listCommands } from '../../../../../tui/commands/parser/command-lookup.
 import { complete, formatUsage, help, parseCommand, usageForLine } from '../../../../../tui/commands/parser/index.js';
 import { failureOf } from '../../../../support/failure.js';
 
-const names = { nodes: ['n1', 'n2', 'n3'], groups: ['c', 's0'], heldLocks: ['build'] };
+const completionNames = { nodes: ['n1', 'n2', 'n3'], groups: ['c', 's0'], heldLocks: ['build'] };
 
 /** Returns the completion candidates at the cursor `|` in `line`, or at the end if there is no `|`. */
 function completionsFor(line: string): string[] {
   const cursor = line.includes('|') ? line.indexOf('|') : line.length;
-  return complete(line.replace('|', ''), cursor, names).candidates.map((candidate) => candidate.text);
+  return complete(line.replace('|', ''), cursor, completionNames).candidates.map((candidate) => candidate.text);
 }
 
 describe('command completion', () => {
   it('offers every command with its help text on an empty line', () => {
-    const { from, candidates } = complete('', 0, names);
+    const { from, candidates } = complete('', 0, completionNames);
     expect(from).to.equal(0);
     expect(candidates.map((candidate) => candidate.text)).to.deep.equal(listCommands().map(([name]) => name));
     expect(candidates.every((candidate) => candidate.help !== '')).to.equal(true);
@@ -34,11 +34,14 @@ describe('command completion', () => {
     expect(completionsFor('transfer ')).to.deep.equal(['n1', 'n2', 'n3']);
     expect(completionsFor('transfer(n')).to.deep.equal(['n1', 'n2', 'n3']);
     expect(completionsFor('use a')).to.deep.equal(['auto']);
-    const queues = complete('consume ', 8, { ...names, activeQueues: ['default', 'jobs'] }).candidates;
+    const queues = complete('consume ', 8, { ...completionNames, activeQueues: ['default', 'jobs'] }).candidates;
     expect(queues.map(({ text }) => text)).to.deep.equal(['jobs', 'default']);
-    const files = complete('get img', 7, { ...names, recentFiles: ['img/logo.png', 'img/a b', 'notes'] }).candidates;
+    const files = complete('get img', 7, {
+      ...completionNames,
+      recentFiles: ['img/logo.png', 'img/a b', 'notes'],
+    }).candidates;
     expect(files.map(({ text }) => text)).to.deep.equal(['img/logo.png']);
-    const keys = complete('read p', 6, { ...names, recentKeys: ['price:42', 'p q', 'city'] }).candidates;
+    const keys = complete('read p', 6, { ...completionNames, recentKeys: ['price:42', 'p q', 'city'] }).candidates;
     expect(keys.map(({ text }) => text)).to.deep.equal(['price:42']);
     expect(completionsFor('put a b --w ')).to.deep.equal(['quorum', 'all']);
     expect(completionsFor('ack s0.a.1.1 --produce ')).to.deep.equal(['default']);
@@ -51,7 +54,8 @@ describe('command completion', () => {
   });
 
   it('completes both sides of a partition, and offers no node twice', () => {
-    const at = (line: string) => complete(line, line.length, names).candidates.map((candidate) => candidate.text);
+    const at = (line: string) =>
+      complete(line, line.length, completionNames).candidates.map((candidate) => candidate.text);
     expect(at('partition ')).to.deep.equal(['n1', 'n2', 'n3', '|']);
     expect(at('partition n1 | n2 ')).to.deep.equal(['n3']);
     expect(at('partition n1 --')).to.deep.equal(['--one-way', '--json', '--timeout']);
@@ -90,9 +94,9 @@ describe('command completion', () => {
   });
 
   it('replaces the text from the start of the token to the cursor', () => {
-    expect(complete('transfer n', 10, names).from).to.equal(9);
-    expect(complete('transfer(n', 10, names).from).to.equal(9);
-    expect(complete('log --f 5', 7, names)).to.deep.include({ from: 4 });
+    expect(complete('transfer n', 10, completionNames).from).to.equal(9);
+    expect(complete('transfer(n', 10, completionNames).from).to.equal(9);
+    expect(complete('log --f 5', 7, completionNames)).to.deep.include({ from: 4 });
     expect(completionsFor('lo|g 5')).to.deep.equal(['locks', 'lock', 'log', 'lose']);
   });
 
@@ -104,7 +108,7 @@ describe('command completion', () => {
     fc.assert(
       fc.property(typed, fc.nat(40), (line, cursor) => {
         const at = Math.min(cursor, line.length);
-        expect(complete(line, at, names).from).to.be.within(0, at);
+        expect(complete(line, at, completionNames).from).to.be.within(0, at);
         expect(usageForLine(line)).to.be.a('string');
       }),
     );

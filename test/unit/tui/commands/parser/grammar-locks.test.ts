@@ -5,7 +5,7 @@ import { LOCK_SERVICE } from '../../../../../protocol/schema/services/locks.js';
 import { complete, parseCommand, usageForLine } from '../../../../../tui/commands/parser/index.js';
 import { failureOf } from '../../../../support/failure.js';
 
-const names = { nodes: ['n1'], groups: ['c'], heldLocks: ['build', 'deploy'] };
+const completionNames = { nodes: ['n1'], groups: ['c'], heldLocks: ['build', 'deploy'] };
 
 /** Parses a command line and blanks its source text, so that different spellings can be compared. */
 function parseWithoutSource(line: string): object {
@@ -19,7 +19,7 @@ function parseErrorOf(line: string): unknown[] {
 }
 
 function completionsFor(line: string): string[] {
-  return complete(line, line.length, names).candidates.map((candidate) => candidate.text);
+  return complete(line, line.length, completionNames).candidates.map((candidate) => candidate.text);
 }
 
 describe('parsing of acquire and try', () => {

@@ -5,11 +5,11 @@ import { CODES, ConcordError, type ErrorCode } from '../../../../../protocol/err
 import { cliHint } from '../../../../../tui/commands/runtime/execute.js';
 
 /** Only the CLI raises these errors. */
-const CLI_ONLY: readonly string[] = ['USAGE', 'UNKNOWN_WORD', 'CONFIRM'];
+const CLI_ONLY_CODES: readonly string[] = ['USAGE', 'UNKNOWN_WORD', 'CONFIRM'];
 
 describe('error hints', () => {
   it("mentions no CLI flag or command in the library's hints", () => {
-    for (const code of Object.keys(CODES).filter((name) => !CLI_ONLY.includes(name))) {
+    for (const code of Object.keys(CODES).filter((name) => !CLI_ONLY_CODES.includes(name))) {
       const { hint } = new ConcordError(code as ErrorCode);
       const withoutOptions = hint.replace(/`(\w+_ms|secret|\.+)`|`docs\/notes.txt`|`\/`/g, '');
       expect(withoutOptions, code).to.not.match(/--\w|`/);

@@ -10,7 +10,7 @@ import { parseCommand } from '../../../../../tui/commands/parser/index.js';
 import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
 import {
   bodyOf,
-  createContext,
+  createCommandContext,
   FakeCluster,
   FakeSupervisor,
   groupState,
@@ -19,14 +19,14 @@ import {
   runForErrorCode,
   runForResult,
   runLine,
-  statusWithout,
+  statusWithNodesDown,
   untilCancelled,
 } from '../../../../support/tui/command-fakes.js';
 
 describe('CLI queue commands', () => {
   it('enqueues a value, and replies with its message ID and log position', async () => {
     const cluster = new FakeCluster({ 'queue.enqueue': 12 });
-    expect(await runLine(createContext(cluster), 'enqueue({a: [1, "x"]})')).to.deep.equal({
+    expect(await runLine(createCommandContext(cluster), 'enqueue({a: [1, "x"]})')).to.deep.equal({
       command: 'enqueue({a: [1, "x"]})',
       ok: true,
       result: { queue: 'default', id: 12 },
@@ -47,11 +47,13 @@ describe('CLI queue commands', () => {
       const cluster = new FakeCluster({ 'queue.enqueue': 1 });
       const file = join(directory, 'a file');
       await writeFile(file, Buffer.from([0, 255, 10]));
-      await runForResult(createContext(cluster), `enqueue --file "${file}"`);
+      await runForResult(createCommandContext(cluster), `enqueue --file "${file}"`);
       expect(cluster.requests.map(bodyOf)).to.deep.equal([Buffer.from([0, 255, 10])]);
       await writeFile(file, Buffer.alloc(LIMITS.body_bytes_max + 1));
-      expect(await runForErrorCode(createContext(cluster), `enqueue --file "${file}"`)).to.equal('TOO_BIG');
-      expect(await runForErrorCode(createContext(cluster), `enqueue --file "${directory}/none"`)).to.equal('INVALID');
+      expect(await runForErrorCode(createCommandContext(cluster), `enqueue --file "${file}"`)).to.equal('TOO_BIG');
+      expect(await runForErrorCode(createCommandContext(cluster), `enqueue --file "${directory}/none"`)).to.equal(
+        'INVALID',
+      );
       expect(cluster.requests).to.have.length(1);
     } finally {
       await rm(directory, { recursive: true });
@@ -60,15 +62,15 @@ describe('CLI queue commands', () => {
 
   it('rejects an oversized enqueue body before sending any request', async () => {
     const cluster = new FakeCluster({ 'queue.enqueue': 1 });
-    expect(await runForErrorCode(createContext(cluster), `enqueue ${'x'.repeat(LIMITS.body_bytes_max)}`)).to.equal(
-      'TOO_BIG',
-    );
+    expect(
+      await runForErrorCode(createCommandContext(cluster), `enqueue ${'x'.repeat(LIMITS.body_bytes_max)}`),
+    ).to.equal('TOO_BIG');
     expect(cluster.requests).to.be.empty;
   });
 
   it('returns the bare value from dequeue, and distinguishes an empty queue from a null message', async () => {
     const dequeueReply = (value: unknown) =>
-      runLine(createContext(new FakeCluster({ 'queue.dequeue': value })), 'dequeue');
+      runLine(createCommandContext(new FakeCluster({ 'queue.dequeue': value })), 'dequeue');
     expect(await dequeueReply([4, encode('hello')]))
       .to.include({ result: 'hello', ok: true })
       .and.not.have.property('found');
@@ -81,14 +83,14 @@ describe('CLI queue commands', () => {
 
   it('adds the --wait duration of dequeue to the request timeout', async () => {
     const cluster = new FakeCluster({ 'queue.dequeue': null });
-    await runForResult(createContext(cluster), 'dequeue --wait 2s --timeout 1s');
+    await runForResult(createCommandContext(cluster), 'dequeue --wait 2s --timeout 1s');
     expect(cluster.requests[0]).to.deep.include({ argument: [2000] });
     expect(cluster.requests[0]?.options).to.include({ timeout_ms: 3000 });
   });
 
   it('returns the size of the default queue or of a named queue', async () => {
     const cluster = new FakeCluster({ 'queue.size': 3 });
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     for (const line of ['size', 'size default', 'size jobs']) expect(await runForResult(context, line)).to.equal(3);
     expect(cluster.requests.map(({ options }) => options?.queue)).to.deep.equal(['default', 'default', 'jobs']);
   });
@@ -98,7 +100,7 @@ describe('CLI cluster commands', () => {
   it('lists every member in `nodes`, including a member that is down', async () => {
     const supervisor = new FakeSupervisor();
     supervisor.updateNode('n3', { state: 'killed', pid: null });
-    const context = createContext(new FakeCluster({ status: statusWithout('n3') }), supervisor);
+    const context = createCommandContext(new FakeCluster({ status: statusWithNodesDown('n3') }), supervisor);
     const unknownFields = {
       role: null,
       term: null,
@@ -123,15 +125,15 @@ describe('CLI cluster commands', () => {
     const supervisor = new FakeSupervisor();
     supervisor.updateNode('n2', { state: 'paused' });
     supervisor.updateNode('n3', { state: 'stopped', pid: null });
-    const cluster = new FakeCluster({ status: statusWithout() });
-    const rows = (await runForResult(createContext(cluster, supervisor), 'nodes')) as { state: string }[];
+    const cluster = new FakeCluster({ status: statusWithNodesDown() });
+    const rows = (await runForResult(createCommandContext(cluster, supervisor), 'nodes')) as { state: string }[];
     expect(rows.map((row) => row.state)).to.deep.equal(['up', 'paused', 'down']);
     expect(cluster.requests.map((request) => request.options?.node)).to.deep.equal(['n1']);
   });
 
   it('shows the focused Raft group in `nodes`, or the one given by --group', async () => {
     const reported = nodeState('n1', { groups: { s0: groupState({ term: 3 }), c: groupState({ term: 8 }) } });
-    const context = createContext(new FakeCluster({ status: reported }));
+    const context = createCommandContext(new FakeCluster({ status: reported }));
     const terms = async (line: string) =>
       ((await runForResult(context, line)) as { term: number }[]).map((row) => row.term);
     expect(await terms('nodes')).to.deep.equal([3, 3, 3]);
@@ -141,7 +143,7 @@ describe('CLI cluster commands', () => {
   });
 
   it('lists each Raft group in `groups`, as reported by its leader', async () => {
-    const context = createContext(new FakeCluster({ status: statusWithout() }));
+    const context = createCommandContext(new FakeCluster({ status: statusWithNodesDown() }));
     const replicas = { replicas: ['n1', 'n2', 'n3'], learners: [], leader: 'n1' };
     const row = { ...replicas, term: 3, commit: 40, applied: 40, bytes: null, doing: null };
     expect(await runForResult(context, 'groups')).to.deep.equal([
@@ -153,7 +155,7 @@ describe('CLI cluster commands', () => {
   });
 
   it('summarizes the cluster in `status`, and warns which services one more failure would stop', async () => {
-    const context = createContext(new FakeCluster({ status: statusWithout('n3') }));
+    const context = createCommandContext(new FakeCluster({ status: statusWithNodesDown('n3') }));
     const page = (await runForResult(context, 'status')) as Record<string, unknown>;
     expect(Object.keys(page)).to.deep.equal(['cluster', 'quorum', 'groups', 'nodes', 'warnings', 'tolerance']);
     expect(page).to.deep.include({
@@ -164,9 +166,9 @@ describe('CLI cluster commands', () => {
   });
 
   it('reports healthy only if all nodes are up and connected and every Raft group has a leader', async () => {
-    const healthOf = (status: unknown) => runForResult(createContext(new FakeCluster({ status })), 'health');
-    expect(await healthOf(statusWithout())).to.deep.equal({ healthy: true, problems: [] });
-    expect(await healthOf(statusWithout('n2', 'n3'))).to.deep.equal({
+    const healthOf = (status: unknown) => runForResult(createCommandContext(new FakeCluster({ status })), 'health');
+    expect(await healthOf(statusWithNodesDown())).to.deep.equal({ healthy: true, problems: [] });
+    expect(await healthOf(statusWithNodesDown('n2', 'n3'))).to.deep.equal({
       healthy: false,
       problems: ['n2 is down', 'n3 is down', 'c s0: no majority: 1 of 3 voters are reachable, a quorum needs 2'],
     });
@@ -203,7 +205,7 @@ describe('CLI cluster commands', () => {
         const id = ids.find((candidate) => candidate === options?.node);
         return nodeState(options?.node ?? '', id === undefined ? {} : { clocks: clocks[id] });
       };
-      return runForResult(createContext(new FakeCluster({ status: reported })), 'health');
+      return runForResult(createCommandContext(new FakeCluster({ status: reported })), 'health');
     };
     expect(await healthOf('n1', 'n3')).to.deep.equal({
       healthy: false,
@@ -219,7 +221,7 @@ describe('CLI cluster commands', () => {
   it('names the node whose certificate expires soon in `health`', async () => {
     const reported = ({ options }: { options?: { node?: string } }) =>
       nodeState(options?.node ?? '', options?.node === 'n2' ? { certificate_ends: Date.UTC(2027, 0, 2) } : {});
-    expect(await runForResult(createContext(new FakeCluster({ status: reported })), 'health')).to.deep.equal({
+    expect(await runForResult(createCommandContext(new FakeCluster({ status: reported })), 'health')).to.deep.equal({
       healthy: false,
       problems: ['the certificate of n2 expires on 2027-01-02: renew it'],
     });
@@ -234,7 +236,7 @@ describe('CLI cluster commands', () => {
         ? nodeState(id, { groups: { c: groupState(), s0: groupState({ installing: true }) } })
         : nodeState(id);
     };
-    const context = createContext(
+    const context = createCommandContext(
       new FakeCluster({ status: ({ options }: { options?: { node?: string } }) => reported(options?.node ?? '') }),
     );
     const rows = (await runForResult(context, 'nodes')) as { state: string; role: string; lag: number }[];
@@ -253,15 +255,15 @@ describe('CLI cluster commands', () => {
   });
 
   it('fails with UNREACHABLE if no node responds', async () => {
-    const context = createContext(new FakeCluster({ status: statusWithout('n1', 'n2', 'n3') }));
+    const context = createCommandContext(new FakeCluster({ status: statusWithNodesDown('n1', 'n2', 'n3') }));
     for (const line of ['nodes', 'status', 'health', 'groups'])
       expect(await runForErrorCode(context, line)).to.equal('UNREACHABLE');
   });
 
   it('sends `log` to the leader of the focused Raft group, or to the node given by @node', async () => {
     const rows = [{ index: 1, term: 1, kind: 'noop', session: null, command: '', bytes: 0, on: ['n1'] }];
-    const cluster = new FakeCluster({ log: rows, status: statusWithout() });
-    const context = createContext(cluster);
+    const cluster = new FakeCluster({ log: rows, status: statusWithNodesDown() });
+    const context = createCommandContext(cluster);
     expect(await runLine(context, 'log')).to.deep.include({
       result: rows,
       node: 'n1',
@@ -280,8 +282,8 @@ describe('CLI cluster commands', () => {
 
   it('sends `transfer` to the leader of one Raft group, or of every Raft group with --all', async () => {
     const respond = ({ argument }: { argument: unknown }) => ({ ...(argument as object), from: 'n1', term: 4 });
-    const cluster = new FakeCluster({ transfer: respond, status: statusWithout() });
-    const context = createContext(cluster);
+    const cluster = new FakeCluster({ transfer: respond, status: statusWithNodesDown() });
+    const context = createCommandContext(cluster);
     expect(await runForResult(context, 'transfer n2')).to.deep.equal({ group: 's0', from: 'n1', to: 'n2', term: 4 });
     expect(await runForResult(context, 'transfer n2 --all')).to.deep.equal([
       { group: 'c', from: 'n1', to: 'n2', term: 4 },
@@ -296,7 +298,7 @@ describe('CLI cluster commands', () => {
   it('lists sessions, shows one session, and kills a session only with --yes', async () => {
     const reported = [{ id: 14, client: 'client01', node: 'n1', ttl: 10_000, age: 5, locks: 0, inflight: 0, more: 1 }];
     const cluster = new FakeCluster({ sessions: reported, 'session.close': true });
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     const row = {
       id: 14,
       client: 'client01',
@@ -323,9 +325,11 @@ describe('CLI cluster commands', () => {
       const { after } = argument as { after: number };
       return reported.slice(after, after + 1000);
     };
-    expect(await runForResult(createContext(new FakeCluster({ sessions: pages })), 'sessions')).to.have.length(2500);
+    expect(await runForResult(createCommandContext(new FakeCluster({ sessions: pages })), 'sessions')).to.have.length(
+      2500,
+    );
     expect(
-      await runForResult(createContext(new FakeCluster({ sessions: reported.slice(0, 1000) })), 'sessions'),
+      await runForResult(createCommandContext(new FakeCluster({ sessions: reported.slice(0, 1000) })), 'sessions'),
     ).to.have.length(1000);
   });
 });
@@ -333,7 +337,7 @@ describe('CLI cluster commands', () => {
 describe('CLI commands for local nodes', () => {
   it('forwards kill, start, stop, restart, pause and resume to the supervisor', async () => {
     const supervisor = new FakeSupervisor();
-    const context = createContext(new FakeCluster(), supervisor);
+    const context = createCommandContext(new FakeCluster(), supervisor);
     expect(await runForResult(context, 'kill n2')).to.deep.equal({ node: 'n2', state: 'killed', pid: null });
     for (const verb of ['start', 'stop', 'restart', 'pause', 'resume']) await runForResult(context, `${verb}(n1)`);
     expect(supervisor.requests.map(([verb]) => verb)).to.deep.equal([
@@ -347,13 +351,13 @@ describe('CLI commands for local nodes', () => {
   });
 
   it('fails without a supervisor, or for a node that the supervisor does not manage', async () => {
-    expect(await runForErrorCode(createContext(new FakeCluster()), 'kill n1')).to.equal('NO_KEEPER');
-    const { error } = await runLine(createContext(new FakeCluster(), new FakeSupervisor()), 'kill m1');
+    expect(await runForErrorCode(createCommandContext(new FakeCluster()), 'kill n1')).to.equal('NO_KEEPER');
+    const { error } = await runLine(createCommandContext(new FakeCluster(), new FakeSupervisor()), 'kill m1');
     expect(error).to.deep.include({ code: 'UNKNOWN_NODE', details: { node: 'm1', suggestion: 'n1' } });
   });
 
   it('restarts a local node even if the cluster is unreachable', async () => {
-    const context = createContext(new ConcordError('UNREACHABLE'), new FakeSupervisor());
+    const context = createCommandContext(new ConcordError('UNREACHABLE'), new FakeSupervisor());
     expect(await runForResult(context, 'restart n1')).to.deep.include({ node: 'n1' });
   });
 
@@ -361,10 +365,12 @@ describe('CLI commands for local nodes', () => {
     const supervisor = new FakeSupervisor();
     supervisor.control = () => new Promise(() => {});
     const controller = new AbortController();
-    const pending = executeLine('stop n1', createContext(new FakeCluster(), supervisor), controller.signal);
+    const pending = executeLine('stop n1', createCommandContext(new FakeCluster(), supervisor), controller.signal);
     controller.abort();
     expect((await pending).error).to.include({ code: 'CANCELLED', definite: false });
-    expect((await runLine(createContext(new FakeCluster(), supervisor), 'stop n1 --timeout 5ms')).error).to.include({
+    expect(
+      (await runLine(createCommandContext(new FakeCluster(), supervisor), 'stop n1 --timeout 5ms')).error,
+    ).to.include({
       code: 'TIMEOUT',
     });
   });
@@ -373,7 +379,7 @@ describe('CLI commands for local nodes', () => {
 describe('CLI commands that control the REPL', () => {
   it('routes all later commands to a node with `use`, and a single command with @node', async () => {
     const cluster = new FakeCluster({ 'queue.size': 3 });
-    const context = createContext(cluster);
+    const context = createCommandContext(cluster);
     expect(await runLine(context, 'use n2')).to.deep.include({ result: { node: 'n2' }, ms: null });
     for (const line of ['size', 'size @n3', 'use auto', 'size']) await runForResult(context, line);
     expect(cluster.requests.map((request) => request.options?.node)).to.deep.equal(['n2', 'n3', undefined]);
@@ -383,7 +389,7 @@ describe('CLI commands that control the REPL', () => {
   });
 
   it('accepts a Raft group, a queue name or `auto` in `focus`, and notifies listeners', async () => {
-    const context = createContext(new FakeCluster({ status: statusWithout() }));
+    const context = createCommandContext(new FakeCluster({ status: statusWithNodesDown() }));
     const focusChanges: string[] = [];
     context.view.onChange(() => focusChanges.push(context.view.focus));
     expect(await runForResult(context, 'focus c')).to.deep.equal({ group: 'c' });
@@ -394,7 +400,7 @@ describe('CLI commands that control the REPL', () => {
   });
 
   it('shows `help` without a reachable cluster', async () => {
-    const context = createContext(new ConcordError('UNREACHABLE'));
+    const context = createCommandContext(new ConcordError('UNREACHABLE'));
     expect(await runForResult(context, 'help')).to.include({ word: null, usage: 'help [command]' });
     expect(await runForResult(context, 'help quit')).to.include({ word: 'exit', usage: 'exit' });
     expect(await runForErrorCode(context, 'help nonsense')).to.equal('UNKNOWN_WORD');
@@ -407,7 +413,7 @@ describe('CLI error replies', () => {
     const rejection = new ConcordError('NOT_LEADER', 'n2 leads', {
       details: { leader: 'n2', node: 'n1', group: 's0', term: 4 },
     });
-    const { ms, ...rest } = await runLine(createContext(new FakeCluster({ 'queue.size': rejection })), 'size');
+    const { ms, ...rest } = await runLine(createCommandContext(new FakeCluster({ 'queue.size': rejection })), 'size');
     expect(ms).to.be.a('number');
     expect(rest).to.deep.equal({
       command: 'size',
@@ -427,18 +433,20 @@ describe('CLI error replies', () => {
       parsed: parseCommand('size'),
     });
     expect(
-      await runForErrorCode(createContext(new FakeCluster({ 'queue.size': new TypeError('oops') })), 'size'),
+      await runForErrorCode(createCommandContext(new FakeCluster({ 'queue.size': new TypeError('oops') })), 'size'),
     ).to.equal('INTERNAL');
-    expect(await runForErrorCode(createContext(new ConcordError('START_FAILED')), 'size')).to.equal('START_FAILED');
-    expect(await runForErrorCode(createContext(new FakeCluster()), 'nonsense')).to.equal('UNKNOWN_WORD');
-    expect(await runForErrorCode(createContext(new FakeCluster()), 'size --nonsense')).to.equal('USAGE');
+    expect(await runForErrorCode(createCommandContext(new ConcordError('START_FAILED')), 'size')).to.equal(
+      'START_FAILED',
+    );
+    expect(await runForErrorCode(createCommandContext(new FakeCluster()), 'nonsense')).to.equal('UNKNOWN_WORD');
+    expect(await runForErrorCode(createCommandContext(new FakeCluster()), 'size --nonsense')).to.equal('USAGE');
   });
 
   it('returns an indefinite CANCELLED error promptly if a waiting command is aborted', async () => {
     const controller = new AbortController();
     const pending = executeLine(
       'dequeue --wait 1h',
-      createContext(new FakeCluster({ 'queue.dequeue': untilCancelled })),
+      createCommandContext(new FakeCluster({ 'queue.dequeue': untilCancelled })),
       controller.signal,
     );
     setImmediate(() => controller.abort());
@@ -446,7 +454,7 @@ describe('CLI error replies', () => {
   });
 
   it('returns a definite CANCELLED error if the command is aborted before the cluster is connected', async () => {
-    const context = { ...createContext(new FakeCluster()), cluster: () => new Promise<never>(() => {}) };
+    const context = { ...createCommandContext(new FakeCluster()), cluster: () => new Promise<never>(() => {}) };
     const controller = new AbortController();
     const pending = executeLine('enqueue 5', context, controller.signal);
     controller.abort();
@@ -455,7 +463,7 @@ describe('CLI error replies', () => {
 
   it('rejects commands that modify state with NOT_ALLOWED in read-only mode', async () => {
     const cluster = new FakeCluster({ 'queue.size': 0 });
-    const context = createContext(cluster, new FakeSupervisor(), true);
+    const context = createCommandContext(cluster, new FakeSupervisor(), true);
     for (const line of ['enqueue 5', 'dequeue', 'transfer n2', 'kill n1', 'session 4 kill --yes'])
       expect(await runForErrorCode(context, line), line).to.equal('NOT_ALLOWED');
     expect(cluster.requests).to.be.empty;

@@ -31,9 +31,9 @@ import { decodeRecording, encodeRecording } from '../../../../../tui/screen/reco
 import type { RecordedAction } from '../../../../../tui/screen/state/reducer.js';
 import { until } from '../../../../support/until.js';
 
-const KEY = 'q3Vx-9LkTz_0bWn7HcYe2AuJr5MdPo8sGi1fKv4XyB6';
-const SECRET = `ann@concord/${KEY}`;
-const KEY_PREFIX = KEY.slice(0, 12);
+const SECRET_KEY = 'q3Vx-9LkTz_0bWn7HcYe2AuJr5MdPo8sGi1fKv4XyB6';
+const SECRET = `ann@concord/${SECRET_KEY}`;
+const KEY_PREFIX = SECRET_KEY.slice(0, 12);
 
 /** Returns the bytes of a recording that contains one command and its result. */
 function recordCommand(line: string, result: unknown): Buffer {
@@ -83,7 +83,7 @@ describe('secrets and local files', () => {
         return { action: { kind: 'output', change: { do: 'queued', id, line } } as const, at: id * 6000, wall: 0 };
       });
       expect(gunzipSync(encodeRecording(buildRecording('test', typed))).toString(), `${splitAt}`).to.not.contain(
-        KEY.slice(12, 22),
+        SECRET_KEY.slice(12, 22),
       );
     }
   });

@@ -1,9 +1,14 @@
 /** Tests that a typed name resolves to an existing name that differs only in its Unicode normalization. */
 import { expect } from 'chai';
 import type { Files } from '../../../../../protocol/client/types.js';
-import { createContext, FakeCluster, type RecordedRequest, runLine } from '../../../../support/tui/command-fakes.js';
+import {
+  createCommandContext,
+  FakeCluster,
+  type RecordedRequest,
+  runLine,
+} from '../../../../support/tui/command-fakes.js';
 
-const [composed, decomposed] = ['caf\u00e9', 'cafe\u0301'];
+const [NFC_NAME, NFD_NAME] = ['caf\u00e9', 'cafe\u0301'];
 
 /** Returns the name that a command line operates on if only the `existing` names exist. */
 async function resolvedName(line: string, ...existing: readonly string[]): Promise<unknown> {
@@ -23,7 +28,7 @@ async function resolvedName(line: string, ...existing: readonly string[]): Promi
     versions: async (path) => (existing.includes(path) ? [{ version: 1, size: 1, sha256: '', age_ms: 0 }] : []),
     remove: async (path) => removed.push(path),
   };
-  await runLine(createContext(Object.assign(cluster, { files: files as Files })), line);
+  await runLine(createCommandContext(Object.assign(cluster, { files: files as Files })), line);
   const { argument, options } = cluster.requests.at(-1) ?? { argument: [], options: undefined };
   const { key, 0: first } = argument as { readonly key?: string; readonly 0?: string };
   return removed[0] ?? cluster.locks.held.at(-1)?.name ?? options?.queue ?? key ?? first;
@@ -32,16 +37,16 @@ async function resolvedName(line: string, ...existing: readonly string[]): Promi
 describe('Unicode normalization of typed names', () => {
   for (const line of ['size NAME', 'acquire NAME', 'sem NAME set 2', 'rm NAME', 'evict NAME', 'ack s0.NAME.1.1'])
     it(`uses the form of the existing name: ${line}`, async () => {
-      for (const typed of [composed, decomposed]) {
-        expect(await resolvedName(line.replace('NAME', typed), decomposed), typed).to.equal(decomposed);
-        expect(await resolvedName(line.replace('NAME', typed), composed), typed).to.equal(composed);
-        expect(await resolvedName(line.replace('NAME', typed)), 'if the name does not exist yet').to.equal(composed);
+      for (const typed of [NFC_NAME, NFD_NAME]) {
+        expect(await resolvedName(line.replace('NAME', typed), NFD_NAME), typed).to.equal(NFD_NAME);
+        expect(await resolvedName(line.replace('NAME', typed), NFC_NAME), typed).to.equal(NFC_NAME);
+        expect(await resolvedName(line.replace('NAME', typed)), 'if the name does not exist yet').to.equal(NFC_NAME);
       }
     });
 
   it('sends no extra query if the name is the same in NFC and NFD', async () => {
     const cluster = new FakeCluster({ 'queue.size': 0 });
-    await runLine(createContext(cluster), 'size jobs');
+    await runLine(createCommandContext(cluster), 'size jobs');
     expect(cluster.requests).to.have.lengthOf(1);
   });
 });

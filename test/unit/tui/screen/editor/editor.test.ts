@@ -11,7 +11,7 @@ import {
 import { addToHistory, cleanHistory, HISTORY_LINES_MAX } from '../../../../../tui/screen/editor/history.js';
 import { LINE_EDITS, LINE_LENGTH_MAX, type LineEditName } from '../../../../../tui/screen/editor/input-line.js';
 
-const type = (text: string): EditorCommand => ({ do: 'type', text });
+const typeText = (text: string): EditorCommand => ({ do: 'type', text });
 
 /** Applies commands to an editor state. A string is the name of an edit that has no arguments. */
 function applyCommands(state: EditorState, ...commands: (EditorCommand | SimpleEdit)[]): EditorState {
@@ -25,7 +25,7 @@ function applyCommands(state: EditorState, ...commands: (EditorCommand | SimpleE
 function editorWith(text: string, history: readonly string[] = []): EditorState {
   const [before = '', after = ''] = text.split('|');
   const back = Array.from(new Intl.Segmenter().segment(after), (): SimpleEdit => 'cursor.left');
-  return applyCommands(emptyEditor(history), type(before + after), ...back);
+  return applyCommands(emptyEditor(history), typeText(before + after), ...back);
 }
 
 function renderLine({ line }: EditorState): string {
@@ -72,13 +72,13 @@ describe('line editor', () => {
   });
 
   it('keeps the cursor on a grapheme boundary when a combining mark is typed', () => {
-    const state = applyCommands(editorWith('e|x'), type('\u0301'));
+    const state = applyCommands(editorWith('e|x'), typeText('\u0301'));
     expect(state.line.cursor).to.equal(2);
     expect(applyCommands(state, 'delete.left').line.text).to.equal('x');
   });
 
   it('keeps the cursor on a grapheme boundary when typed text combines with the following character', () => {
-    expect(renderLine(applyCommands(editorWith('|🇪'), type('🇩')))).to.equal('🇩🇪|');
+    expect(renderLine(applyCommands(editorWith('|🇪'), typeText('🇩')))).to.equal('🇩🇪|');
   });
 
   it('pastes (yanks) cut text, and joins the text of consecutive cuts', () => {
@@ -99,7 +99,7 @@ describe('line editor', () => {
   });
 
   it('undoes consecutive typed characters as one step, and other edits one at a time', () => {
-    const state = applyCommands(emptyEditor(), type('a'), type('b'), 'delete.left', type('c'));
+    const state = applyCommands(emptyEditor(), typeText('a'), typeText('b'), 'delete.left', typeText('c'));
     expect(renderLine(state)).to.equal('ac|');
     expect(renderLine(applyCommands(state, 'undo'))).to.equal('a|');
     expect(renderLine(applyCommands(state, 'undo', 'undo'))).to.equal('ab|');
@@ -111,16 +111,16 @@ describe('line editor', () => {
     expect(renderLine(applyCommands(editorWith('enqueue(1)|'), 'clear', 'undo'))).to.equal('enqueue(1)|'));
 
   it('limits the line length without splitting a grapheme', () => {
-    const state = applyCommands(emptyEditor(), type('x'.repeat(LINE_LENGTH_MAX - 1)), type('👩‍👧'));
+    const state = applyCommands(emptyEditor(), typeText('x'.repeat(LINE_LENGTH_MAX - 1)), typeText('👩‍👧'));
     expect(state.line.text).to.have.lengthOf(LINE_LENGTH_MAX - 1);
-    expect(applyCommands(state, type('yz')).line.text).to.have.lengthOf(LINE_LENGTH_MAX);
+    expect(applyCommands(state, typeText('yz')).line.text).to.have.lengthOf(LINE_LENGTH_MAX);
   });
 
   it('keeps the cursor on a grapheme boundary after any sequence of edits', () => {
     const edit = fc.constantFrom(...(Object.keys(LINE_EDITS) as LineEditName[]));
     const text = fc.string({ unit: 'grapheme', maxLength: 6 }).filter((current) => current !== '');
     fc.assert(
-      fc.property(fc.array(fc.oneof(edit, text.map(type)), { maxLength: 40 }), (commands) => {
+      fc.property(fc.array(fc.oneof(edit, text.map(typeText)), { maxLength: 40 }), (commands) => {
         const { line } = applyCommands(emptyEditor(), ...commands);
         const boundaries = Array.from(new Intl.Segmenter().segment(line.text), ({ index }) => index);
         expect([...boundaries, line.text.length]).to.include(line.cursor);
@@ -175,26 +175,26 @@ describe('reverse history search', () => {
     applyCommands(editorWith('draft|', history), 'search.start', ...commands);
 
   it('finds the newest line that contains the query, ignoring case, and then older matches', () => {
-    expect(searchWith(type('QUE')).line.text).to.equal('enqueue(2)');
-    expect(searchWith(type('que'), 'search.older').line.text).to.equal('enqueue(1)');
+    expect(searchWith(typeText('QUE')).line.text).to.equal('enqueue(2)');
+    expect(searchWith(typeText('que'), 'search.older').line.text).to.equal('enqueue(1)');
   });
 
   it('reports failure if there is no older match, and keeps the current match', () => {
-    const state = searchWith(type('que'), 'search.older', 'search.older');
+    const state = searchWith(typeText('que'), 'search.older', 'search.older');
     expect(state.search?.failed).to.equal(true);
     expect(state.line.text).to.equal('enqueue(1)');
   });
 
   it('searches again when a character is deleted from the query', () => {
-    expect(searchWith(type('log'), type('x'), 'search.shorten').line.text).to.equal('log 5');
-    expect(searchWith(type('l'), 'search.shorten').line.text).to.equal('draft');
+    expect(searchWith(typeText('log'), typeText('x'), 'search.shorten').line.text).to.equal('log 5');
+    expect(searchWith(typeText('l'), 'search.shorten').line.text).to.equal('draft');
   });
 
   it('restores the typed text on cancel, and keeps the matched line on accept', () => {
-    expect(renderLine(searchWith(type('log'), 'search.cancel'))).to.equal('draft|');
-    const accepted = searchWith(type('log'), 'search.accept');
+    expect(renderLine(searchWith(typeText('log'), 'search.cancel'))).to.equal('draft|');
+    const accepted = searchWith(typeText('log'), 'search.accept');
     expect([accepted.search, accepted.line.text]).to.deep.equal([null, 'log 5']);
-    expect(searchWith(type('log'), 'cursor.home').search).to.equal(null);
+    expect(searchWith(typeText('log'), 'cursor.home').search).to.equal(null);
   });
 });
 
@@ -230,7 +230,7 @@ describe('tab completion', () => {
   });
 
   it('filters an open list during typing, and never inserts a candidate automatically', () => {
-    const state = applyCommands(editorWith('e|'), offer(0, 'enqueue', 'exit'), type('x'));
+    const state = applyCommands(editorWith('e|'), offer(0, 'enqueue', 'exit'), typeText('x'));
     const refreshed = reduceEditor(state, { ...offer(0, 'exit'), refresh: true } as EditorCommand);
     expect(renderLine(refreshed)).to.equal('ex|');
     expect(refreshed.completion?.candidates).to.have.lengthOf(1);

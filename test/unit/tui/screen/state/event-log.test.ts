@@ -5,14 +5,14 @@ import { downEvent, groupState, leaderState, statusEvent, upEvent } from '../../
 import { HeadlessScreen, healthyScreen } from '../../../../support/tui/headless-screen.js';
 
 /** Returns the screen of a healthy cluster 10 s after its start, and a function that lists the events since then. */
-function later(): { screen: HeadlessScreen; newEvents: () => string[] } {
+function createEventLogFixture(): { screen: HeadlessScreen; newEvents: () => string[] } {
   const screen = healthyScreen().setProcesses(['n1'], ['n2'], ['n3']).advance(10_000);
   const before = screen.state.feed.length;
   return { screen, newEvents: () => screen.eventTexts(before) };
 }
 
 /** Status events in which n2 has been the leader of both Raft groups for `since_ms`. */
-const n2TakesOver = (since_ms = 0) => [
+const n2TakeoverEvents = (since_ms = 0) => [
   statusEvent('n2', { c: leaderState('n2', { term: 4, since_ms }), s0: leaderState('n2', { term: 8, since_ms }) }),
   statusEvent('n3', { c: groupState({ term: 4, leader: 'n2' }), s0: groupState({ term: 8, leader: 'n2' }) }),
 ];
@@ -23,7 +23,7 @@ describe('TUI event log', () => {
   });
 
   it('logs a node that stops sending its status while the other nodes send frequent updates', () => {
-    const { screen, newEvents } = later();
+    const { screen, newEvents } = createEventLogFixture();
     for (let commit = 1043; commit < 1093; commit++) {
       const s0 = { commit, applied: commit, last: commit };
       const sendStatus = (node: string, replica: GroupState) =>
@@ -38,19 +38,19 @@ describe('TUI event log', () => {
   });
 
   it('logs a killed node in one line, and updates it with the new leader and the failover time', () => {
-    const { screen, newEvents } = later();
+    const { screen, newEvents } = createEventLogFixture();
     screen.setProcesses(['n1', 'killed'], ['n2'], ['n3']).observe(downEvent('n1', 'ECONNRESET'));
     expect(newEvents()).to.deep.equal(['n1 was killed. Electing new leaders for its 2 groups']);
-    screen.advance(340).observe(...n2TakesOver(10));
+    screen.advance(340).observe(...n2TakeoverEvents(10));
     expect(newEvents()).to.deep.equal(['n1 was killed. n2 took over its 2 groups within 0.4s']);
-    screen.advance(5000).observe(...n2TakesOver(5000));
+    screen.advance(5000).observe(...n2TakeoverEvents(5000));
     expect(newEvents(), 'the failover time does not change').to.deep.equal([
       'n1 was killed. n2 took over its 2 groups within 0.4s',
     ]);
   });
 
   it('logs a restarted node, and how long it took to catch up', () => {
-    const { screen, newEvents } = later();
+    const { screen, newEvents } = createEventLogFixture();
     screen.setProcesses(['n1'], ['n2'], ['n3', 'killed']).advance(3000);
     const [n1, n2] = [leaderState('n1', { commit: 9000 }), groupState({ commit: 9000 })];
     screen
@@ -65,7 +65,7 @@ describe('TUI event log', () => {
   });
 
   it('logs that the Raft groups have no quorum when too few nodes are left', () => {
-    const { screen, newEvents } = later();
+    const { screen, newEvents } = createEventLogFixture();
     screen.setProcesses(['n1', 'paused'], ['n2', 'paused'], ['n3']);
     expect(newEvents()).to.deep.equal(['n1 was paused: 2 of 2 groups have no quorum', 'n2 was paused']);
   });
@@ -80,7 +80,7 @@ describe('TUI event log', () => {
   });
 
   it('logs leader changes in a healthy cluster, and merges changes that are close in time', () => {
-    const { screen, newEvents } = later();
+    const { screen, newEvents } = createEventLogFixture();
     screen.observe(statusEvent('n1', { c: groupState({ term: 4, leader: 'n2' }), s0: leaderState('n1') }));
     screen.observe(statusEvent('n2', { c: leaderState('n2', { term: 4 }), s0: groupState() }));
     expect(newEvents()).to.deep.equal(['n2 took over c']);
@@ -89,12 +89,12 @@ describe('TUI event log', () => {
       .observe(
         statusEvent('n1', { c: groupState({ term: 4, leader: 'n2' }), s0: groupState({ term: 8, leader: 'n2' }) }),
       );
-    screen.observe(...n2TakesOver().slice(0, 1));
+    screen.observe(...n2TakeoverEvents().slice(0, 1));
     expect(newEvents()).to.deep.equal(['n2 took over 2 groups']);
   });
 
   it('logs a node with corrupt data, the peer that it waits for, and when it can vote again', () => {
-    const { screen, newEvents } = later();
+    const { screen, newEvents } = createEventLogFixture();
     const damaged = [{ part: 'log', aside: 'log.damaged-1' }] as const;
     const repairingGroups = { c: groupState({ term: 3, repairing: true }), s0: groupState({ repairing: true }) };
     const corruptionEvent =
@@ -108,7 +108,7 @@ describe('TUI event log', () => {
   });
 
   it('logs once that a lagging node installed a snapshot, with its size and duration', () => {
-    const { screen, newEvents } = later();
+    const { screen, newEvents } = createEventLogFixture();
     screen.observe(statusEvent('n3', { s0: groupState({ installing: true }) }));
     expect(screen.condition('n3')).to.equal('installing');
     expect(newEvents()).to.deep.equal(['n3 is far behind and is receiving a snapshot of 1 group']);
@@ -121,7 +121,7 @@ describe('TUI event log', () => {
   });
 
   it('logs a node that is isolated by an injected partition, and the resulting failover', () => {
-    const { screen, newEvents } = later();
+    const { screen, newEvents } = createEventLogFixture();
     const partition = (node: string, ...peers: string[]) => {
       const faults = peers.map((peer) => ({ fault: 'partition', peer, way: 'both', ms: null, percent: null }) as const);
       screen.observe({ kind: 'status', node, whole: false, state: { faults } });
@@ -132,7 +132,7 @@ describe('TUI event log', () => {
     expect(newEvents()).to.deep.equal(['n1 is isolated by an injected fault. Electing new leaders for its 2 groups']);
     screen
       .advance(800)
-      .observe(...n2TakesOver(0))
+      .observe(...n2TakeoverEvents(0))
       .advance(5000);
     for (const id of ['n1', 'n2', 'n3']) partition(id);
     expect(newEvents()).to.deep.equal([
@@ -142,7 +142,7 @@ describe('TUI event log', () => {
   });
 
   it('logs when a disk is nearly full, is full, and has free space again', () => {
-    const { screen, newEvents } = later();
+    const { screen, newEvents } = createEventLogFixture();
     for (const space of ['low', 'full', 'ok'] as const)
       screen.observe({ kind: 'status', node: 'n2', whole: false, state: { space } });
     expect(newEvents()).to.deep.equal([
@@ -153,7 +153,7 @@ describe('TUI event log', () => {
   });
 
   it('logs the clients that wait for a lock that this TUI holds', () => {
-    const { screen, newEvents } = later();
+    const { screen, newEvents } = createEventLogFixture();
     const exclusiveLock = { mode: 'x', since_ms: 0, held: 1 } as const;
     const other = { ...exclusiveLock, name: 'build', holders: [{ session: 13, client: 'ci-8' }] };
     const own = { ...exclusiveLock, name: 'deploy', holders: [{ session: 12, client: 'me' }] };

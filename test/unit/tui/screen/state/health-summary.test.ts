@@ -11,11 +11,11 @@ function formatSummary(screen: HeadlessScreen): string {
   return `${label}${texts[0]}${command === '' ? '' : `: ${command}`}`;
 }
 
-const localCluster = () => healthyScreen().setProcesses(['n1'], ['n2'], ['n3']);
+const localClusterScreen = () => healthyScreen().setProcesses(['n1'], ['n2'], ['n3']);
 
 describe('cluster health summary', () => {
   it('goes from AVAILABLE through ELECTING to UNAVAILABLE as nodes fail', () => {
-    const screen = localCluster();
+    const screen = localClusterScreen();
     expect(formatSummary(screen)).to.equal('AVAILABLE, any one node can fail');
     screen.setProcesses(['n1', 'killed'], ['n2'], ['n3']);
     expect(formatSummary(screen)).to.equal('ELECTING new leaders for 2 of 2 groups');
@@ -27,7 +27,7 @@ describe('cluster health summary', () => {
 
   it('tolerates a brief leadership transfer, but reports an election after a second without a leader', () => {
     const leaderless = groupState({ term: 8, leader: '' });
-    const screen = localCluster().observe(
+    const screen = localClusterScreen().observe(
       ...['n1', 'n2', 'n3'].map((id) => statusEvent(id, { c: groupState({ term: 3 }), s0: leaderless })),
     );
     screen.observe(statusEvent('n1', { c: leaderState('n1', { term: 3 }), s0: leaderless }));
@@ -46,7 +46,7 @@ describe('cluster health summary', () => {
   });
 
   it('reports a node that is isolated from its peers, even though the TUI can reach it', () => {
-    const screen = localCluster().observe(
+    const screen = localClusterScreen().observe(
       statusEvent('n3', { c: groupState({ term: 3, leader: '', commit: 17 }), s0: groupState({ leader: '' }) }),
     );
     screen.advance(2000);
@@ -55,14 +55,19 @@ describe('cluster health summary', () => {
 
   it('reports an injected fault', () => {
     const fault: Fault = { fault: 'fill', peer: null, way: null, ms: null, percent: null };
-    const screen = localCluster().observe({ kind: 'status', node: 'n2', whole: false, state: { faults: [fault] } });
+    const screen = localClusterScreen().observe({
+      kind: 'status',
+      node: 'n2',
+      whole: false,
+      state: { faults: [fault] },
+    });
     expect(formatSummary(screen)).to.equal('AVAILABLE, but faults are injected on n2: heal');
   });
 
   it('reports the certificate that expires first', () => {
     const certificateExpiry = (node: string, day: number) =>
       ({ kind: 'status', node, whole: false, state: { certificate_ends: Date.UTC(2027, 0, day) } }) as const;
-    const screen = localCluster().observe(certificateExpiry('n1', 3), certificateExpiry('n2', 2));
+    const screen = localClusterScreen().observe(certificateExpiry('n1', 3), certificateExpiry('n2', 2));
     expect(formatSummary(screen)).to.equal('AVAILABLE, but the certificate of n2 expires on 2027-01-02');
   });
 

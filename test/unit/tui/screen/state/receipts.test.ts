@@ -6,23 +6,32 @@ import type { OutputEntry } from '../../../../../tui/screen/state/screen-state.j
 import { okReply } from '../../../../support/tui/fake-cluster.js';
 
 /** Builds the TUI's output entries from commands and their results. */
-const output = (...commands: [command: string, result: unknown][]) =>
+const outputEntriesFor = (...commands: [command: string, result: unknown][]) =>
   commands.map(
     ([line, result], id): OutputEntry => ({ form: 'done', id, line, reply: okReply(line, result), weight: 0 }),
   );
 
-const [first, second, third] = ['s7.jobs.1.1', 's7.jobs.2.1', 's7.jobs.3.1'].map((receipt) => ({ receipt }));
+const [firstMessage, secondMessage, thirdMessage] = ['s7.jobs.1.1', 's7.jobs.2.1', 's7.jobs.3.1'].map((receipt) => ({
+  receipt,
+}));
 
 describe('Tab completion of message receipts', () => {
   it('lists the receipts of consumed messages that are not yet acked or nacked, newest first', () => {
-    const consumed = output(['consume jobs --n 2', [first, second]], ['consume jobs', [third]]);
+    const consumed = outputEntriesFor(
+      ['consume jobs --n 2', [firstMessage, secondMessage]],
+      ['consume jobs', [thirdMessage]],
+    );
     expect(findUnsettledReceipts(consumed)).to.deep.equal(['s7.jobs.3.1', 's7.jobs.2.1', 's7.jobs.1.1']);
-    const ended = output(['ack s7.jobs.1.1', [first]], ['extend s7.jobs.2.1', {}], ['nack s7.jobs.3.1', {}]);
+    const ended = outputEntriesFor(
+      ['ack s7.jobs.1.1', [firstMessage]],
+      ['extend s7.jobs.2.1', {}],
+      ['nack s7.jobs.3.1', {}],
+    );
     expect(findUnsettledReceipts([...consumed, ...ended])).to.deep.equal(['s7.jobs.2.1']);
   });
 
   it('omits messages consumed with --auto-ack', () => {
-    expect(findUnsettledReceipts(output(['consume jobs --auto-ack', [{ receipt: null }]]))).to.deep.equal([]);
+    expect(findUnsettledReceipts(outputEntriesFor(['consume jobs --auto-ack', [{ receipt: null }]]))).to.deep.equal([]);
   });
 
   it('offers receipts for ack, nack, extend and reject', () => {

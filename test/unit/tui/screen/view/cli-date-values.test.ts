@@ -10,31 +10,31 @@ import { isTable } from '../../../../../tui/screen/view/table.js';
 import { formatCellValue } from '../../../../../tui/screen/view/value-row.js';
 import { findDifference } from '../../../../../tui/tools/batch/expectation.js';
 
-const ISO = '1969-07-20T20:17:40.500Z';
-const body = encodeValue({ at: new Date(ISO) });
+const ISO_TIME = '1969-07-20T20:17:40.500Z';
+const encodedDateBody = encodeValue({ at: new Date(ISO_TIME) });
 const replyOf = (result: unknown) => ({ command: 'dequeue', ok: true, result, error: null }) as Reply;
-const reply = replyOf(decodePlainBody(body));
+const reply = replyOf(decodePlainBody(encodedDateBody));
 
 describe('a Date value in the CLI and TUI', () => {
   it('is printed as {"$date"} in plain output, in --json output and in log entries', () => {
-    const text = `{"at":{"$date":"${ISO}"}}`;
-    expect([renderText(reply, 'dequeue'), logText(body)]).to.deep.equal([text, text]);
+    const text = `{"at":{"$date":"${ISO_TIME}"}}`;
+    expect([renderText(reply, 'dequeue'), logText(encodedDateBody)]).to.deep.equal([text, text]);
     expect(renderJson(reply)).to.contain(`"result":${text}`);
   });
 
   it('is shown as an unquoted ISO 8601 time in the TUI', () => {
-    expect(formatCellValue(reply.result)).to.equal(`{at: ${ISO}}`);
-    expect(isTable([new Date(ISO)])).to.equal(false);
+    expect(formatCellValue(reply.result)).to.equal(`{at: ${ISO_TIME}}`);
+    expect(isTable([new Date(ISO_TIME)])).to.equal(false);
   });
 
   it('is restored as a Date when a recording is replayed, unlike an object that merely has the key $date', () => {
-    const result = [new Date(ISO), { $date: 'tomorrow' }];
+    const result = [new Date(ISO_TIME), { $date: 'tomorrow' }];
     const recorded = JSON.stringify(encodeOutputEntry({ form: 'done', reply: replyOf(result) } as OutputEntry));
     expect(decodeOutputEntry(JSON.parse(recorded))).to.have.deep.nested.property('reply.result', result);
   });
 
   it('is compared by its time in the expectations of a batch file', () => {
-    expect(findDifference({ equals: { at: { $date: ISO } } }, reply)).to.equal(null);
+    expect(findDifference({ equals: { at: { $date: ISO_TIME } } }, reply)).to.equal(null);
     expect(findDifference({ equals: { at: {} } }, reply)).not.to.equal(null);
   });
 });

@@ -11,12 +11,12 @@ import { displayWidth } from '../../../../../tui/terminal/cells.js';
 import { okReply } from '../../../../support/tui/fake-cluster.js';
 import { healthyScreen } from '../../../../support/tui/headless-screen.js';
 
-const look = createTheme({ ascii: false, colour: false });
-const WIDTH = 100;
+const theme = createTheme({ ascii: false, colour: false });
+const SCREEN_WIDTH = 100;
 
 function renderValue(value: unknown): string[] {
-  const rows = replyRows(okReply('dequeue', value, { ms: 2 }), WIDTH, look);
-  return rows.map((row) => rowText(row, look));
+  const rows = replyRows(okReply('dequeue', value, { ms: 2 }), SCREEN_WIDTH, theme);
+  return rows.map((row) => rowText(row, theme));
 }
 
 describe('long values in the TUI', () => {
@@ -37,7 +37,7 @@ describe('long values in the TUI', () => {
       expect(last).to.match(/^ {4}[\d.]+ [km]?B in \d+ rows: PgUp scrolls to the start$/i);
       // Trailing spaces in a row are not rendered.
       expect(rows.join('').replaceAll(' ', '')).to.equal(formatValue(value).replaceAll(' ', ''));
-      for (const row of rows) expect(displayWidth(row)).to.be.at.most(WIDTH);
+      for (const row of rows) expect(displayWidth(row)).to.be.at.most(SCREEN_WIDTH);
     });
 
   it('shows a short value compactly', () => {
@@ -53,9 +53,9 @@ describe('long text output in the TUI', () => {
     screen.store.dispatch({ kind: 'output', change: { do: 'queued', id: 900, line } });
     const reply = successReply(line, { result }, null);
     screen.store.dispatch({ kind: 'output', change: { do: 'replied', id: 900, reply } });
-    screen.store.dispatch({ kind: 'scroll', to: textScrollOffset(screen.state, 900, look) });
-    const { output, below } = consoleRows(screen.state, computeLayout(screen.state), '', look);
-    return { first: rowText(output[0] ?? [], look), below };
+    screen.store.dispatch({ kind: 'scroll', to: textScrollOffset(screen.state, 900, theme) });
+    const { output, below } = consoleRows(screen.state, computeLayout(screen.state), '', theme);
+    return { first: rowText(output[0] ?? [], theme), below };
   };
 
   it('scrolls to the start of a long text', () => {

@@ -15,7 +15,7 @@ function renderReply(command: string, result: unknown, width: number): string[] 
   return replyRows(okReply(command, result, { ms: 2 }), width, theme).map((row) => rowText(row, theme));
 }
 
-const QUEUE = {
+const QUEUE_RESULT = {
   queue: 'jobs',
   oldest: 1500,
   settings: { concurrency: null, maxDeliver: 5, visibility: 30_000, dedupWindow: 300_000, paused: false },
@@ -54,7 +54,7 @@ describe('TUI output of a reply', () => {
       '  ✓ killed n3: `start n3`',
       '    restarts it       n1 2.0ms',
     ]);
-    expect(renderReply('queue jobs', QUEUE, 60)).to.deep.equal([
+    expect(renderReply('queue jobs', QUEUE_RESULT, 60)).to.deep.equal([
       '  ✓ queue: "jobs"  oldest: 1.5s  settings: {concurrency:',
       '    null, maxDeliver: 5, visibility: 30000, dedupWindow:',
       '    300000, paused: false}                          n1 2.0ms',
@@ -132,7 +132,7 @@ describe('TUI output of a reply', () => {
   });
 
   it('describes a change to a queue in a sentence', () => {
-    const firstRow = (command: string) => renderReply(command, QUEUE, 100)[0]?.replace(/ +n1 2\.0ms$/, '');
+    const firstRow = (command: string) => renderReply(command, QUEUE_RESULT, 100)[0]?.replace(/ +n1 2\.0ms$/, '');
     expect(firstRow('queue jobs set concurrency=3 visibility=2m')).to.equal(
       '  ✓ set concurrency=3 and visibility=2m on queue jobs',
     );

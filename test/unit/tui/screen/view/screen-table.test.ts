@@ -3,13 +3,13 @@ import { expect } from 'chai';
 import { tableRows } from '../../../../../tui/screen/view/table.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';
 
-const NODES = [
+const NODE_ROWS = [
   { id: 'n1', address: '127.0.0.1:7101', applied: 8, missing: [], since: 3000, note: null },
   { id: 'n2', address: '127.0.0.1:7102', applied: 12, missing: [], since: 4000, note: null },
 ];
 
 function renderLines(width: number): string[] {
-  const rows = tableRows(NODES, width, createTheme({ ascii: false, colour: false }));
+  const rows = tableRows(NODE_ROWS, width, createTheme({ ascii: false, colour: false }));
   return rows.map((row) =>
     row
       .map(({ text }) => text)

@@ -34,7 +34,11 @@ function createReply(result: unknown, extra: Partial<Reply> = {}): Reply {
   return { ...successReply('x', { result }, 1), ...extra };
 }
 
-const failure = errorReply('size', new ConcordError('NO_LEADER', 'nobody leads s0', { details: { group: 's0' } }), 2);
+const noLeaderReply = errorReply(
+  'size',
+  new ConcordError('NO_LEADER', 'nobody leads s0', { details: { group: 's0' } }),
+  2,
+);
 
 describe('variable substitution in batch files', () => {
   it('round-trips any value as a single argument in every command syntax', () => {
@@ -123,7 +127,7 @@ describe('field paths into a reply', () => {
     expect(getReplyField(groups, 'result.s0.leader')).to.equal('n2');
     expect(getReplyField(groups, 'result.0.leader')).to.equal('n1');
     expect(getReplyField(groups, 'result.length')).to.equal(2);
-    expect(getReplyField(failure, 'error.details.group')).to.equal('s0');
+    expect(getReplyField(noLeaderReply, 'error.details.group')).to.equal('s0');
     expect(getReplyField(createReply({ body: Buffer.from([1]) }), 'result.body.$bytes')).to.equal('AQ==');
     expect(getReplyField(groups, 'node')).to.equal(null);
     for (const path of ['result.s1.leader', 'result.s0.leader.x', 'result.constructor', 'found'])
@@ -148,7 +152,7 @@ describe('step expectations in batch files', () => {
     matching: Reply,
     mismatching: Reply,
   ])[] = [
-    ['of plain success', null, row, failure],
+    ['of plain success', null, row, noLeaderReply],
     [
       'of a healthy cluster',
       null,
@@ -187,20 +191,20 @@ describe('step expectations in batch files', () => {
     ['of a field', { field: 'result.tags.1', equals: 'b' }, row, createReply({ tags: ['b'] })],
     ['of a field outside the result', { field: 'node', equals: 'n1' }, row, createReply(1)],
     ['of inequality for a field that can be missing', { field: 'result.leader', not: 'n1' }, row, createReply({})],
-    ['of an error', { error: 'NO_LEADER' }, failure, row],
+    ['of an error', { error: 'NO_LEADER' }, noLeaderReply, row],
     [
       'of one of several errors',
       { error: ['TIMEOUT', 'NO_LEADER'] },
-      failure,
+      noLeaderReply,
       errorReply('x', new ConcordError('USAGE'), 1),
     ],
     [
       'of an error with its details',
       { error: 'NO_LEADER', field: 'error.details.group', equals: 's0' },
-      failure,
+      noLeaderReply,
       errorReply('x', new ConcordError('NO_LEADER'), 1),
     ],
-    ['of a field, which also requires success', { field: 'ms', below: 100 }, row, failure],
+    ['of a field, which also requires success', { field: 'ms', below: 100 }, row, noLeaderReply],
     [
       'of several fields',
       {
@@ -215,8 +219,8 @@ describe('step expectations in batch files', () => {
     [
       'of several fields of an error',
       { error: 'NO_LEADER', all: [{ field: 'ms', below: 5 }] },
-      failure,
-      { ...failure, ms: 6 },
+      noLeaderReply,
+      { ...noLeaderReply, ms: 6 },
     ],
   ];
 
@@ -241,51 +245,57 @@ describe('step expectations in batch files', () => {
 });
 
 describe('the diff between an expectation and a reply', () => {
-  const told = (expectation: Expectation | null, actual: Reply) => {
+  const renderDiff = (expectation: Expectation | null, actual: Reply) => {
     const difference = findDifference(expectation, actual);
     return difference === null ? [] : formatDiff(difference).map(({ mark, text }) => `${mark} ${text}`);
   };
 
   it('shows one line for the expected value and one for the actual value if both are short', () => {
-    expect(told({ equals: 6 }, createReply(5))).to.deep.equal(['- 6', '+ 5']);
-    expect(told({ equals: { a: 1, b: 'x' } }, createReply({ a: 1, b: 'y' }))).to.deep.equal([
+    expect(renderDiff({ equals: 6 }, createReply(5))).to.deep.equal(['- 6', '+ 5']);
+    expect(renderDiff({ equals: { a: 1, b: 'x' } }, createReply({ a: 1, b: 'y' }))).to.deep.equal([
       '- {"a": 1, "b": "x"}',
       '+ {"a": 1, "b": "y"}',
     ]);
-    expect(told({ equals: 'hex:01' }, createReply(Buffer.from([2])))).to.deep.equal(['- "hex:01"', '+ "hex:02"']);
+    expect(renderDiff({ equals: 'hex:01' }, createReply(Buffer.from([2])))).to.deep.equal(['- "hex:01"', '+ "hex:02"']);
   });
 
   it('names the field and the condition', () => {
-    expect(told({ field: 'result.id', equals: 1 }, createReply({ id: 2 }))).to.deep.equal([
+    expect(renderDiff({ field: 'result.id', equals: 1 }, createReply({ id: 2 }))).to.deep.equal([
       '- result.id: 1',
       '+ result.id: 2',
     ]);
-    expect(told({ field: 'result.id', below: 2 }, createReply({ id: 2 }))).to.deep.equal([
+    expect(renderDiff({ field: 'result.id', below: 2 }, createReply({ id: 2 }))).to.deep.equal([
       '- result.id: below 2',
       '+ result.id: 2',
     ]);
-    expect(told({ field: 'result.x', not: 'a b' }, createReply({}))).to.deep.equal([
+    expect(renderDiff({ field: 'result.x', not: 'a b' }, createReply({}))).to.deep.equal([
       '- result.x: not "a b"',
       '+ result.x: (no such field)',
     ]);
-    expect(told({ in: [1, 'b'] }, createReply(2))).to.deep.equal(['- one of 1, b', '+ 2']);
-    expect(told({ match: '/a/' }, createReply('b'))).to.deep.equal(['- match /a/', '+ "b"']);
-    expect(told({ empty: true }, createReply(5))).to.deep.equal(['- nothing', '+ 5']);
-    expect(told({ empty: false }, createReply(null, { found: false }))).to.deep.equal(['- something', '+ nothing']);
+    expect(renderDiff({ in: [1, 'b'] }, createReply(2))).to.deep.equal(['- one of 1, b', '+ 2']);
+    expect(renderDiff({ match: '/a/' }, createReply('b'))).to.deep.equal(['- match /a/', '+ "b"']);
+    expect(renderDiff({ empty: true }, createReply(5))).to.deep.equal(['- nothing', '+ 5']);
+    expect(renderDiff({ empty: false }, createReply(null, { found: false }))).to.deep.equal([
+      '- something',
+      '+ nothing',
+    ]);
   });
 
   it('shows the error that occurred, or that the command succeeded', () => {
     const error = '+ error NO_LEADER: nobody leads s0. Retry shortly. If the error persists, run `concord health`.';
-    expect(told(null, failure)).to.deep.equal(['- success', error]);
-    expect(told({ equals: 5 }, failure)).to.deep.equal(['- 5', error]);
-    expect(told({ error: ['TIMEOUT', 'USAGE'] }, failure)).to.deep.equal(['- error TIMEOUT or error USAGE', error]);
-    expect(told({ error: 'TIMEOUT' }, createReply(5))).to.deep.equal(['- error TIMEOUT', '+ success: 5']);
+    expect(renderDiff(null, noLeaderReply)).to.deep.equal(['- success', error]);
+    expect(renderDiff({ equals: 5 }, noLeaderReply)).to.deep.equal(['- 5', error]);
+    expect(renderDiff({ error: ['TIMEOUT', 'USAGE'] }, noLeaderReply)).to.deep.equal([
+      '- error TIMEOUT or error USAGE',
+      error,
+    ]);
+    expect(renderDiff({ error: 'TIMEOUT' }, createReply(5))).to.deep.equal(['- error TIMEOUT', '+ success: 5']);
   });
 
   it('marks the differing lines of long values, with two lines of context', () => {
     const list = Array.from({ length: 30 }, (_, i) => `value ${i}`);
     const other = list.map((text, i) => (i === 15 ? 'another' : text));
-    expect(told({ equals: list }, createReply(other))).to.deep.equal([
+    expect(renderDiff({ equals: list }, createReply(other))).to.deep.equal([
       '  …',
       '    "value 13",',
       '    "value 14",',
@@ -310,7 +320,10 @@ describe('the diff between an expectation and a reply', () => {
   });
 
   it('escapes control characters that could move the cursor', () => {
-    expect(told({ equals: 'a' }, createReply('\u001b[2J\u202e'))).to.deep.equal(['- "a"', '+ "\\u001b[2J\\u202e"']);
+    expect(renderDiff({ equals: 'a' }, createReply('\u001b[2J\u202e'))).to.deep.equal([
+      '- "a"',
+      '+ "\\u001b[2J\\u202e"',
+    ]);
     expect(formatDiff({ field: '', expected: new Phrase('\u001b'), actual: 1 })[0]?.text).to.equal('\\u001b');
   });
 });

@@ -40,8 +40,8 @@ clients:
 `.replace('- enqueue({"a":1})', `- 'enqueue({"a":1})'`);
 
 /** Formats the report lines of a batch run, with every duration fixed at 3 ms. */
-function formatReport({ ended, batch }: BatchRunResult, style = PLAIN_STYLE): string[] {
-  return ended.flatMap((step) => formatStep({ ...step, ms: 3 }, batch, style).split('\n'));
+function formatReport({ stepResults, batch }: BatchRunResult, style = PLAIN_STYLE): string[] {
+  return stepResults.flatMap((step) => formatStep({ ...step, ms: 3 }, batch, style).split('\n'));
 }
 
 describe('the text report of a batch run', () => {
@@ -50,7 +50,10 @@ describe('the text report of a batch run', () => {
   it('prints one line per step, and the location and diff of each failed step', async () => {
     const batchRun = await runBatchText(SAMPLE_BATCH, { cluster: cluster() });
     const byClient = (name: string) => {
-      const lines = formatReport({ ...batchRun, ended: batchRun.ended.filter(({ client }) => client === name) });
+      const lines = formatReport({
+        ...batchRun,
+        stepResults: batchRun.stepResults.filter(({ client }) => client === name),
+      });
       return lines;
     };
     expect(byClient('one')).to.deep.equal([
@@ -86,8 +89,8 @@ describe('the text report of a batch run', () => {
   });
 
   it('prints notes about a reply with the location of the step', async () => {
-    const { ended, batch } = await runBatchText('enqueue 3.10\n', { file: 'b.txt', cluster: cluster() });
-    expect(ended.flatMap((step) => formatStepNotes(step, batch))).to.deep.equal([
+    const { stepResults, batch } = await runBatchText('enqueue 3.10\n', { file: 'b.txt', cluster: cluster() });
+    expect(stepResults.flatMap((step) => formatStepNotes(step, batch))).to.deep.equal([
       'b.txt:1:1: 3.10 is stored as the number 3.1; to store a string, quote it: "3.10"',
     ]);
   });
@@ -140,7 +143,7 @@ describe('the JSON report of a batch run', () => {
 
   it('emits one object per step, always with the same keys', async () => {
     const batchRun = await runBatchText(SAMPLE_BATCH, { cluster: createQueueCluster({ sessions: [] }) });
-    const objects = batchRun.ended.map((ended) => JSON.parse(formatStepJson(ended, batchRun.batch)));
+    const objects = batchRun.stepResults.map((ended) => JSON.parse(formatStepJson(ended, batchRun.batch)));
     expect(objects).to.have.length(7);
     for (const object of objects) expect(Object.keys(object)).to.deep.equal(KEYS);
     const failedStep = objects.find(({ command }) => command === 'dequeue');

@@ -10,8 +10,8 @@ import { bodyOf, type RecordedRequest, untilCancelled } from '../../../../suppor
 const batchWithSteps = (...lines: string[]) => `version: 1\nsteps:\n${lines.map((line) => `  ${line}\n`).join('')}`;
 
 /** Returns the failed step of a batch run, and asserts that exactly one step failed. */
-function onlyFailedStep({ ended }: BatchRunResult) {
-  const [first, ...more] = ended.filter(({ outcome }) => outcome === 'missed');
+function onlyFailedStep({ stepResults }: BatchRunResult) {
+  const [first, ...more] = stepResults.filter(({ outcome }) => outcome === 'missed');
   expect(more).to.be.empty;
   if (first === undefined) throw new Error('no step failed');
   return first;
@@ -116,8 +116,8 @@ describe('step execution in batch files', () => {
       cluster,
     });
     expect(cluster.requests.map(bodyOf)).to.deep.equal(['job-1', 'job-2', 'job-3']);
-    expect(batchRun.ended).to.have.length(1);
-    expect(batchRun.ended[0]).to.include({ runs: 3 });
+    expect(batchRun.stepResults).to.have.length(1);
+    expect(batchRun.stepResults[0]).to.include({ runs: 3 });
     expect(batchRun.totals).to.include({ runs: 3, ms: 20 });
   });
 
@@ -132,7 +132,7 @@ describe('step execution in batch files', () => {
         `      expect: \${i}`,
       ),
     );
-    expect(batchRun.ended.map(({ reply, runs }) => [reply.command, runs])).to.deep.equal([
+    expect(batchRun.stepResults.map(({ reply, runs }) => [reply.command, runs])).to.deep.equal([
       ['enqueue(3)', 3],
       ['size', 3],
       ['dequeue', 3],
@@ -146,7 +146,7 @@ describe('step execution in batch files', () => {
       { cluster },
     );
     expect(cluster.requests.map(bodyOf)).to.deep.equal([1, 2, 3, 1, 2, 3]);
-    expect(batchRun.ended.map(({ runs }) => runs)).to.deep.equal([6]);
+    expect(batchRun.stepResults.map(({ runs }) => runs)).to.deep.equal([6]);
   });
 
   it('reports every step of a repeated block if one of them fails', async () => {
@@ -160,7 +160,7 @@ describe('step execution in batch files', () => {
         '      expect: {below: 3}',
       ),
     );
-    expect(batchRun.ended.map(({ reply, runs, outcome }) => [reply.command, runs, outcome])).to.deep.equal([
+    expect(batchRun.stepResults.map(({ reply, runs, outcome }) => [reply.command, runs, outcome])).to.deep.equal([
       ['size', 3, 'held'],
       ['enqueue(3)', 3, 'held'],
       ['size', 3, 'missed'],
@@ -172,7 +172,7 @@ describe('step execution in batch files', () => {
     let size = 0;
     const cluster = createQueueCluster({ 'queue.size': () => ++size });
     const batchRun = await runBatchText(batchWithSteps('- {run: size, within: 5s, expect: 4}'), { cluster });
-    expect(batchRun.ended[0]).to.include({ outcome: 'held', lastRunAttempts: 4, runs: 1 });
+    expect(batchRun.stepResults[0]).to.include({ outcome: 'held', lastRunAttempts: 4, runs: 1 });
     const neverMet = await runBatchText(batchWithSteps('- {run: size, within: 100ms, expect: a}'), {
       cluster: createQueueCluster(),
     });
@@ -238,7 +238,7 @@ describe('step execution in batch files', () => {
 
   it('runs commands that control nodes, such as `kill`', async () => {
     const batchRun = await runBatchText(batchWithSteps('- kill n2', '- {run: kill n9, expect: {error: UNKNOWN_NODE}}'));
-    expect(batchRun.ended[0]?.reply.result).to.deep.equal({ node: 'n2', state: 'killed', pid: null });
+    expect(batchRun.stepResults[0]?.reply.result).to.deep.equal({ node: 'n2', state: 'killed', pid: null });
     expect(batchRun.totals.code).to.equal(EXIT.ok);
   });
 
@@ -303,7 +303,7 @@ describe('`finally` steps in batch files', () => {
     const batchRun = await runBatchText(`${batchWithSteps('- size')}${finallySection}`, {
       interrupts: (once) => once(),
     });
-    expect(batchRun.ended).to.be.empty;
+    expect(batchRun.stepResults).to.be.empty;
     expect(batchRun.totals).to.include({ skipped: 3, code: EXIT.interrupted });
   });
 });
@@ -381,12 +381,14 @@ describe('multiple clients in a batch file', () => {
     );
     const batchRun = await runBatchText(text);
     expect(batchRun.lines).to.deep.equal(['a size missed', 'b barrier x missed']);
-    expect(batchRun.ended[1]?.reason).to.equal('client a ended before it reached barrier x');
+    expect(batchRun.stepResults[1]?.reason).to.equal('client a ended before it reached barrier x');
     const early = batchWithClients(
       '- {name: a, steps: [{barrier: x}]}',
       '- {name: b, steps: [{repeat: 2, do: [{barrier: x}]}]}',
     );
-    expect((await runBatchText(early)).ended.at(-1)?.reason).to.equal('client a ended before it reached barrier x');
+    expect((await runBatchText(early)).stepResults.at(-1)?.reason).to.equal(
+      'client a ended before it reached barrier x',
+    );
   });
 
   it('reports a deadlock if clients wait for each other at different barriers', async () => {
@@ -396,7 +398,7 @@ describe('multiple clients in a batch file', () => {
     );
     const batchRun = await runBatchText(text);
     expect(batchRun.totals).to.include({ missed: 2, code: EXIT.failed });
-    expect(batchRun.ended[0]?.reason).to.equal(
+    expect(batchRun.stepResults[0]?.reason).to.equal(
       'deadlock: the clients are waiting for each other at different barriers',
     );
   });

@@ -24,17 +24,17 @@ function createTrackingEnv() {
   return { env, open };
 }
 
-const closed: string[] = [];
+const closedSocketNames: string[] = [];
 const handlers = (name: string): SocketHandlers => ({
   open() {},
   data() {},
   drain() {},
-  close: () => closed.push(name),
+  close: () => closedSocketNames.push(name),
 });
 
 describe('killable client environment', () => {
   beforeEach(() => {
-    closed.length = 0;
+    closedSocketNames.length = 0;
   });
 
   it('closes every connection when killed, and calls the close handler of each', async () => {
@@ -46,7 +46,7 @@ describe('killable client environment', () => {
     killable.kill();
     expect([...open]).to.deep.equal([]);
     await new Promise(setImmediate);
-    expect(closed).to.have.members(['a', 'b']);
+    expect(closedSocketNames).to.have.members(['a', 'b']);
   });
 
   it('closes a connection that is opened after the kill', async () => {
@@ -56,6 +56,6 @@ describe('killable client environment', () => {
     killable.env.network.connect('a:1', handlers('a'));
     expect([...open]).to.deep.equal([]);
     await new Promise(setImmediate);
-    expect(closed).to.deep.equal(['a']);
+    expect(closedSocketNames).to.deep.equal(['a']);
   });
 });

@@ -30,7 +30,7 @@ import { PIPELINE_FAILURES_MAX } from '../../../../../tui/tools/bench/measuremen
 import type { LoadResult } from '../../../../../tui/tools/bench/measurement/results.js';
 import { formatBenchReport } from '../../../../../tui/tools/bench/report.js';
 
-const FIGURES = {
+const BASE_LOAD_RESULT = {
   ...{ interrupted: false, clients: 8, size: 256, seconds: 3, p50_ms: 1234.5, p99_ms: 2345.6, client_core_share: 0.5 },
   ...{ other_cores: 0.25, elections: 0, errors: 0, error_codes: {}, load_before: 1, load_after: 2 },
 };
@@ -46,8 +46,8 @@ function createContender(name: string, rates: number[], measured: string[] = [])
       const per_second = rates.shift();
       if (per_second === undefined) throw new Error(`${name} is gone`);
       measured.push(name);
-      report({ ...FIGURES, in_flight: 1, per_second: 7 } as unknown as LoadResult);
-      report({ ...FIGURES, in_flight: 64, per_second } as unknown as LoadResult);
+      report({ ...BASE_LOAD_RESULT, in_flight: 1, per_second: 7 } as unknown as LoadResult);
+      report({ ...BASE_LOAD_RESULT, in_flight: 64, per_second } as unknown as LoadResult);
     },
   };
 }
@@ -84,7 +84,7 @@ describe('benchmark comparison of servers', () => {
     ).catch(String);
     expect(failure).to.contain('b is gone');
     const last = createContender('c', []);
-    runs.add(last, { ...FIGURES, in_flight: 64, per_second: 1, interrupted: true } as unknown as LoadResult);
+    runs.add(last, { ...BASE_LOAD_RESULT, in_flight: 64, per_second: 1, interrupted: true } as unknown as LoadResult);
     const rates = runs.medians().filter(({ in_flight }) => in_flight === 64);
     expect(rates.map(({ server, per_second }) => [server, per_second])).to.deep.equal([
       ['a', 20],
@@ -97,11 +97,16 @@ describe('benchmark comparison of servers', () => {
     const redis: Contender = { ...createContender('Redis', []), version: '7.0.15', nodes: 1, durable: 'memory' };
     const failed = { errors: 3, error_codes: { UNREACHABLE: 1, INVALID: 2 }, elections: 2, client_core_share: 0.97 };
     runs.add(createContender('Concord', []), {
-      ...FIGURES,
+      ...BASE_LOAD_RESULT,
       in_flight: 65_536,
       per_second: 87_500,
     } as unknown as LoadResult);
-    runs.add(redis, { ...FIGURES, in_flight: 65_536, per_second: 1_234_567, ...failed } as unknown as LoadResult);
+    runs.add(redis, {
+      ...BASE_LOAD_RESULT,
+      in_flight: 65_536,
+      per_second: 1_234_567,
+      ...failed,
+    } as unknown as LoadResult);
     const encodeShortString = formatBenchReport(runs.medians(), false);
     for (const line of encodeShortString.split('\n')) expect(line.length, line).to.be.at.most(80);
     expect(encodeShortString).to.match(/^ +65536 +Concord +87500 +1235 +2346 +0\.5 +0\.25 +0$/m);
@@ -310,7 +315,7 @@ describe('the benchmark client for ZooKeeper', () => {
 });
 
 describe('the benchmark client for RabbitMQ', () => {
-  interface Frame {
+  interface AmqpFrame {
     readonly type: number;
     readonly content: Buffer;
   }
@@ -322,7 +327,10 @@ describe('the benchmark client for RabbitMQ', () => {
   const encodeShortString = (value: string) => [value.length, ...Buffer.from(value)];
   const ack = (message: number, isMultiple = false) => method(60, 80, ...[0, 0, 0, 0, 0, 0, 0, message], +isMultiple);
   /** Creates a mock server that responds like RabbitMQ, unless `override` returns a response for the method. */
-  const createMockServer = (frames: Frame[], override: (methodId: string) => Buffer | undefined = () => undefined) =>
+  const createMockServer = (
+    frames: AmqpFrame[],
+    override: (methodId: string) => Buffer | undefined = () => undefined,
+  ) =>
     createServer((socket) => {
       let received = Buffer.alloc(0);
       socket.on('error', () => {});
@@ -350,11 +358,11 @@ describe('the benchmark client for RabbitMQ', () => {
         }
       });
     });
-  const methodFrames = (frames: readonly Frame[], kind: number, id: number) =>
+  const methodFrames = (frames: readonly AmqpFrame[], kind: number, id: number) =>
     frames.filter(({ type, content }) => type === 1 && content[1] === kind && content[3] === id);
 
   it('publishes persistent messages, and handles single and cumulative confirms', async () => {
-    const frames: Frame[] = [];
+    const frames: AmqpFrame[] = [];
     let published = 0;
     const responses = Buffer.concat([method(60, 120, 0, 0, 0, 0, 0, 0, 0, 2, 0), ack(3), ack(5, true)]);
     const server = createMockServer(frames, (method) => {
@@ -385,7 +393,7 @@ describe('the benchmark client for RabbitMQ', () => {
   });
 
   it('splits a large message into several frames', async () => {
-    const frames: Frame[] = [];
+    const frames: AmqpFrame[] = [];
     await withListeningServer(
       createMockServer(frames, (method) => (method === '60.40' ? ack(1) : undefined)),
       async (address) => {
@@ -401,7 +409,7 @@ describe('the benchmark client for RabbitMQ', () => {
   });
 
   it('uses the node that declares the queue as leader, and checks that the other nodes know the queue', async () => {
-    const [leader, follower]: [Frame[], Frame[]] = [[], []];
+    const [leader, follower]: [AmqpFrame[], AmqpFrame[]] = [[], []];
     await withListeningServer(createMockServer(leader), (firstAddress) =>
       withListeningServer(createMockServer(follower), async (secondAddress) =>
         expect(await declareRabbitmqQueue([firstAddress, secondAddress])).to.equal(firstAddress),

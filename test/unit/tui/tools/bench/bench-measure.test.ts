@@ -20,7 +20,7 @@ class FakeWorkload implements Workload {
   calls_max = Number.POSITIVE_INFINITY;
   failures = 0;
   checkCount = 0;
-  cleanupCount = 0;
+  drainCount = 0;
   callCount = 0;
   shouldFail = false;
   #actionAtCall = Number.POSITIVE_INFINITY;
@@ -56,7 +56,7 @@ class FakeWorkload implements Workload {
   }
 
   async drain(): Promise<void> {
-    this.cleanupCount++;
+    this.drainCount++;
   }
 }
 
@@ -83,7 +83,7 @@ describe('benchmark measurement', () => {
     workload.calls_max = 500;
     const { latencies, usage } = await measureWorkload(FAKE_TARGET, workload, MEASURE_OPTIONS, NEVER_ABORTED);
     expect(usage.ms).to.be.at.least(MEASURE_OPTIONS.seconds * 1000 - 1);
-    expect(workload.cleanupCount).to.be.greaterThan(1);
+    expect(workload.drainCount).to.be.greaterThan(1);
     expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.callCount);
   });
 

@@ -10,7 +10,7 @@ class FakeQueues {
   /** Name of the queue that rejects enqueues, or '' for none. */
   fullQueueName = '';
   /** Number of enqueue calls, by client index. */
-  readonly enqueued: number[] = [];
+  readonly enqueueCountByClient: number[] = [];
 
   messagesOf(name: string): unknown[] {
     const queue = this.queues.get(name) ?? [];
@@ -22,7 +22,7 @@ class FakeQueues {
     return Array.from({ length: count }, (_, client) => {
       const queue = (name: string) => ({
         enqueue: async (value: unknown) => {
-          this.enqueued[client] = (this.enqueued[client] ?? 0) + 1;
+          this.enqueueCountByClient[client] = (this.enqueueCountByClient[client] ?? 0) + 1;
           if (name === this.fullQueueName) throw new ConcordError('QUEUE_FULL');
           return this.messagesOf(name).push(value);
         },
@@ -53,7 +53,7 @@ describe('benchmark queues', () => {
       ],
       'group of q0',
     ]);
-    expect(multiFake.enqueued).to.deep.equal([6, 6]);
+    expect(multiFake.enqueueCountByClient).to.deep.equal([6, 6]);
   });
 
   it('empties every queue completely, and can fill the queues again', async () => {

@@ -27,7 +27,7 @@ import {
 } from '../../../../../tui/tools/bench/measurement/usage.js';
 import { formatBenchReport } from '../../../../../tui/tools/bench/report.js';
 
-const COLUMNS = 80;
+const REPORT_COLUMNS_MAX = 80;
 
 describe('process statistics from /proc', () => {
   it('parses CPU times even if the process name contains spaces or parentheses', () => {
@@ -62,7 +62,7 @@ describe('process statistics from /proc', () => {
 });
 
 const cpu = (user_us: number, system_us = 0) => ({ user_us, system_us });
-const nodeMetrics = (uptime_ms: number, syncs: number, elections = 1, user_us = 0): NodeCounters => ({
+const nodeCounters = (uptime_ms: number, syncs: number, elections = 1, user_us = 0): NodeCounters => ({
   uptime_ms,
   cpu: cpu(user_us),
   syncs,
@@ -91,9 +91,12 @@ describe('resource usage between two samples', () => {
   });
 
   it('falls back to the metrics and uptime of a node if /proc has no data for it', () => {
-    const from = createSample(0, { countersByNode: new Map([['n1', nodeMetrics(5000, 100, 1, 1000)]]), machine_us: 0 });
+    const from = createSample(0, {
+      countersByNode: new Map([['n1', nodeCounters(5000, 100, 1, 1000)]]),
+      machine_us: 0,
+    });
     const to = createSample(1000, {
-      countersByNode: new Map([['n1', nodeMetrics(7000, 300, 1, 5000)]]),
+      countersByNode: new Map([['n1', nodeCounters(7000, 300, 1, 5000)]]),
       machine_us: 700,
     });
     const { cpuByNode, syncs, others_us } = usageBetween(from, to);
@@ -102,25 +105,25 @@ describe('resource usage between two samples', () => {
   });
 
   it('omits a node that restarted or did not respond, but counts its elections', () => {
-    const from = createSample(0, { countersByNode: new Map([['n1', nodeMetrics(9000, 50, 4)]]) });
+    const from = createSample(0, { countersByNode: new Map([['n1', nodeCounters(9000, 50, 4)]]) });
     const to = createSample(1000, {
       countersByNode: new Map([
-        ['n1', nodeMetrics(500, 10, 2)],
-        ['n2', nodeMetrics(9000, 10, 1)],
+        ['n1', nodeCounters(500, 10, 2)],
+        ['n2', nodeCounters(9000, 10, 1)],
       ]),
     });
     expect([...usageBetween(from, to).syncs]).to.deep.equal([]);
     expect(countElections(from, to)).to.equal(3);
-    const withoutRestart = createSample(0, { countersByNode: new Map([['n1', nodeMetrics(9000, 50, 4)]]) });
+    const withoutRestart = createSample(0, { countersByNode: new Map([['n1', nodeCounters(9000, 50, 4)]]) });
     expect(
-      countElections(withoutRestart, createSample(1, { countersByNode: new Map([['n1', nodeMetrics(9001, 50, 4)]]) })),
+      countElections(withoutRestart, createSample(1, { countersByNode: new Map([['n1', nodeCounters(9001, 50, 4)]]) })),
     ).to.equal(0);
   });
 
   it('sums the usage of two intervals', () => {
     const part = usageBetween(
-      createSample(0, { countersByNode: new Map([['n1', nodeMetrics(1, 0)]]), machine_us: 0 }),
-      createSample(100, { clientCpu: cpu(5), countersByNode: new Map([['n1', nodeMetrics(101, 7)]]), machine_us: 50 }),
+      createSample(0, { countersByNode: new Map([['n1', nodeCounters(1, 0)]]), machine_us: 0 }),
+      createSample(100, { clientCpu: cpu(5), countersByNode: new Map([['n1', nodeCounters(101, 7)]]), machine_us: 50 }),
     );
     const sum = addUsage(part, part);
     expect([sum.ms, sum.clientCpu, sum.syncs.get('n1'), sum.others_us]).to.deep.equal([200, cpu(10), 14, 90]);
@@ -146,7 +149,7 @@ describe('resource usage between two samples', () => {
 
 const LATENCIES = new LatencyHistogram();
 for (let i = 1; i <= 1000; i++) LATENCIES.record(i / 100);
-const SAMPLE: LoadSample = {
+const LOAD_SAMPLE: LoadSample = {
   latencies: LATENCIES,
   handOvers: null,
   usage: {
@@ -166,7 +169,7 @@ const SAMPLE: LoadSample = {
   finalRssAnonBytes: new Map([['n1', 40 << 20]]),
   interrupted: false,
 };
-const SETTING = {
+const BENCH_PARAMETERS = {
   bench: 'queue',
   in_flight: 64,
   clients: 8,
@@ -180,8 +183,14 @@ const SETTING = {
 
 describe('the results of a load benchmark', () => {
   it('includes throughput, latency quantiles and CPU time per command', () => {
-    const results = summarizeLoad(SETTING, SAMPLE);
-    expect(results).to.deep.include({ ...SETTING, seconds: 0.5, commands: 1000, per_second: 2000, max_ms: 10 });
+    const results = summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE);
+    expect(results).to.deep.include({
+      ...BENCH_PARAMETERS,
+      seconds: 0.5,
+      commands: 1000,
+      per_second: 2000,
+      max_ms: 10,
+    });
     expect(results.p50_ms).to.be.within(5, 5.1);
     expect(results.p99_ms).to.be.within(9.9, 10);
     expect(results.cpu_us).to.deep.equal({ client: 6, leader: 10, followers: { n1: 4.5, n3: 5 } });
@@ -191,30 +200,34 @@ describe('the results of a load benchmark', () => {
   });
 
   it('includes acquire-release cycles per second and the handover latency if clients compete for locks', () => {
-    const results = summarizeLoad({ ...SETTING, bench: 'lock', names: 4 }, { ...SAMPLE, handOvers: LATENCIES });
+    const results = summarizeLoad(
+      { ...BENCH_PARAMETERS, bench: 'lock', names: 4 },
+      { ...LOAD_SAMPLE, handOvers: LATENCIES },
+    );
     expect(results.hand_over_p50_ms).to.equal(results.p50_ms);
-    expect(summarizeLoad(SETTING, SAMPLE).hand_over_p50_ms).to.equal(null);
+    expect(summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE).hand_over_p50_ms).to.equal(null);
     const text = formatBenchReport([results], false);
     expect(text).to.include('lock acquire and release cycles, 4 shared locks');
     expect(text).to.include('cycles/s').and.to.include('handed over p50 ms');
   });
 
   it('states the number of queues only if there are several', () => {
-    const text = (queues: number) => formatBenchReport([summarizeLoad({ ...SETTING, queues }, SAMPLE)], false);
+    const text = (queues: number) =>
+      formatBenchReport([summarizeLoad({ ...BENCH_PARAMETERS, queues }, LOAD_SAMPLE)], false);
     expect(text(16)).to.contain('B into 16 queues, ');
     expect(text(1)).to.not.contain('into');
   });
 
   it('has the same keys even if nothing could be measured', () => {
     const emptySample: LoadSample = {
-      ...SAMPLE,
+      ...LOAD_SAMPLE,
       latencies: new LatencyHistogram(),
       usage: { ms: 500, clientCpu: cpu(0), cpuByNode: new Map(), syncs: new Map(), others_us: null },
       leader: '',
       finalRssAnonBytes: new Map(),
     };
-    const empty = summarizeLoad(SETTING, emptySample);
-    expect(empty).to.have.all.keys(Object.keys(summarizeLoad(SETTING, SAMPLE)));
+    const empty = summarizeLoad(BENCH_PARAMETERS, emptySample);
+    expect(empty).to.have.all.keys(Object.keys(summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE)));
     expect(JSON.parse(JSON.stringify(empty))).to.deep.equal(empty);
     expect(empty.cpu_us).to.deep.equal({ client: 0, leader: null, followers: {} });
     expect(empty).to.deep.include({ leader: null, per_second: 0, p99_ms: 0, other_cores: null });
@@ -225,7 +238,7 @@ describe('the results of a load benchmark', () => {
       ['TIMEOUT', 2],
       ['QUEUE_FULL', 1],
     ]);
-    const results = summarizeLoad(SETTING, { ...SAMPLE, failures, elections: 1, interrupted: true });
+    const results = summarizeLoad(BENCH_PARAMETERS, { ...LOAD_SAMPLE, failures, elections: 1, interrupted: true });
     expect(results).to.deep.include({ errors: 3, error_codes: { QUEUE_FULL: 1, TIMEOUT: 2 }, elections: 1 });
     const text = formatBenchReport([results], false);
     expect(text).to.contain('! 64 in flight: 3 commands failed: 1 QUEUE_FULL, 2 TIMEOUT');
@@ -235,7 +248,10 @@ describe('the results of a load benchmark', () => {
 
 /** Results with the largest realistic values, for testing column widths. */
 const WIDEST_RESULTS: LoadResult = {
-  ...summarizeLoad({ ...SETTING, in_flight: 65_536, slow_disk_ms: 1000, clients: 64, size: 999_936 }, SAMPLE),
+  ...summarizeLoad(
+    { ...BENCH_PARAMETERS, in_flight: 65_536, slow_disk_ms: 1000, clients: 64, size: 999_936 },
+    LOAD_SAMPLE,
+  ),
   ...{ per_second: 123_456, p50_ms: 4321.123, p99_ms: 4999.123, p999_ms: 5000.123, elections: 12, errors: 1000 },
   cpu_us: { client: 1412.25, leader: 2881.33, followers: { n1: 1749.5, n3: 1705.5 } },
   client_core_share: 0.999,
@@ -248,8 +264,8 @@ const WIDEST_RESULTS: LoadResult = {
 
 describe('benchmark report tables', () => {
   it('prints one row per pipeline depth within 80 columns', () => {
-    const text = formatBenchReport([WIDEST_RESULTS, summarizeLoad(SETTING, SAMPLE)], true);
-    for (const line of text.split('\n')) expect(line.length, line).to.be.at.most(COLUMNS);
+    const text = formatBenchReport([WIDEST_RESULTS, summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE)], true);
+    for (const line of text.split('\n')) expect(line.length, line).to.be.at.most(REPORT_COLUMNS_MAX);
     const lines = text.split('\n');
     expect(lines[0]).to.contain('999936 B').and.contain('64 clients');
     expect(lines[1]).to.contain('1000 ms');
@@ -258,7 +274,7 @@ describe('benchmark report tables', () => {
   });
 
   it('shows CPU time per command next to its budget if profiling is enabled', () => {
-    const rows = formatBenchReport([summarizeLoad(SETTING, SAMPLE)], true)
+    const rows = formatBenchReport([summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE)], true)
       .split('\n')
       .map((line) => line.trim().split(/ {2,}/));
     expect(rows).to.deep.include(['in flight', 'process', 'us', 'budget', 'user', 'system']);
@@ -266,7 +282,7 @@ describe('benchmark report tables', () => {
     expect(rows).to.deep.include(['64', 'leader n2', '10', '10', '7', '3']);
     expect(rows).to.deep.include(['64', 'follower n3', '5', '5', '5', '0']);
     expect(rows).to.deep.include(['64', 'together', '25.5', '26', '20.5', '5']);
-    expect(formatBenchReport([summarizeLoad(SETTING, SAMPLE)], false)).to.not.contain('budget');
+    expect(formatBenchReport([summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE)], false)).to.not.contain('budget');
   });
 
   it('prints one row per fault type of a failover benchmark', () => {

@@ -9,7 +9,7 @@ import { type LogLine, parseLogLine, tailLog } from '../../../../../tui/tools/da
 import { MergedLogView } from '../../../../../tui/tools/dashboard/log-view.js';
 import { CHART_SECONDS, MeanLatencies } from '../../../../../tui/tools/dashboard/series.js';
 
-const logLine = (node: string, level: number, msg: string) =>
+const formatLogJson = (node: string, level: number, msg: string) =>
   JSON.stringify({ level, time: '2026-12-21T10:00:01.000Z', node, msg });
 
 describe('dashboard latencies', () => {
@@ -89,7 +89,7 @@ describe('dashboard logs', () => {
       ['n2', 40, 'b'],
       ['n2', 30, 'c'],
     ] as const) {
-      const parsed = parseLogLine(logLine(node, level, msg), node);
+      const parsed = parseLogLine(formatLogJson(node, level, msg), node);
       if (parsed !== null) view.add(parsed);
     }
     expect(view.lines()).to.deep.equal(['10:00:01 n1 a', '10:00:01 n2 warning b', '10:00:01 n2 c']);
@@ -122,7 +122,7 @@ describe('dashboard logs', () => {
     const controller = new AbortController();
     const lines: LogLine[] = [];
     let skipped = 0;
-    writeFileSync(path, `${logLine('n1', 30, 'old')}\n`);
+    writeFileSync(path, `${formatLogJson('n1', 30, 'old')}\n`);
     const tailing = tailLog(
       path,
       'n1',
@@ -136,10 +136,10 @@ describe('dashboard logs', () => {
       while (lines.at(-1)?.text !== text) await sleep(20);
     };
     await waitForLine('old');
-    appendFileSync(path, `${logLine('n1', 30, 'new')}\n`);
+    appendFileSync(path, `${formatLogJson('n1', 30, 'new')}\n`);
     await waitForLine('new');
-    const flood = `${logLine('n1', 30, 'x'.repeat(200))}\n`;
-    appendFileSync(path, `${flood.repeat(5000)}${logLine('n1', 30, 'last')}\n`);
+    const flood = `${formatLogJson('n1', 30, 'x'.repeat(200))}\n`;
+    appendFileSync(path, `${flood.repeat(5000)}${formatLogJson('n1', 30, 'last')}\n`);
     await waitForLine('last');
     controller.abort();
     await tailing;

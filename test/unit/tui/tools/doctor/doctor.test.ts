@@ -21,11 +21,11 @@ const DAY_MS = 86_400_000;
 const NOW = Date.UTC(2030, 0, 1);
 
 const disk = { directory: '/data', free: 50 * GIB, total: 100 * GIB, kind: 'local', syncs_ms: [1, 2, 90] } as const;
-const node = { id: 'n1', isResponding: true, portErrors: [], openFileLimit: 65_536 };
+const HEALTHY_NODE = { id: 'n1', isResponding: true, portErrors: [], openFileLimit: 65_536 };
 const HEALTHY_MACHINE: MachineFacts = {
   configPath: '/etc/concord/node.yaml',
   configError: '',
-  nodes: [node],
+  nodes: [HEALTHY_NODE],
   settings: { memory_budget: GIB / 4, log_budget: GIB / 2, connections: 1024 },
   disk,
   memory: 4 * GIB,
@@ -49,12 +49,12 @@ describe('concord doctor', () => {
       disk: null,
       isClockSynced: null,
       certificateExpiresAt: null,
-      nodes: [{ ...node, openFileLimit: null }],
+      nodes: [{ ...HEALTHY_NODE, openFileLimit: null }],
     };
     expect(diagnoseMachine(unknown, NOW)).to.deep.equal([]);
   });
 
-  const stopped = { ...node, isResponding: false };
+  const stopped = { ...HEALTHY_NODE, isResponding: false };
   const problemCases: Readonly<Record<string, [Partial<MachineFacts>, string]>> = {
     settings: [{ configError: 'heartbeat_ms has to be smaller' }, 'error: heartbeat_ms has to be smaller'],
     'a port in use': [
@@ -79,7 +79,7 @@ describe('concord doctor', () => {
       'warning: with the current memory_budget, the nodes on this machine can use 373 MB of memory, but it has only 268 MB',
     ],
     'a low open file limit': [
-      { nodes: [{ ...node, openFileLimit: 1024 }] },
+      { nodes: [{ ...HEALTHY_NODE, openFileLimit: 1024 }] },
       'warning: the open file limit of n1 is 1024, which is too low for 1024 connections',
     ],
     'an unsynchronized clock': [
@@ -98,36 +98,36 @@ describe('concord doctor', () => {
     });
 
   it('measures a disk without leaving files behind', () => {
-    const folder = mkdtempSync(join(tmpdir(), 'concord-doctor-'));
+    const directory = mkdtempSync(join(tmpdir(), 'concord-doctor-'));
     try {
-      const found = inspectDisk(join(folder, 'not', 'made', 'yet'));
+      const found = inspectDisk(join(directory, 'not', 'made', 'yet'));
       expect(found?.syncs_ms).to.have.length(20);
       expect(found?.free).to.be.within(1, found?.total ?? 0);
-      expect(readdirSync(folder)).to.deep.equal([]);
+      expect(readdirSync(directory)).to.deep.equal([]);
     } finally {
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
     }
   });
 
   describe('machine with a configured node', () => {
-    let folder: string;
+    let directory: string;
     const server = createServer();
 
     before(async () => {
-      folder = mkdtempSync(join(tmpdir(), 'concord-doctor-'));
+      directory = mkdtempSync(join(tmpdir(), 'concord-doctor-'));
       await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     });
 
     after(() => {
       server.close();
-      rmSync(folder, { recursive: true });
+      rmSync(directory, { recursive: true });
     });
 
     /** Inspects a node whose config file has the given YAML in addition to its ID, addresses and data directory. */
     const inspectNode = async (extra: string) => {
-      const file = join(folder, 'node.yaml');
+      const file = join(directory, 'node.yaml');
       const { port } = server.address() as AddressInfo;
-      const baseConfig = `version: 1\nid: n1\nlisten: 127.0.0.1:${port}\ndata: ${folder}/data\npeers: {n1: "127.0.0.1:${port}"}\n`;
+      const baseConfig = `version: 1\nid: n1\nlisten: 127.0.0.1:${port}\ndata: ${directory}/data\npeers: {n1: "127.0.0.1:${port}"}\n`;
       writeFileSync(file, baseConfig + extra);
       const { nodes, configError, settings } = await inspectOwnMachine(file, new Map());
       return { nodes, unfit: configError, settings };
@@ -140,7 +140,7 @@ describe('concord doctor', () => {
     });
 
     it("does not report the ports as in use if the node's process holds the data directory lock", async () => {
-      const data = join(folder, 'locked');
+      const data = join(directory, 'locked');
       mkdirSync(data);
       await lockDirectory(data, 'node');
       const { port } = server.address() as AddressInfo;

@@ -7,7 +7,7 @@ import type { ClusterStatus } from '../../../../../tui/health/cluster-status.js'
 import { diagnoseCluster } from '../../../../../tui/tools/doctor/findings.js';
 import { unreachableFinding, withOwnProcess } from '../../../../../tui/tools/doctor/own-process.js';
 import {
-  createContext,
+  createCommandContext,
   FakeCluster,
   groupState,
   nodeState,
@@ -16,11 +16,11 @@ import {
   runLine,
 } from '../../../../support/tui/command-fakes.js';
 
-const IDS = ['n1', 'n2', 'n3'];
-const HEALTHY = { healthy: true, problems: [] };
+const NODE_IDS = ['n1', 'n2', 'n3'];
+const HEALTHY_RESULT = { healthy: true, problems: [] };
 
 /** `stateOf` gets the zero-based number of the status request to that node, and returns null for no response. */
-function contextWith(stateOf: (id: string, round: number) => Partial<NodeState> | null) {
+function contextWithNodeStates(stateOf: (id: string, round: number) => Partial<NodeState> | null) {
   const rounds = new Map<string, number>();
   const status = ({ options }: RecordedRequest) => {
     const id = options?.node ?? '';
@@ -29,7 +29,7 @@ function contextWith(stateOf: (id: string, round: number) => Partial<NodeState> 
     const state = stateOf(id, round);
     return state === null ? new ConcordError('UNREACHABLE') : nodeState(id, state);
   };
-  return createContext(new FakeCluster({ status }));
+  return createCommandContext(new FakeCluster({ status }));
 }
 
 const steadyGroup = (id: string, overrides: Partial<GroupState> = {}) =>
@@ -39,28 +39,30 @@ const transferringGroup = (id: string) => steadyGroup(id, { leader: id === 'n1' 
 
 describe('health command', () => {
   it('ignores leadership transfers, even if every status poll catches one', async () => {
-    const context = contextWith((id, round) => ({
+    const context = contextWithNodeStates((id, round) => ({
       groups: {
         c: (round % 2 ? steadyGroup : transferringGroup)(id),
         s0: (round % 2 ? transferringGroup : steadyGroup)(id),
       },
     }));
-    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY);
+    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY_RESULT);
   });
 
   it('waits for a restarted node to connect', async () => {
-    const members = IDS.map((id) => ({ id, address: '', connected: id === 'n3', leaving: false }));
-    const context = contextWith((id, round) => (id === 'n3' && round === 0 ? { members, started_ms: 50 } : {}));
-    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY);
+    const members = NODE_IDS.map((id) => ({ id, address: '', connected: id === 'n3', leaving: false }));
+    const context = contextWithNodeStates((id, round) =>
+      id === 'n3' && round === 0 ? { members, started_ms: 50 } : {},
+    );
+    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY_RESULT);
   });
 
   it('ignores a new replica that has no leader yet and installs a snapshot', async () => {
     const voters = ['n1', 'n2'];
     const added = groupState({ role: 'learner', leader: '', installing: true });
-    const context = contextWith((id) => ({
+    const context = contextWithNodeStates((id) => ({
       groups: { c: steadyGroup(id), s0: id === 'n3' ? added : steadyGroup(id, { voters }) },
     }));
-    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY);
+    expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY_RESULT);
   });
 
   for (const [role, unresponsive] of [
@@ -68,21 +70,23 @@ describe('health command', () => {
     ['leader', 'n1'],
   ])
     it(`counts a ${role} as up if only the client cannot reach it`, async () => {
-      const context = contextWith((id) =>
+      const context = contextWithNodeStates((id) =>
         id === unresponsive ? null : { responsive: id === 'n1' ? ['n2', 'n3'] : [] },
       );
       const { result: health, notes } = await runLine(context, 'health');
-      expect(health).to.deep.equal(HEALTHY);
+      expect(health).to.deep.equal(HEALTHY_RESULT);
       expect(notes?.[0]).to.contain(`${unresponsive} is up, but this client cannot reach it`);
     });
 
   it('reports a node that hung just before the status poll, although its connections are open', async () => {
-    const context = contextWith((id, round) => (id === 'n3' ? null : { responsive: round === 0 ? IDS : ['n2'] }));
+    const context = contextWithNodeStates((id, round) =>
+      id === 'n3' ? null : { responsive: round === 0 ? NODE_IDS : ['n2'] },
+    );
     expect(await runForResult(context, 'health')).to.have.nested.property('problems[0]', 'n3 is down');
   });
 
   it('reports a lost quorum after a single status poll', async () => {
-    const context = contextWith((id, round) => {
+    const context = contextWithNodeStates((id, round) => {
       expect(round).to.equal(0);
       return id === 'n2' ? { groups: { c: transferringGroup(id), s0: transferringGroup(id) } } : null;
     });
@@ -93,14 +97,14 @@ describe('health command', () => {
 describe('advice from `concord doctor`', () => {
   function clusterStatusWithout(unresponsive: readonly string[], cause: LinkFailure['cause']): ClusterStatus {
     const unreachable = { cause, address: 'host:1', message: 'details' };
-    const members = IDS.map((id) => ({
+    const members = NODE_IDS.map((id) => ({
       ...{ id, address: '', leaving: false, connected: !unresponsive.includes(id) },
       ...(unresponsive.includes(id) && { unreachable }),
     }));
     return {
       cluster: 'test',
       groups: ['c'],
-      members: IDS.map((id) => {
+      members: NODE_IDS.map((id) => {
         const state = unresponsive.includes(id) ? null : nodeState(id, { members });
         return { id, address: '', condition: state === null ? 'down' : 'up', reason: '', state };
       }),

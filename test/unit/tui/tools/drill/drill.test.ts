@@ -37,7 +37,7 @@ function completedCall(
   };
 }
 
-const UNKNOWN = { outcome: 'unknown', code: 'TIMEOUT' } as const;
+const UNKNOWN_OUTCOME = { outcome: 'unknown', code: 'TIMEOUT' } as const;
 
 /** A history without violations: two messages, two lock holders and two written values. */
 const VALID_HISTORY: readonly LoadCall[] = [
@@ -72,16 +72,16 @@ describe('drill checker', () => {
   });
 
   it('does not report a message as lost if a timed-out dequeue may have taken it, or its produce timed out', () => {
-    const timedOutDequeue = completedCall('dequeue', 60, null, UNKNOWN);
+    const timedOutDequeue = completedCall('dequeue', 60, null, UNKNOWN_OUTCOME);
     expect(broken([...VALID_HISTORY, completedCall('produce', 50, 3), timedOutDequeue])).to.deep.equal({});
-    expect(broken([...VALID_HISTORY, completedCall('produce', 50, 3, UNKNOWN)])).to.deep.equal({});
+    expect(broken([...VALID_HISTORY, completedCall('produce', 50, 3, UNKNOWN_OUTCOME)])).to.deep.equal({});
     expect(
       broken([...VALID_HISTORY, completedCall('produce', 50, 3), completedCall('produce', 50, 4), timedOutDequeue]),
     ).to.have.key('nothing lost');
   });
 
   it('reports an undelivered message as unverifiable if the cluster was unavailable at the end', () => {
-    const timedOutDequeue = completedCall('dequeue', 60, null, UNKNOWN);
+    const timedOutDequeue = completedCall('dequeue', 60, null, UNKNOWN_OUTCOME);
     const { promises } = checkHistory(
       [...VALID_HISTORY, completedCall('produce', 50, 3), timedOutDequeue],
       0,
@@ -128,7 +128,7 @@ describe('drill checker', () => {
     expect(broken([...VALID_HISTORY, completedCall('read', 50, 1)])).to.deep.equal({
       'no stale read': ['a read returned value 1 after value 2 had been written'],
     });
-    const unseen = completedCall('write', 40, 3, UNKNOWN);
+    const unseen = completedCall('write', 40, 3, UNKNOWN_OUTCOME);
     const seen = [
       completedCall('write', 45, 4, { completed_ms: 90 }),
       completedCall('read', 50, 4),
@@ -143,7 +143,7 @@ describe('drill checker', () => {
   it('allows a write with an unknown outcome to take effect late', () => {
     const calls = [
       ...VALID_HISTORY,
-      completedCall('write', 40, 3, UNKNOWN),
+      completedCall('write', 40, 3, UNKNOWN_OUTCOME),
       completedCall('write', 50, 4),
       completedCall('read', 60, 3),
     ];
@@ -162,7 +162,7 @@ describe('drill checker', () => {
   it('measures the longest outage for each kind of call, including an outage that lasts until the end', () => {
     const calls = [
       ...[0, 10, 70, 80].map((at) => completedCall('read', at, null)),
-      completedCall('read', 30, null, UNKNOWN),
+      completedCall('read', 30, null, UNKNOWN_OUTCOME),
       completedCall('write', 10, 1),
     ];
     const { outages, failed, errors } = checkHistory(calls, 0, 100);

@@ -114,7 +114,7 @@ describe('program run by `with-lock`', () => {
     const script = `(${LONG_LOOP}) & (echo $$ >> "$OUT"; ${LONG_LOOP} &); echo ready >> "$OUT"; ${LONG_LOOP}`;
     const running = run(script);
     await waitForOutput('ready');
-    const findProcesses = () => processesWith(outputPath());
+    const findProcesses = () => findPidsByOutputFile(outputPath());
     expect(findProcesses()).to.have.length.above(2);
     lock.lose();
     expect((await running).code).to.equal(143);
@@ -128,7 +128,7 @@ describe('program run by `with-lock`', () => {
 });
 
 /** Returns the IDs of the processes whose `OUT` variable names `file`. */
-function processesWith(file: string): number[] {
+function findPidsByOutputFile(file: string): number[] {
   const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
   return pids.map(Number).filter((pid) => {
     try {
