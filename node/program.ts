@@ -39,7 +39,7 @@ async function main(args: readonly string[]): Promise<void> {
   try {
     resolved = resolveConfig(args, version, readHostEnvironment());
     credentials = await readCertificates(resolved.config);
-    // Check before opening the log file, which creates the data directory. With `rejoin`, query the cluster first.
+    // Check the bootstrap before the log file creates the data directory. With `rejoin`, the check runs later.
     if (!resolved.check && !resolved.config.rejoin) checkBootstrap(resolved);
     if (resolved.check) validateLogDestination(resolved.config.log_file, resolved.config.data);
     else checkSecondCluster(resolved.config);
@@ -141,7 +141,6 @@ async function main(args: readonly string[]): Promise<void> {
       },
       onInvalid: (error) => log.event('certificate not taken', { error: error.message }),
     });
-    // SIGHUP lets an operator load renewed certificates immediately.
     process.on('SIGHUP', () => void certificate.reload());
     return { network, certificate };
   };

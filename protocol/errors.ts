@@ -477,7 +477,7 @@ const UNAVAILABLE_CODES: ReadonlySet<string> = new Set<ErrorCode>([
   'UNREACHABLE',
 ]);
 
-/** True if `error` means that a Raft group is temporarily unavailable. Any other error fails a whole listing. */
+/** True if `error` means that a Raft group is temporarily unavailable, so that a listing can skip that group. */
 export function isUnavailable(error: unknown): error is ConcordError {
   return error instanceof ConcordError && UNAVAILABLE_CODES.has(error.code);
 }

@@ -1,32 +1,32 @@
 /** The protocol's limits. Everything that a remote side can make grow has a limit here, with its unit in the name. */
 export const LIMITS = {
-  /** The size of a frame's body. Larger frames are rejected before they are buffered. */
+  /** The maximum size of a frame's body. Larger frames are rejected before they are buffered. */
   frame_bytes_max: 1 << 20,
-  /** The size of a frame's body before the hello has been accepted. */
+  /** The maximum size of a frame's body before the connection's hello message has been accepted. */
   hello_bytes_max: 4096,
-  /** The size of a command's envelope. It leaves space in a frame for the entry batch and append message around it. */
+  /** The maximum size of a command's envelope. It leaves space in a frame for the Raft append message around it. */
   envelope_bytes_max: 1_016_000,
-  /** The size of a command's body, which leaves space for the other fields of its envelope. */
+  /** The maximum size of a command's body, which leaves space for the other fields of its envelope. */
   body_bytes_max: 1_000_000,
   depth_max: 32,
-  /** The items in a protocol message, counting both containers and their elements. */
+  /** The maximum number of items in a protocol message, counting both containers and their elements. */
   items_max: 65_536,
   id_length_max: 32,
   name_length_max: 255,
   group_length_max: 16,
-  /** The length of a fence: a lock name, a colon and 16 digits. */
+  /** The maximum length of a fence: a lock name, a colon and a fencing token of 16 digits. */
   fence_length_max: 272,
   address_length_max: 255,
   incarnation_length_max: 64,
   message_length_max: 1024,
   members_max: 64,
-  /** The node IDs that a cluster can ever use. The ID of a removed node stays bound to its data directory. */
+  /** The maximum number of node IDs that a cluster can ever use. A removed node's ID stays bound to its data. */
   member_names_max: 5000,
   shards_max: 64,
   groups_max: 1024,
-  /** The entry batches in one append message to a follower. */
+  /** The maximum number of entry batches in one append message to a follower. */
   runs_per_append_max: 1024,
-  /** The size of a checkpoint's metadata. */
+  /** The maximum size of a checkpoint's metadata. */
   head_bytes_max: 16_384,
   /** A connection that has not sent a hello within this time is closed. */
   hello_ms_max: 5000,
@@ -51,14 +51,14 @@ export const LIMITS = {
   user_request_bytes_max: 64 << 20,
   node_request_bytes_max: 256 << 20,
   light_bytes_max: 4096,
-  /** The connections from one address that have not yet authenticated. */
+  /** The maximum number of unauthenticated connections from one address. */
   address_silent_max: 32,
   /** The idle timeout of an authenticated client's connection. */
   silence_ms_max: 600_000,
-  /** The cache lines in one `recalls` message. Any others follow in the next message. */
+  /** The maximum number of cache lines in one `recalls` message. Any others follow in the next message. */
   recalls_max: 500,
-  /** The commands of one session in one Raft group whose responses the client has not confirmed. */
+  /** The maximum number of responses, per session and Raft group, whose receipt the client has not confirmed. */
   window_max: 1024,
-  /** The connections of a node, including those to peers. */
+  /** The maximum number of connections of a node, including those to peers. */
   connections_max: 1024,
 } as const;

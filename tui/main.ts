@@ -16,9 +16,9 @@ import { supportsFullScreen } from './terminal/environment.js';
 async function runInteractive(options: GlobalOptions): Promise<number> {
   const isTty = process.stdin.isTTY === true && process.stdout.isTTY === true;
   if (!isTty || options.plain || options.json || !supportsFullScreen(process.env)) return runStdin(options);
-  // A warning on stderr would garble the screen.
+  // Suppress login warnings, because text on stderr would garble the TUI.
   onLoginWarning(() => {});
-  // Set `NODE_ENV` only here: a child of `with-lock` would inherit it, and npm would skip dev dependencies.
+  // Set `NODE_ENV` only for the TUI. A child of `with-lock` must not inherit it, or npm skips dev dependencies.
   await import('./screen/env.js');
   const { runTui } = await import('./cli/screen-mode.js');
   return runTui(options);

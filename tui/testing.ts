@@ -93,5 +93,5 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
   return cluster;
 }
 
-/** Generous, because a machine that runs tests is busy. */
+/** The time for a test cluster to elect its leaders. It is long because a machine that runs tests is busy. */
 const BOOTSTRAP_TIMEOUT_MS = 60_000;

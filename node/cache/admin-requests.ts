@@ -21,7 +21,7 @@ export interface CacheStatsResponse extends Omit<CacheState, 'changes'> {
   readonly dirty: number;
   readonly policy: EvictionPolicyName;
   readonly capacity: number;
-  /** The node of the backup replica; '' if there is none, in which case each write waits for the Raft log. */
+  /** The node that holds the second copy of unflushed writes; '' if none, so each write waits for the Raft log. */
   readonly backup: string;
 }
 

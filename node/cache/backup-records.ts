@@ -14,9 +14,8 @@ const RECORD_OVERHEAD_BYTES = 200;
 
 export class BackupRecords {
   readonly #bytes_max: number;
-  /** The backup records by the session of the owning cache, then by key. */
   readonly #recordsByOwnerSession = new Map<number, Map<string, UnflushedRecord>>();
-  /** Owners whose records were handed to the shards. Their later records are rejected, since they would be lost. */
+  /** Caches whose records were sent to the shards for recovery. Later records would be lost, so they are rejected. */
   readonly #sealedOwners = new Set<number>();
   #bytes = 0;
 

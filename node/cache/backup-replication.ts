@@ -13,7 +13,6 @@ import { ShutdownCoordinator, type ShutdownHost, type ShutdownPeers } from './sh
 
 /** Maximum memory for the unflushed writes that this node holds for other caches. */
 const BACKUP_BYTES_MAX = 64 << 20;
-/** Interval between searches for a better backup replica. */
 const BACKUP_SEARCH_INTERVAL_MS = 1000;
 /** The cache replaces a backup replica that does not respond within this time, because writers are waiting. */
 const BACKUP_TIMEOUT_MS = 250;
@@ -29,7 +28,7 @@ type BackupReplicationHost = ShutdownHost &
 
 export interface CachePeers extends PeerLiveness, ShutdownPeers {
   readonly self: string;
-  /** The locally known open sessions from ID `from` on, ascending. `node` is set for the session of a node's cache. */
+  /** Open sessions known to this node, in ascending order from the ID `from`. `node` is set for a node's cache. */
   sessions(from: number): Iterable<{ readonly id: number; readonly node: string | undefined }>;
   isSessionOpen(session: number): boolean;
   /** The connected peers, in an order that is the same on all nodes. */
@@ -56,7 +55,6 @@ export class BackupReplication {
   readonly #shutdown: ShutdownCoordinator;
   readonly #searchTimer = new CallbackTimer(() => this.chooseBackup());
   readonly #responseTimer = new CallbackTimer(() => this.#onBackupTimeout());
-  /** The session ID of each node's cache, by node name. */
   readonly #cacheSessionByNode = new Map<string, number>();
   #lastScannedSession = 0;
   #backupSession = 0;
@@ -152,7 +150,6 @@ export class BackupReplication {
     return this.#peers.isQuorum(new Set([this.#peers.self, ...peers]));
   }
 
-  /** The node of this cache's backup replica; '' if there is none. */
   get backupNode(): string {
     return this.#backupNode;
   }
@@ -210,7 +207,7 @@ export class BackupReplication {
     const { owner, backup, key } = message;
     // A backup replica drops flushed records even if its own session has ended.
     this.records.dropFlushed(owner, key, message.flushed);
-    // Ignore a record for an earlier session, whose data is lost, and any record while this session may have expired.
+    // Ignore a record sent to this cache's earlier session, and any record while the current one may have expired.
     if (backup !== this.#host.session.id || !this.#host.hasLease()) return;
     if (message.record.length === 0) return;
     const record = decodeBackupRecord(message.record, this.#host.alarms.now());
@@ -219,11 +216,11 @@ export class BackupReplication {
     this.#peers.send(from, { kind: 'kept', owner, backup, key, version: record.version });
   }
 
-  /** Sends `group` the records of owners whose sessions have ended. The shard needs them to free their cache lines. */
+  /** Sends a shard the unflushed writes of caches whose sessions have ended, so that it can free their cache lines. */
   recoverOrphans(group: string, orphans: RecallNotice['orphans']): void {
     for (const owner of new Set(orphans.map(([session]) => session))) {
       const recoveryId = `${group} ${owner}`;
-      // One recovery frees all of an owner's cache lines in a shard, so don't resend for each part of a recall.
+      // One recovery frees all of a failed cache's lines in a shard, so further notices need no second recovery.
       if (this.#runningRecoveries.has(recoveryId)) continue;
       this.#runningRecoveries.add(recoveryId);
       const onWritten = (key: string, version: number) => this.records.dropFlushed(owner, key, version);

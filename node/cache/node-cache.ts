@@ -22,7 +22,6 @@ import { type CacheWriteOutcome, WriteDeduplicator } from './write-deduplicator.
 const CLOSE_OLD_SESSION_MS = 3000;
 /** Maximum time that a stopping node waits for unflushed cache writes to reach the Raft log. */
 const SHUTDOWN_FLUSH_MS_MAX = 3500;
-/** Interval between checks of the cache's lease while requests are waiting. */
 const LEASE_CHECK_INTERVAL_MS = 100;
 const ADMIN_POLL_MS = 5;
 /** Encoded responses up to this size are stored with their cache lines for reuse. */
@@ -265,7 +264,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     this.#onStatusChanged();
   }
 
-  /** Closes the previous process's session to free its cache lines early. The directory lock proves it has exited. */
+  /** Closes the session of this node's previous process to free its cache lines. The directory lock proves its exit. */
   onSessionOpened(session: number): void {
     for (const { id, node } of [...this.#peers.sessions(0)])
       if (node === this.#peers.self && id < session) this.host.closeSession(id, CLOSE_OLD_SESSION_MS, () => {});

@@ -1,6 +1,7 @@
 /**
- * Flushes the backup records of an unresponsive cache to the Raft log immediately, because a second failure would lose
- * them. The owner may still be alive, so its cache lines are granted to no other cache until its session ends.
+ * Flushes orphans: the writes that this node holds as backup replica for an unresponsive cache. They go to the Raft log
+ * immediately, because a second failure would lose them. That cache may still be alive, so its cache lines are granted
+ * to no other cache until its session ends.
  */
 
 import type { CacheHost } from '../../protocol/client/cache/host.js';
@@ -44,7 +45,7 @@ export class OrphanFlusher {
     if (this.#checkTimer.slot === UNSET_SLOT) this.#cacheHost.alarms.set(this.#checkTimer, LIVENESS_CHECK_INTERVAL_MS);
   }
 
-  /** Flushes the records of unresponsive owners. Called periodically, and when peers connect or disconnect. */
+  /** Flushes the writes held for unresponsive caches. Called periodically, and when peers connect or disconnect. */
   checkOwners(): void {
     const { owners } = this.#records;
     for (const owner of this.#handledOwners) if (!owners.includes(owner)) this.#handledOwners.delete(owner);

@@ -12,7 +12,7 @@ import type { Replica } from '../replicas/replica.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
 
-/** A holder is overdue this long after a recall. With the session TTL and later commits, the total is below 3 s. */
+/** A client is overdue this long after a recall. Adding its session TTL and the commits, a writer waits under 3 s. */
 const RECALL_GRACE_MS = 200;
 const RECLAIM_AFTER_MS = RECALL_GRACE_MS + CACHE_SESSION_TTL_MS;
 const CHECK_INTERVAL_MS = 50;
@@ -33,7 +33,6 @@ export interface RecallLimitHost {
 export class RecallLimit {
   readonly #groups: RecallLimitGroups;
   readonly #host: RecallLimitHost;
-  /** The `line.reclaim` commands in flight. */
   readonly #reclaimsInFlight = new Set<string>();
   #nextCheckAt = Number.NEGATIVE_INFINITY;
   #hasOpenRecalls = false;
@@ -87,7 +86,7 @@ export class RecallLimit {
     }
   }
 
-  /** Returns a client session's TTL; undefined if it has ended or is a node's cache, which can hold acked writes. */
+  /** Returns a client session's TTL; undefined if it has ended, or is a node's cache, which can hold acked writes. */
   #ttlOfClient(session: number): number | undefined {
     const { sessions } = this.#groups;
     const isNodeCache = sessions.nodeOf(session) !== undefined && sessions.userOf(session) === '';

@@ -27,7 +27,7 @@ export class ShutdownCoordinator {
   readonly #host: ShutdownHost;
   readonly #peers: ShutdownPeers;
   readonly #backups: BackupControl;
-  /** Stopping peers. Each function returns true once the flushes in flight at the peer's announcement are done. */
+  /** For each stopping peer, a check of whether the flushes that were in flight when it began to stop are done. */
   readonly #stoppingPeers = new Map<string, () => boolean>();
   /** The peers that no longer need this stopping node. */
   readonly #releasedBy = new Set<string>();

@@ -1,7 +1,4 @@
-/**
- * Exports the state of Raft groups for a backup, in parts that the client requests one by one. Each group's export is a
- * consistent view as of its start, and includes every write acknowledged before then.
- */
+/** Exports Raft groups in parts for a backup. Each export is consistent, with all writes acked before it began. */
 import type { FileRoot } from '../../protocol/backup/backup-chunks.js';
 import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -15,7 +12,7 @@ import { SnapshotChunker } from '../snapshots/chunks.js';
 import { encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import type { Checkpoints } from './checkpoints.js';
 
-/** Maximum number of concurrent exports, because an open reader retains every row that is overwritten. */
+/** Each export holds a state store reader open, which retains every row that is overwritten. */
 const CONCURRENT_EXPORTS_MAX = 4;
 /** An export is aborted if its client requests no part for this long. */
 const IDLE_TIMEOUT_MS = 60_000;
@@ -79,14 +76,14 @@ export class BackupExporter {
   }
 
   /**
-   * `part` is the number of parts that the client has received; null for a client of release 0.2.0.
+   * Returns an export's next part. `part` counts the parts that the client has received (null from release 0.2.0).
    * @throws ConcordError INVALID if the export no longer exists, STOPPING if the rows are corrupt
    */
   next(id: number, part: number | null = null): BackupPart {
     const groupExport = this.#exports.get(id);
     if (groupExport === undefined)
       throw new ConcordError('INVALID', 'this node has aborted the backup: run `backup` again');
-    // A resent request, or one from another client, would otherwise leave a gap in a backup with a valid checksum.
+    // A resent request, or one from another client, would skip a part, yet the backup's checksum would be valid.
     if (part !== null && part !== groupExport.partsSent)
       throw new ConcordError('INVALID', 'a part of the backup was lost in transit: run `backup` again');
     groupExport.partsSent++;

@@ -21,7 +21,7 @@ export interface StorageBudgets {
 
 /** Bytes of rows encoded per loop iteration: about 1 ms of work. */
 const SLICE_BYTES = 128 << 10;
-/** A checkpoint is due if a restart would replay more than this, or more than `REPLAY_FRACTION` of the log budget. */
+/** A checkpoint is due if a restart would replay more log bytes than this, or than `REPLAY_FRACTION` of the budget. */
 const REPLAY_BYTES_MAX = 64 << 20;
 const REPLAY_FRACTION = 1 / 8;
 /** A checkpoint is due if rows that are not yet in the state store exceed this fraction of the memory budget. */
@@ -47,7 +47,7 @@ const CATCH_UP_BUDGET_FACTOR = 2;
 /** Limit on entry batches in all Raft logs. Each batch's location is in memory, and even a short log can have many. */
 export const ENTRY_BATCHES_MAX = 200_000;
 
-/** The first entry version whose members also understand rows that store a count of other rows. */
+/** The first log entry format version whose releases can read the stored row counts of paged tables. */
 const ROW_COUNTS_VERSION = 3;
 
 export interface CheckpointsHost {
@@ -65,7 +65,6 @@ export interface CheckpointsHost {
 interface RunningCheckpoint {
   readonly replica: Replica;
   readonly metadata: CheckpointMetadata;
-  /** The replica's term when the checkpoint began. */
   readonly termAtStart: number;
   readonly startedAt: number;
   readonly view: CheckpointView;
@@ -90,19 +89,17 @@ export class Checkpoints {
   readonly #log: WriteAheadLog;
   readonly #budgets: StorageBudgets;
   readonly #host: CheckpointsHost;
-  /** The metadata of each Raft group's newest flushed checkpoint. */
   readonly #latestFlushedByGroup: Map<GroupId, CheckpointMetadata>;
   readonly #installingGroups = new Set<GroupId>();
   /** For each group, its applied bytes and the monotonic time when its last checkpoint began. */
   readonly #lastBegun = new Map<GroupId, { readonly applied: number; readonly at: number }>();
-  /** The fallback for `#lastBegun` in groups that have had no checkpoint since the node started. */
+  /** Replaces the `#lastBegun` value of a Raft group that has had no checkpoint since the node started. */
   readonly #nodeStart: { readonly applied: number; readonly at: number };
   /** Cached byte counts per group, since few groups change per iteration. `at` is when the group last applied. */
   readonly #byteCountsByGroup = new Map<
     GroupId,
     { readonly applied: number; readonly dirty: number; readonly at: number }
   >();
-  /** The highest key space number ever used in the state store. */
   #highestKeySpace: number;
   /** Checkpoints that have begun, at most one per group. Only the first one is being written. */
   readonly #running = new Map<GroupId, RunningCheckpoint>();
@@ -112,7 +109,6 @@ export class Checkpoints {
     readonly index: number;
     readonly done: (metadata: CheckpointMetadata) => void;
   }[] = [];
-  /** For each group, a callback to run when its current checkpoint ends. */
   readonly #checkpointEndCallbacks = new Map<GroupId, () => void>();
 
   /** `metadata` describes the checkpoints that are already in the state store. */
@@ -188,7 +184,7 @@ export class Checkpoints {
     return this.#running.has(group) || this.#installingGroups.has(group);
   }
 
-  /** Calls `tryBegin` once the group has no running checkpoint. If it returns true, checkpoints await the install. */
+  /** Calls `tryBegin` once the group has no running checkpoint. True blocks checkpoints for a snapshot install. */
   lockWhenIdle(group: GroupId, tryBegin: () => boolean): void {
     const begin = () => {
       if (tryBegin()) this.#installingGroups.add(group);
@@ -303,7 +299,7 @@ export class Checkpoints {
       }
     }
     if (!hasChanges || dirty <= dirtyBytesMax(this.#budgets)) return null;
-    // Recheck all groups next time: a blocked group may be ready by then, and this one will have fewer dirty rows.
+    // Recheck all groups next time: a blocked group may be ready by then, and the dirtiest will have fewer dirty rows.
     this.#byteCountsByGroup.clear();
     return dirtiest;
   }
@@ -328,8 +324,7 @@ export class Checkpoints {
       checkpoint.hasAllRows = rows === null;
       if (!checkpoint.hasAllRows) return true;
     }
-    // The term must be durable first. Otherwise, after a crash, the replica could follow a deposed leader that lacks
-    // entries of the checkpoint.
+    // Persist the term first, or after a crash the replica could follow a deposed leader that lacks these entries.
     if (replica.raft.durableTerm < checkpoint.termAtStart) return false;
     checkpoint.isCommitting = true;
     const { id } = replica.raft;

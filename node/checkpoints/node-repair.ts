@@ -29,7 +29,6 @@ export class NodeRepair {
   /** Members that have reported their terms, or that were removed and need not report. */
   readonly #respondedMembers = new Set<NodeId>();
   #hasAllTerms = false;
-  /** The highest term that any member has reported for each Raft group. */
   readonly #highestTermByGroup = new Map<GroupId, number>();
   readonly #unrepairedGroups: Map<GroupId, RaftGroup>;
   #nextQueryAt = Number.NEGATIVE_INFINITY;
@@ -41,7 +40,6 @@ export class NodeRepair {
     this.#peers = peers;
   }
 
-  /** The members that must report their terms before the repair can proceed. */
   get membersYetToReport(): readonly NodeId[] {
     return this.#hasAllTerms
       ? []
@@ -57,8 +55,9 @@ export class NodeRepair {
 
   /**
    * Queries all other members for their terms, and returns the monotonic time of the next query. All connections are
-   * newer than this process, so earlier promises went over connections that no longer exist. Queries continue until the
-   * repair ends, because a non-voting node sends nothing else and would be slow to notice that a leader is gone.
+   * newer than this process, so its earlier votes and acknowledgements went over connections that no longer exist.
+   * Queries continue until the repair ends, because a non-voting node sends nothing else and would be slow to notice a
+   * lost leader.
    */
   poll(): number {
     const now = this.#host.now();
@@ -77,7 +76,8 @@ export class NodeRepair {
 
   /**
    * Handles a member's terms. The repair need not wait for members that it reports as removed: the majority that
-   * removed them is in a later term, where no promise to them counts, and at least one of that majority responds.
+   * removed them is in a later term, where no vote or acknowledgement sent to them counts, and one of that majority
+   * responds.
    */
   onTerms(peer: NodeId, terms: readonly (readonly [GroupId, number])[], removed: readonly NodeId[]): void {
     if (this.#hasAllTerms) return;

@@ -20,18 +20,17 @@ import { StateLoader } from './state-loader.js';
 
 /** Minimum interval between checks of memory and log size. A node runs thousands of loop iterations per second. */
 const CHECK_INTERVAL_MS = 25;
-/** The check interval while a caller waits for a checkpoint, or message bodies are being prefetched. */
+/** Interval between checks of memory and log size while a caller awaits a checkpoint, or bodies are prefetched. */
 const URGENT_CHECK_INTERVAL_MS = 5;
-/** The check interval while no entry is applied and no checkpoint ends. */
+/** Interval between checks of memory and log size while no entry is applied and no checkpoint ends. */
 const IDLE_CHECK_INTERVAL_MS = 1000;
 const PREFETCH_BYTES = 256 << 10;
-/** The fraction of the memory budget for message bodies. */
 export const BODY_MEMORY_FRACTION = 3 / 8;
 
 /** Log entries are retained for a lagging member that has responded within this time. */
 const CATCH_UP_WINDOW_MS = 5000;
 
-/** A member counts as under repair if it has queried the terms within this time. */
+/** A member counts as under repair if it has queried this node's Raft terms within this time. */
 const REPAIR_QUERY_WINDOW_MS = 3000;
 
 export interface StateStorageHost {
@@ -69,7 +68,6 @@ export class StateStorage {
   readonly #host: StateStorageHost;
   readonly #lastSnapshotByGroup = new Map<GroupId, Installed>();
   readonly #loader: StateLoader;
-  /** Replicas whose state machines are loading rows from the state store. */
   readonly #restoringReplicas = new Set<Replica>();
   #repair: NodeRepair | null = null;
   /** For each member under repair, the monotonic times of its first and its latest query for terms. */
@@ -343,7 +341,7 @@ export class StateStorage {
     if (replica === undefined || !this.#isReplaceable(group)) return false;
     const { raft, stopped, applied } = replica;
     if (leaderTerm !== REBUILD_TERM) return raft.canInstall(index, leaderTerm);
-    // A rebuild must equal a possible checkpoint of this replica: committed locally, and in a durable term.
+    // A snapshot for a rebuild must qualify as this replica's own checkpoint: committed locally, and in a durable term.
     return stopped !== null && applied <= index && index <= raft.commit && raft.durableTerm === raft.term;
   }
 

@@ -48,7 +48,6 @@ export interface ResolvedConfig {
   readonly origins: Readonly<Record<SettingName, string>>;
   /** Environment variables that have Concord's prefix but match no setting. They are ignored. */
   readonly unknownVariables: readonly string[];
-  /** Warnings about settings that work, but that the operator should change. */
   readonly warnings: readonly string[];
   /** True for `--check`: print the configuration without starting the node. */
   readonly check: boolean;

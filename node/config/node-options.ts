@@ -24,9 +24,9 @@ export interface NodeOptions extends NetworkOptions, PlacementSettings {
   readonly queue_metrics?: number;
   /** If true, /metrics includes the metrics that are labelled with a queue's name. Default: false. */
   readonly public_queue_metrics?: boolean;
-  /** Default: CACHE_SETTINGS. */
+  /** Size limits, eviction policy and flush delay of the node's cache. Default: `DEFAULT_CACHE_SETTINGS`. */
   readonly cache?: CacheSettings;
-  /** Default: FILE_SETTINGS. */
+  /** The grace period for unreferenced file chunks. Default: `FILE_SETTINGS`. */
   readonly files?: FileSettings;
   /** Lower limits for the state machines, for tests. All members must have the same limits. */
   readonly limits?: MachineLimits;

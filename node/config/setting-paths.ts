@@ -14,7 +14,7 @@ const NODE_DATA_ENTRIES = ['identity.json', 'log'];
 
 export type ResolvedPath = { readonly path: string; readonly warning?: string } | { readonly error: string };
 
-/** `file` is the configuration file that contains the path; undefined for a flag or an environment variable. */
+/** Makes a path absolute. `file` is the configuration file that contains it; undefined for a flag or variable. */
 export function resolvePath(name: SettingName, path: string, file: string | undefined): ResolvedPath {
   if (name === 'log_file' && STANDARD_OUTPUT_NAMES.has(path)) return { path: LOG_TO_STDOUT };
   // The path `-` means standard input.

@@ -23,11 +23,11 @@ export interface WaitClaim extends Claim {
 
 /** Something that a session holds: a lock, semaphore permits, an in-flight message or a cache line. */
 export interface HoldClaim extends Claim {
-  /** Takes the hold from its session. Other holds may have ended since this hold was listed. */
+  /** Releases this hold. Other holds may have ended since this hold was listed. */
   end(at: Position, effects: Effects): void;
 }
 
-/** A service whose operations can leave waiting commands or holds (those declared `lasting`). */
+/** A service whose operations can leave waiting commands or holds, such as locks. They are declared as `lasting`. */
 export interface ClaimSource {
   /** Lists the sessions' waiting commands. The order must depend only on the stored rows and on `sessions`. */
   waitClaims?(sessions: ReadonlySet<number>): Iterable<WaitClaim>;
@@ -35,7 +35,7 @@ export interface ClaimSource {
   holdClaims?(sessions: ReadonlySet<number>): Iterable<HoldClaim>;
 }
 
-/** Finds waits and holds that users' permissions no longer cover. Used by leaders and to apply a `revoke` entry. */
+/** Finds the waiting commands and holds, such as locks, that are forbidden after users have lost permissions. */
 export class RevocationCheck {
   readonly sessions: ReadonlySet<number>;
   readonly #permissionsBySession = new Map<number, readonly Permission[]>();
@@ -46,7 +46,7 @@ export class RevocationCheck {
     this.sessions = new Set(this.#permissionsBySession.keys());
   }
 
-  /** Returns a new array, so that the caller can end the claims while it iterates. */
+  /** Lists the claims that lack their permission, in a new array so that the caller can end them while iterating. */
   findForbidden<C extends Claim>(claims: Iterable<C> = []): C[] {
     const found: C[] = [];
     for (const claim of claims)

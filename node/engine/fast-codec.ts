@@ -1,4 +1,4 @@
-/** Fast paths for the arguments and results of every enqueue and dequeue. Tests compare them with the codec. */
+/** Fast paths for encoding and decoding every enqueue and dequeue. Tests compare them with the general codec. */
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { MsgpackReader } from '../../protocol/encoding/reader.js';
 import { bytesSize, encodedUintSize, MsgpackWriter } from '../../protocol/encoding/writer.js';

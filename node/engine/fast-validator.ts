@@ -1,7 +1,4 @@
-/**
- * The validator's fast path: scans the MessagePack bytes of an argument without decoding or allocating. It does not
- * evaluate every kind of field, so a false result only means that the slow path must decide.
- */
+/** Validates common kinds of argument without decoding or allocating. After a false result, the slow path decides. */
 import type { Field } from '../../protocol/encoding/fields.js';
 import { ignoreFieldError, MsgpackReader } from '../../protocol/encoding/reader.js';
 

@@ -29,7 +29,7 @@ const FENCE = tuple(text(LIMITS.name_length_max), u53);
 
 /** A Raft group's waiting commands that carry a fencing token. The limit on pending commands bounds their number. */
 export class FencedWaits {
-  /** (session, sequence number) -> [lock, token]. */
+  /** The lock name and fencing token of each waiting command, keyed by session and sequence number. */
   readonly #byCommand: Table<readonly [number, number], readonly [string, number]>;
   readonly #byFence: SortedIndex<FencedWaitKey, true> = createIndex(waitKey.compare);
 

@@ -102,7 +102,7 @@ export class FencingTokens {
   }
 }
 
-/** `seen` is the highest token seen for the lock, or 0 if none is stored. */
+/** Builds the `FENCED` rejection. `seen` is the highest token seen for the lock, or 0 if none is stored. */
 export function rejectStaleToken(fence: Fence, seen: number, floor = 0): Outcome {
   const reason =
     fence.token < seen ? `the newer token ${seen} has already been used` : `tokens below ${floor} are no longer held`;

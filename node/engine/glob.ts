@@ -1,9 +1,5 @@
-/**
- * Glob patterns with `*` (any text) and `?` (any character). Patterns come from clients, and a listing matches a
- * pattern against up to 250,000 names, so matching never backtracks: it takes one pass over the name.
- */
+/** Glob patterns with `*` and `?`. Matching never backtracks, because a client's listing can test 250,000 names. */
 
-/** Capacity of the cache of compiled patterns. The cache never affects a result. */
 const CACHED_PATTERNS_MAX = 256;
 const patternCache = new Map<string, readonly GlobSegment[]>();
 

@@ -49,7 +49,7 @@ const RESPONSE_REJECTED = 1;
 const RESPONSE_WAITED = 2;
 
 const NO_BYTES = Buffer.alloc(0);
-/** The size at which a rejection counts towards the limits on cached responses. */
+/** The fixed number of bytes that a rejection counts for in the limits on cached responses. */
 const REJECTION_BYTES = 128;
 
 /** MessagePack: a fixstr has its length in the type byte. The type bytes of `str 8`, 16 and 32 are consecutive. */
@@ -71,7 +71,7 @@ const OUTCOME_ROW: RowCodec<unknown, Outcome> = {
 };
 
 export const RESPONSE_FORGOTTEN = rejection('LANE_FORGOTTEN');
-/** Cached for every delivery. Under `RULES_V3` its size counts towards limits, so the text must stay as in 0.2.0. */
+/** A cancelled command's response, also cached per delivery. `RULES_V3` counts its size, so never change the text. */
 export const VOIDED = rejection('VOID', 'The command was closed before it ran.');
 const VOIDED_RECORD = encode([VOIDED.code, VOIDED.message, VOIDED.details]);
 const WINDOW_FULL = rejection('WINDOW_FULL');
@@ -85,7 +85,6 @@ export class Lanes {
   #excessBytes = 0;
   readonly #rulesVersion: () => number;
 
-  /** `rules` returns the Raft group's active `Rules.version`. */
   constructor(tables: Tables, limits: LaneLimits = LANE_LIMITS, rules = () => RULES_V3) {
     this.#rulesVersion = rules;
     this.#lanes = tables.open('lanes', numberKey, LANE_ROW);
@@ -152,7 +151,8 @@ export class Lanes {
     const before = laneBytes(lane);
     switch (outcome.form) {
       case 'result':
-        // The service keeps a reserved result. If it cancels the reservation, a retry must see a cancelled command.
+        // The service keeps a reserved result (a delivery). If the service undoes it, a retry must see a cancelled
+        // command.
         if (outcome.isReserved) lane.responses.append(RESPONSE_REJECTED, VOIDED_RECORD);
         else lane.responses.append(RESPONSE_RESULT, outcome.bytes);
         break;
@@ -174,10 +174,7 @@ export class Lanes {
     return lane === undefined || sequence > lane.responses.last ? undefined : this.#readResponse(lane, sequence);
   }
 
-  /**
-   * Sets the outcome of a waiting command, or returns false if the command is not waiting. A reserved result is kept by
-   * its service, so its command stays pending in the lane.
-   */
+  /** Sets a waiting command's outcome; false if it is not waiting. A reserved result leaves the command pending. */
   settle(session: number, sequence: number, outcome: Outcome): boolean {
     const lane = this.#lanes.get(session);
     if (lane === undefined || this.#outcomes.get([session, sequence])?.form !== 'pending') return false;

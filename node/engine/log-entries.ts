@@ -10,11 +10,11 @@ import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
 export const ENTRY_KINDS = {
   /** A command of a session that already has a lane in this Raft group. The payload is the command's envelope. */
   command: 16,
-  /** A command whose session may have no lane yet: [48-bit index of group `c` at which it was open, envelope]. */
+  /** A command of a session that may be new to the shard: [48-bit index of group `c` when it was open, envelope]. */
   firstCommand: 17,
-  /** Removes ended sessions from a shard: [index of group `c` by which they had ended, session IDs]. */
+  /** Removes ended sessions from a shard: [coordination group index by which they had ended, session IDs]. */
   sweep: 18,
-  /** Ends sessions that were not renewed within their TTL: [session IDs]. Only in group `c`. */
+  /** Ends sessions that were not renewed within their TTL: [session IDs]. Only in the coordination group. */
   expire: 19,
   /** An empty entry that only advances cluster time, so that waiting commands can time out. */
   tick: 20,
@@ -31,9 +31,9 @@ export const ENTRY_KINDS = {
   digest: 24,
   /** Replaces `plan` with run times that follow the wall clock: [`WallPlannedRun`...]. In shards; version 4. */
   wallPlan: 25,
-  /** Ends the sessions' waits and holds that the permissions do not cover: [[rights, session IDs]...]. Version 4. */
+  /** Ends the waits and holds that users' remaining permissions forbid: [[rights, session IDs]...]. Version 4. */
   revoke: 26,
-  /** A timestamp directly before a `revoke` entry, which runs the due work after ending forbidden waits. Version 4. */
+  /** A timestamp entry that precedes a `revoke` entry. Timed work is deferred until the revocation. Version 4. */
   deferredDate: 27,
   /** Bootstraps the cluster: [full name, shard count, replication factor, initial members]. Only in group `c`. */
   found: 32,
@@ -59,7 +59,7 @@ export type PlannedRun = readonly [queue: string, name: string, made: number, ne
 
 export const WALL_PLANS_MAX = 1000;
 
-/** A schedule's next run, ignored unless the schedule still has this `made` and `last`. See `PlannedCron`. */
+/** A cron schedule's next run. Ignored if the schedule's timing (`made`) or last run (`last`) has changed since. */
 export type WallPlannedRun = readonly [
   queue: string,
   name: string,
@@ -75,7 +75,6 @@ export type JoiningNode = readonly [id: string, address: string, incarnation: st
 /** A shard's new target replicas and preferred leader (or ''). Ignored if the shard's epoch has changed. */
 export type ShardMove = readonly [group: string, epoch: number, replicas: readonly string[], leader: string];
 
-/** A user's remaining permissions, and that user's sessions. */
 export interface Revocation {
   readonly rights: readonly Permission[];
   readonly sessions: readonly number[];
@@ -140,7 +139,7 @@ export function encodeCommandEntry(envelope: Buffer): Buffer {
   return withHeader(ENTRY_KINDS.command, 1, envelope);
 }
 
-/** For a session that may have no lane in the shard. It was open at `openAtIndex` (below 2^48) of group `c`. */
+/** For a session that may be new to the shard, and was open at `openAtIndex` (< 2^48) of the coordination group. */
 export function encodeFirstCommandEntry(openAtIndex: number, envelope: Buffer): Buffer {
   const bytes = withHeader(ENTRY_KINDS.firstCommand, 1 + INDEX_BYTES, envelope);
   bytes.writeUIntBE(openAtIndex, 1, INDEX_BYTES);
@@ -219,7 +218,6 @@ export function encodePlaceEntry(moves: readonly ShardMove[]): Buffer {
   return withHeader(ENTRY_KINDS.place, 1, encode(moves));
 }
 
-/** Records that each shard has reached the target replicas of the given epoch. */
 export function encodeSettledEntry(shards: readonly (readonly [group: string, epoch: number])[]): Buffer {
   return withHeader(ENTRY_KINDS.settled, 1, encode(shards));
 }

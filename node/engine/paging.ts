@@ -72,10 +72,7 @@ export function fillPage<Row>(source: Iterable<Row>, rows_max: number, bytes_max
   return page;
 }
 
-/**
- * Builds the response of an operation whose clients treat a short list as complete: the first `rows_max` rows, or
- * `TOO_BIG` if they do not fit. `advice` is appended to the error message.
- */
+/** Lists the first `rows_max` rows or fails with `TOO_BIG` and `advice`, as clients take a short list as complete. */
 export function listAllOrReject(source: Iterable<unknown>, rows_max: number, advice: string): Outcome {
   const { rows, hasMore } = fillPage(source, rows_max);
   if (!hasMore || rows.length >= rows_max) return result(encode(rows));

@@ -2,7 +2,6 @@
 import type { AccessRequirement, Permission } from '../../protocol/schema/primitives/permissions.js';
 import { matchesGlob } from './glob.js';
 
-/** Returns the first required permission that the user lacks, or undefined if the user has all of them. */
 export function findMissingPermission(
   permissions: readonly Permission[],
   requirements: readonly AccessRequirement[],

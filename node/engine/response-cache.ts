@@ -72,7 +72,6 @@ export class ResponseCache {
     return this.#arena[this.#startOf(sequence) - this.#base] as number;
   }
 
-  /** Reads one payload byte of a cached response, without copying the payload. */
   byteAt(sequence: number, offset: number): number {
     return this.#arena[this.#startOf(sequence) + 1 + offset - this.#base] as number;
   }

@@ -13,7 +13,7 @@ export interface LogPosition {
   readonly term: number;
   /** Cluster time of the entry's batch, in ms. It never decreases within a Raft group. */
   readonly time: number;
-  /** Format version of the entry's batch (default: the newest). Newer operations, unknown to its leader, fail. */
+  /** Format version of the entry's batch (default: the newest). Operations newer than this version are rejected. */
   readonly version?: number;
 }
 
@@ -26,10 +26,7 @@ export interface Instant {
    * never decreases. Until the first timestamp entry it equals cluster time.
    */
   readonly date: number;
-  /**
-   * Unix time in ms on the clocks of a majority; 0 or undefined if it has never been known. Unlike `date`, it jumps
-   * when the clocks are reset. Cron schedules use it.
-   */
+  /** Unix time in ms on a majority's clocks, for cron; 0 or undefined if never known. It jumps on a clock reset. */
   readonly wall?: number;
   /** True once the log has a timestamp entry, so all members run 0.2.0 or later. Until then, 0.1.0's rules apply. */
   readonly hasTimestamp: boolean;
@@ -42,7 +39,7 @@ export interface Instant {
 
 /** The log position and time of the entry that is being applied. */
 export interface Position extends LogPosition, Instant {
-  /** Index of the last entry that made wall-clock time jump forward, or 0. TTLs sent to caches earlier run late. */
+  /** Index of the last entry that made wall-clock time jump forward, or 0. Caches expire earlier TTLs too late. */
   readonly lastJump: number;
 }
 
@@ -117,7 +114,6 @@ export interface ResourceLevel {
   readonly limit: number;
 }
 
-/** The names of the per-group metrics that have a limit. */
 export type ResourceName = {
   [N in MetricName]: (typeof METRICS)[N] extends MetricDeclaration<'limited', 'group'> ? N : never;
 }[MetricName];
@@ -125,10 +121,7 @@ export type ResourceName = {
 /** The sizes and limits of the bounded resources of a service or a Raft group. The set of keys never changes. */
 export type GroupResourceUsage = { readonly [N in ResourceName]?: ResourceLevel };
 
-/**
- * Implemented by a service whose results, such as deliveries, are only reserved until the session confirms their
- * arrival. The reservation is undone if the session cancels the command or ends first.
- */
+/** Handles results, such as deliveries, that are undone if the session cancels or ends before confirming them. */
 export interface Reservations {
   /** Returns the response for a retry of the command, or undefined if nothing is reserved for the command. */
   reservedResult(session: number, lane: number): Outcome | undefined;
@@ -182,10 +175,7 @@ export interface UnplannedSchedule {
   readonly last: number;
 }
 
-/**
- * One service of a Raft group, such as queues, sessions or locks. All state that outlives an entry must be in tables.
- * Other fields can hold only what can be derived from the rows, such as indexes and counts.
- */
+/** A service of a Raft group, such as queues or locks. Lasting state must be in tables, or derivable from them. */
 export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration> extends OperationProvider<D> {
   /** Rebuilds derived state after loading a checkpoint of cluster time `time`. Called at most once, before any use. */
   onRestored?(time: number): void;
@@ -200,7 +190,7 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
    */
   cancelWaits?(commands: readonly CommandId[], at: Position, effects: Effects): void;
   onSessionsEnded?(sessions: readonly number[], at: Position, effects: Effects): void;
-  /** Sessions whose end the service must learn of although they may have no lane in this group, in ascending order. */
+  /** Sessions whose end the service must learn of even if they sent this Raft group no command, in ascending order. */
   watchedSessions?(): Iterable<number>;
   /** The sessions of caches that must relinquish cache lines, each with the number of requests that wait for it. */
   blockedRequests?(): Iterable<readonly [session: number, requests: number]>;
@@ -223,7 +213,6 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
 
 export const PENDING: Outcome = { form: 'pending' };
 
-/** Creates a successful outcome from a MessagePack-encoded value. */
 export function result(bytes: Buffer): Outcome {
   return { form: 'result', bytes };
 }

@@ -11,10 +11,10 @@ import type { Table } from './tables/table.js';
 import { numberKey } from './tables/table-keys.js';
 import type { Tables } from './tables/tables.js';
 
-/** If the timeline is further ahead of the clocks than this, it assumes a clock reset and follows cluster time. */
+/** If the timeline is further ahead of the nodes' clocks than this, it assumes a reset and follows cluster time. */
 const AHEAD_MS_MAX = 3_600_000;
 
-/** The last timestamp entry, as a `TimelineRow`. `wall` is 0 if unknown; `ahead` is the lead over the clocks in ms. */
+/** The last timestamp entry. `wall` is 0 if unknown; `ahead` is the timeline's lead over the nodes' clocks in ms. */
 const TIMELINE_ROW_SCHEMA = tuple(u53, u53, u53, u53, u53);
 type TimelineRow = readonly [clusterTime: number, date: number, wall: number, ahead: number, lastJump: number];
 const ROW_KEY = 0;

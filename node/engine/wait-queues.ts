@@ -12,7 +12,7 @@ export interface Waiter {
   readonly logIndex: number;
   readonly session: number;
   readonly lane: number;
-  /** Cluster time at which the wait times out, in ms. */
+  /** When the wait times out, in ms of cluster time. */
   readonly deadline: number;
 }
 

@@ -8,7 +8,7 @@
  */
 import type { Callback, File } from './environment.js';
 
-/** Maximum size of a direct write. Larger writes go through the page cache. */
+/** Larger writes go through the page cache. */
 const DIRECT_WRITE_BYTES_MAX = 4 << 20;
 /** One aligned buffer per concurrent direct write: one appends to the log, and one zero-fills its next segment. */
 const BUFFER_COUNT = 2;

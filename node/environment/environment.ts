@@ -48,7 +48,6 @@ export interface FileSystem {
   room(directory: string, done: Callback<number>): void;
 }
 
-/** The TLS certificate that a node presents to peers and clients. */
 export interface ActiveCertificate {
   /** The name in the certificate, which is the cluster's name. */
   readonly name: string;
@@ -59,7 +58,7 @@ export interface ActiveCertificate {
   readonly authorities: NodeAuthorities;
   /** Why the certificate files on disk were rejected, or null if they are in use. */
   readonly rejectionReason: string | null;
-  /** Overwrites the certificate files and starts using them. Identical files only test whether replacing would work. */
+  /** Overwrites the certificate files and starts using them. Passing the current files is a dry run. */
   replace(files: PemFiles, done: (error: ConcordError | null) => void): void;
 }
 
@@ -67,7 +66,6 @@ export interface Environment extends Env {
   /** Returns this machine's wall-clock time, in ms since 1970. It can be wrong, and can jump at any time. */
   wall(): number;
   readonly files: FileSystem;
-  /** On-disk stores for state that does not fit in memory. */
   readonly stores: StateStoreProvider;
   /** The node's TLS certificate, if it has one. It can be rotated while the node runs. */
   readonly certificate?: ActiveCertificate;

@@ -27,7 +27,6 @@ export interface ProcessProbe {
   readonly loopDelay: Distribution;
 }
 
-/** Creates a probe for this process, and starts monitoring its event loop. */
 export function createProcessProbe(): ProcessProbe {
   return {
     startTime: Math.round(performance.timeOrigin) / 1000,

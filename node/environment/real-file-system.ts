@@ -12,7 +12,7 @@ const SYNC_WRITE_FLAG = process.platform === 'linux' ? fs.constants.O_DSYNC : 0;
 
 const DESCRIPTOR_RETRY_MS = 100;
 
-/** Every call goes through the thread pool, so none blocks the event loop. */
+/** The machine's file system. Every call goes through the thread pool, so none blocks the event loop. */
 export const realFileSystem: FileSystem = {
   makeFolder(path, done) {
     fs.mkdir(path, { recursive: true }, (error) => finish(done, error));

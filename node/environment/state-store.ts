@@ -22,7 +22,7 @@ export interface StateStoreProvider {
    * failure. A store can be open only once. Fails with StorageError FORMAT or ROT if the store is unusable.
    */
   open(directory: string, done: Callback<StateStore | null>): void;
-  /** Reads a whole closed store without risk to this process. Yields false if a row is corrupt or reading crashes. */
+  /** Reads a whole closed store, isolated from crashes of the reader. Yields false on a corrupt row or such a crash. */
   verify(directory: string, done: Callback<boolean>): void;
   /** Renames a closed store, so that `open` creates a new one. Yields the new name, or null if none existed. */
   quarantine(directory: string, done: Callback<string | null>): void;

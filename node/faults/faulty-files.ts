@@ -83,7 +83,6 @@ export class FaultyFiles implements FileSystem {
   }
 }
 
-/** The value of a byte before and after a bit flip. */
 export interface FlippedByte {
   readonly before: number;
   readonly after: number;

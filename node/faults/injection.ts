@@ -15,7 +15,6 @@ import { LinkFaultInjector } from '../network/link-fault-injector.js';
 import { FaultyFiles, flipBit } from './faulty-files.js';
 import { createVolatileFiles } from './volatile-files.js';
 
-/** Maximum injected delay of a network link or a disk sync. */
 const INJECTED_DELAY_MS_MAX = 600_000;
 
 export const FAULT_COMMANDS = ['partition', 'slow', 'lose', 'fill', 'throw', 'heal', 'faults', 'flip'] as const;

@@ -24,7 +24,6 @@ export class VolatileFile {
   #length: number;
   #handleCount = 0;
   #diskFile: File | null = null;
-  /** The writes since the last sync began. */
   #unsyncedWrites: BufferedWrite[] = [];
   #unsynced_bytes = 0;
   /** The writes that the current sync is flushing. Reads need them until they are on disk. */
@@ -52,7 +51,7 @@ export class VolatileFile {
     return new VolatileFileHandle(this, durable);
   }
 
-  /** @throws FileError ENOBUFS */
+  /** Buffers a write in memory. @throws FileError ENOBUFS if too many bytes are unsynced */
   write(offset: number, data: Buffer): void {
     if (this.#unsynced_bytes + data.length > UNSYNCED_BYTES_MAX)
       throw fileError('ENOBUFS', `more than ${UNSYNCED_BYTES_MAX} bytes of held writes are waiting for a sync`);
@@ -161,7 +160,7 @@ class VolatileFileHandle implements File {
   }
 }
 
-/** Runs `work` synchronously but calls `done` asynchronously, as every method of `Files` does. */
+/** Runs `work` synchronously but calls `done` asynchronously, as every method of `FileSystem` does. */
 export function runWithAsyncCallback<T>(done: Callback<T>, work: () => T): void {
   let callDone: () => void;
   try {

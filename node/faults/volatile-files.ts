@@ -148,7 +148,7 @@ class VolatileFiles implements FileSystem {
     return { directory: this.#staging, name: String(++this.#stagedCount) };
   }
 
-  /** @throws FileError ENOENT */
+  /** Returns the directory at `path`. @throws FileError ENOENT */
   #directoryAt(path: string): VolatileDirectory {
     if (path === '/') return this.#root;
     const entry = this.#find(this.#directoryAt(dirname(path)), basename(path));
@@ -169,7 +169,7 @@ class VolatileFiles implements FileSystem {
   }
 }
 
-/** @throws FileError ENOBUFS */
+/** Queues a name change for the directory's next sync. @throws FileError ENOBUFS if too many are queued */
 function deferUntilSync(directory: VolatileDirectory, change: () => void): void {
   if (directory.pendingChanges.length >= PENDING_CHANGES_MAX) throw pathError('ENOBUFS', directory.realPath);
   directory.pendingChanges.push(change);

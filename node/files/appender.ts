@@ -14,7 +14,7 @@ const CACHED_FILE_HASHES_MAX = 1000;
 export interface AppendResult {
   readonly root: ChunkHash;
   readonly size: number;
-  /** '' if the root is already the SHA-256 of the whole file. */
+  /** The SHA-256 of the whole file; '' for a single-chunk file, whose root hash already is that value. */
   readonly sha256: string;
   readonly hashState: string;
   /** All chunks of the file, including its index chunk. */
@@ -22,7 +22,7 @@ export interface AppendResult {
   readonly newChunks: readonly ChunkData[];
 }
 
-/** If both arguments are null, the file's hash can be computed only by reading the whole file. */
+/** Receives an append's result. If both arguments are null, the whole file must be read to compute its hash. */
 type AppendCallback = (error: ConcordError | null, result: AppendResult | null) => void;
 
 interface PreviousVersion {
@@ -38,7 +38,7 @@ interface PreviousVersion {
 export class Appender {
   readonly #fetcher: ChunkFetcher;
   readonly #hashes: IncrementalHashes;
-  /** The hash state over all bytes of each recently appended multi-chunk file, by root. */
+  /** The SHA-256 state over all bytes of each recently appended multi-chunk file, by the file's root hash. */
   readonly #fileHashes = new LruCache<ResumableSha256>(CACHED_FILE_HASHES_MAX);
 
   constructor(fetcher: ChunkFetcher, hashes: IncrementalHashes) {

@@ -1,4 +1,4 @@
-/** A Bloom filter of chunks. It has no false negatives, so deleting the chunks that it lacks is always safe. */
+/** A Bloom filter of chunk hashes. It has no false negatives, so a chunk that it lacks is always safe to delete. */
 import type { ChunkHash } from './chunks.js';
 
 /** Bits set per chunk. Each bit position comes from 4 bytes of the chunk's hash, which are effectively random. */

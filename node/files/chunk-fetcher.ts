@@ -78,7 +78,7 @@ export class ChunkFetcher {
     this.#local.write(bytes, done);
   }
 
-  /** Fetches only the bytes that a node stores under the chunk's own hash. */
+  /** Fetches only the bytes that a node stores under the chunk's own hash: the whole chunk, or its appended bytes. */
   #fetchPiece(node: string, chunk: ChunkHash, done: (bytes: ChunkData | null) => void): void {
     const createRequest = (correlation: number) =>
       ({ kind: 'chunk_piece', correlation, hash: hashToBuffer(chunk) }) as const;

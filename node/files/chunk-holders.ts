@@ -1,4 +1,4 @@
-/** Caches which nodes recently confirmed which chunks, so that they need not be queried again after an upload. */
+/** Caches which nodes recently confirmed that they store which chunks, to save queries after an upload. */
 import { deleteOldest, getOrInsert } from '../../protocol/util/maps.js';
 import type { ChunkHash } from './chunks.js';
 

@@ -6,7 +6,6 @@ import { type Pack, PackSet } from './pack-set.js';
 
 export interface ChunkLocation extends PackEntry {
   readonly pack: Pack;
-  /** True once a read has found the chunk's bytes to be corrupt. */
   isCorrupt: boolean;
 }
 
@@ -52,7 +51,6 @@ export class ChunkIndex {
     }
   }
 
-  /** Adjusts the number of chunks that depend on the prefix's parent. */
   adjustChildCount(prefix: ChunkPrefix | null, delta: 1 | -1): void {
     if (prefix !== null) addCount(this.#childCounts, prefix.parent, delta);
   }

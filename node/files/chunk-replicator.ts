@@ -24,7 +24,7 @@ export interface ChunkReplicatorHost {
   readonly self: string;
   /** The members that are not leaving the cluster. */
   members(): readonly string[];
-  /** Returns the copies that a new file needs among `members`. */
+  /** Returns how many nodes and zones among `members` must store a new file. */
   quorumOf(members: readonly string[]): CopyQuorum;
   clusterTime(): number;
 }
@@ -169,7 +169,6 @@ export class ChunkReplicator {
     return since;
   }
 
-  /** Queries which of the chunks a node has, and sends it the missing ones. */
   #sendMissingChunks(
     node: string,
     chunks: readonly ChunkHash[],

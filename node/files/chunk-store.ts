@@ -71,7 +71,6 @@ export class ChunkStore {
     });
   }
 
-  /** True once the chunk index is loaded. */
   get isOpen(): boolean {
     return this.#awaitingLoad === null;
   }
@@ -110,7 +109,7 @@ export class ChunkStore {
     this.has(prefix.parent, (hasParent) => {
       const location = this.#index.get(chunk);
       if (location?.isCorrupt === false) this.#scheduler.defer(() => finish(null));
-      // If a corrupt copy of `chunk` is stored, the parent may itself depend on that copy.
+      // If a corrupt copy of `chunk` is stored, its parent chunk may itself be built on that corrupt copy.
       else if (!hasParent || location !== undefined)
         this.#scheduler.defer(() => finish(missingChunkError(prefix.parent)));
       else
@@ -242,7 +241,7 @@ export class ChunkStore {
     return this.#index.get(chunk) !== undefined || this.#pendingWrites.has(chunk);
   }
 
-  /** Checks that a chunk is durable, without reading it. A chunk known to be corrupt counts as missing, for refetch. */
+  /** Checks that a chunk is durable, without reading it. A corrupt chunk counts as missing, so it is fetched again. */
   has(chunk: ChunkHash, done: (has: boolean) => void): void {
     this.#whenOpen(() => {
       const waiting = this.#pendingWrites.get(chunk)?.callbacks ?? this.#pendingAppends.get(chunk);
@@ -252,7 +251,7 @@ export class ChunkStore {
     });
   }
 
-  /** Drops a chunk; false if it is missing or a parent. Until its pack is deleted, a restart can bring it back. */
+  /** Drops a chunk; false if it is missing or others extend it. Until its pack is deleted, a restart can restore it. */
   remove(chunk: ChunkHash): boolean {
     return !this.#isClosed && !this.#index.hasChildren(chunk) && this.#index.delete(chunk);
   }
@@ -297,8 +296,6 @@ export class ChunkStore {
     if (this.#awaitingLoad === null) task();
     else this.#awaitingLoad.push(task);
   }
-
-  // --- writing
 
   #writePacks(): void {
     while (this.#writeQueue.length > 0 && this.#canStartPack()) {
@@ -383,7 +380,6 @@ function missingChunkError(chunk: ChunkHash): FileError {
   return fileError('ENOENT', `chunk ${formatChunkHash(chunk)} is not stored on this node`);
 }
 
-/** Returns as many chunks as fit into one pack, starting at index `from`. */
 function takeChunksForPack<T extends PackEntry>(chunks: readonly T[], from: number): T[] {
   let bytes = 0;
   let count = 0;

@@ -18,7 +18,7 @@ export function matchesChunkHash(chunk: ChunkHash, data: Buffer): boolean {
 /** The size of every chunk of a file except the last. */
 export const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 
-/** True if a file of this size has several chunks, so that its root is an index of them. */
+/** True if a file of this size has several chunks. Its root chunk is then an index that lists their hashes. */
 export function hasIndex(size: number): boolean {
   return size > CHUNK_BYTES;
 }

@@ -62,7 +62,7 @@ export class FileAdmin {
     }
   }
 
-  /** @throws ConcordError NO_SUCH_FILE, FieldError */
+  /** Starts or polls a scrub, and responds with its progress. @throws ConcordError NO_SUCH_FILE, FieldError */
   #pollScrub(command: string, argument: FileAdminArgument, respond: (progress: ScrubProgress) => void): void {
     const path = pathField.check(argument['path'] ?? '');
     const isScrub = command === 'scrub';
@@ -108,7 +108,7 @@ export class FileAdmin {
     return job;
   }
 
-  /** @throws ConcordError NO_SUCH_FILE, or RETRY while this node is reloading the file metadata */
+  /** Returns a file's versions. @throws ConcordError NO_SUCH_FILE, or RETRY while the metadata is reloading */
   #versionsOf(path: string): readonly [VersionRow, ...VersionRow[]] {
     const metadata = this.#metadata();
     if (metadata === null) throw new ConcordError('RETRY', 'this node is reloading the file metadata: retry shortly');

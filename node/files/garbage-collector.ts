@@ -33,7 +33,7 @@ export class GarbageCollector {
   readonly #host: GarbageCollectorHost;
   readonly #local: LocalChunks;
   readonly #gracePeriods: GracePeriods;
-  /** Time limit of a collection in cluster time: the grace period of a newly committed file's chunks may end soon. */
+  /** Time limit of a collection in cluster time, after which a newly committed file's chunks could be deleted. */
   readonly #duration_ms_max: number;
   #runCount = 0;
 
@@ -45,7 +45,7 @@ export class GarbageCollector {
     this.#duration_ms_max = keep_ms * (1 / 2 - DOWNTIME_FRACTION_MAX);
   }
 
-  /** `done` receives the number of unreferenced chunks, deleted or not; null if the collection was incomplete. */
+  /** Runs a collection. `done` receives the number of unreferenced chunks, deleted or not; null if it was aborted. */
   collect(done: (garbageCount: number | null) => void): void {
     const deadline = this.#host.clusterTime() + this.#duration_ms_max;
     this.#mark((marked) => {

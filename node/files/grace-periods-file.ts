@@ -14,7 +14,7 @@ const FORMAT_VERSION = 1;
 const FILE_SCHEMA = tuple(u32, text(64), u53, u53, list(tuple(u53, bytes(1 << 23)), 16));
 const CRC_BYTES = 4;
 
-/** The chunk uses that a process knew of when it stopped. */
+/** The chunks that a process had recently used when it stopped, which must not be garbage collected yet. */
 export interface SavedGracePeriods {
   /** All chunk uses between the cluster times `since` and `until` are recorded. */
   readonly since: number;

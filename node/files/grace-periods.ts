@@ -8,7 +8,6 @@ const BUCKET_COUNT = 3;
 /** Bloom filter bits per time bucket: 1 MiB, enough for a million chunks. */
 const BUCKET_BITS = 1 << 23;
 
-/** The chunks that were used during one time bucket. */
 export interface SavedGraceBucket {
   readonly number: number;
   /** A Bloom filter, in the format of `BloomFilter.serialized`. */
@@ -17,7 +16,7 @@ export interface SavedGraceBucket {
 
 export class GracePeriods {
   readonly #bucket_ms: number;
-  /** Newest first. A bucket's number is its start time divided by its duration. */
+  /** The recently used chunks per time bucket, newest first. A bucket's number is its start divided by its duration. */
   #buckets: { readonly number: number; readonly chunks: BloomFilter }[] = [];
 
   /** `keep_ms` is the minimum time for which a chunk is kept after its last use. */

@@ -18,7 +18,7 @@ const CONCURRENT_READS_MAX = 32;
 
 export type EntriesByPack = ReadonlyMap<number, readonly PackEntry[]>;
 
-/** The last `uncertain` packs may be incomplete. `done` receives all packs, oldest first, and the highest number. */
+/** Lists all packs, oldest first, and the highest pack number. The last `uncertain` packs may be incomplete. */
 export function loadPacks(
   files: PackFiles,
   uncertain: number,

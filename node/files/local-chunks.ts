@@ -27,7 +27,7 @@ export class LocalChunks {
     this.touch = touch;
   }
 
-  /** Stores a verified chunk. `done` receives the start of its grace period. Fails with NO_COPY without its parent. */
+  /** Stores a verified chunk; `done` gets the start of its grace period. NO_COPY if the chunk it extends is missing. */
   write({ chunk, data, prefix }: ChunkData, done: (error: ConcordError | null, time: number) => void): void {
     const { self } = this.#host;
     if (this.#host.isLowOnSpace()) {

@@ -4,7 +4,6 @@ import type { GarbageCollector, GarbageCollectorHost } from './garbage-collector
 import { type Scrubber, ScrubFindings, type Throttle } from './scrubber.js';
 import { DOWNTIME_FRACTION_MAX } from './settings.js';
 
-/** How many times per grace period the node checks whether a garbage collection is due. */
 const GC_CHECKS_PER_GRACE_PERIOD = 20;
 /** The interval between garbage collections while they still find garbage, as a fraction of the grace period. */
 const GC_INTERVAL_FRACTION = 1 / 3;
@@ -27,7 +26,7 @@ export class MaintenanceScheduler {
   readonly #collector: GarbageCollector;
   readonly #scrubber: Scrubber;
   readonly #keep_ms: number;
-  /** The start of this process, and of the last garbage collection, both in cluster time. */
+  /** The cluster times at which this process started and at which the last garbage collection began. */
   #startClusterTime = 0;
   #lastCollectedAt = Number.NEGATIVE_INFINITY;
   #startedAt_ms = 0;
@@ -59,7 +58,7 @@ export class MaintenanceScheduler {
   start(): void {
     if (this.#isStarted || this.#host.metadata() === null) return;
     this.#isStarted = true;
-    // Chunk uses before this start are unknown, so every chunk counts as used now.
+    // Reads and writes of chunks before this process started are unknown, so every chunk counts as used now.
     this.#startClusterTime = this.#host.clusterTime();
     this.#startedAt_ms = this.#timers.now();
     this.#timers.set(this.#collectTimer, this.#keep_ms / GC_CHECKS_PER_GRACE_PERIOD);
@@ -72,7 +71,7 @@ export class MaintenanceScheduler {
     this.#savedRange = { since, until };
   }
 
-  /** The cluster time since which all chunk uses are known. */
+  /** The cluster time since which this node has recorded every read, write and query of a chunk. */
   get usesKnownSince(): number {
     // At startup, this node's cluster time may have been hours old. The local clock bounds the time elapsed since then.
     const estimatedStart = this.#host.clusterTime() - (this.#timers.now() - this.#startedAt_ms);

@@ -57,7 +57,7 @@ export type ChunkRequest = Extract<WireMessage, { kind: `chunk${string}` | 'file
 export class NodeFiles {
   readonly #host: NodeFilesHost;
   readonly #peers: PeerChunks;
-  /** Public for the simulator and tests. */
+  /** The chunks on this node's disk. Public only for the simulator and tests. */
   readonly store: ChunkStore;
   readonly #local: LocalChunks;
   readonly #fetcher: ChunkFetcher;
@@ -71,7 +71,7 @@ export class NodeFiles {
   readonly #maintenance: MaintenanceScheduler;
   /** Removed file versions whose chunks still need a new grace period, because clients may be reading them. */
   readonly #removedVersions: VersionRow[] = [];
-  /** Bytes being written, by kind. Replicated writes wait for peers, so a shared limit could cause a deadlock. */
+  /** Bytes being written locally (`here`) and to peers (`spread`). One shared limit could deadlock two nodes. */
   readonly #incomingBytes = { here: 0, spread: 0 };
   readonly #saveGracePeriods: (done: () => void) => void;
   readonly admin: FileAdmin;
@@ -308,7 +308,6 @@ export class NodeFiles {
     });
   }
 
-  /** Reads a chunk from the local store, or fetches it from another node. */
   readChunk(hash: Buffer, done: ChunkCallback): void {
     this.#fetcher.read(hashToString(hash), done);
   }
@@ -335,7 +334,7 @@ export class NodeFiles {
     );
   }
 
-  /** `isCancelled` is true if the client has lost its permission. The next writer must then not await its commit. */
+  /** Appends to a file. `isCancelled` is true if the client lost its permission, so no writer must await its commit. */
   #serveAppend(
     message: MessageOf<'file_append'>,
     respond: ChunkRespondCallback,

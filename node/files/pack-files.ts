@@ -44,7 +44,7 @@ export class PackFiles {
     this.#readers.read(number, offset, length, done);
   }
 
-  /** Writes a pack. Calls `done` once it is durable, or removed after an error. `useReserve` allows reserved space. */
+  /** Writes a pack durably, or removes it after an error. With `useReserve`, it can use the reserved disk space. */
   create(
     number: number,
     chunks: readonly ChunkData[],
@@ -104,7 +104,6 @@ export class PackFiles {
     this.#readers.close(done);
   }
 
-  /** Ensures that the pack directory exists, and that its disk has enough free space. */
   #ensureDirectoryAndSpace(useReserve: boolean, done: Callback): void {
     const checkSpace = () =>
       this.#files.room(this.#directory, (error, freeBytes) => {

@@ -4,7 +4,6 @@
  */
 import type { ChunkHash } from './chunks.js';
 
-/** The number of packs in one size class that triggers a merge. */
 const PACKS_PER_MERGE_MIN = 32;
 /** The fixed cost of moving one chunk, expressed in bytes and added to its size. */
 const CHUNK_MOVE_COST = 4096;

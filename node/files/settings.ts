@@ -11,9 +11,9 @@ export interface FileSettings {
 export const FILE_SETTINGS: FileSettings = { keep_ms: 2 * FILE_SERVICE.limits.staged_ms_max.value };
 
 /**
- * The chunk uses that the previous process saved count only if less than this fraction of `keep_ms` has passed, in
- * cluster time, since its last applied entry. Uses can look older than they are by that much. More than half of this
- * time can pass without an entry in a running cluster.
+ * After a restart, the saved list of recently used chunks is valid only if the cluster time since the last applied
+ * entry is below this fraction of `keep_ms`. A chunk's last use can look older than it is by that much. A running
+ * cluster can go without an entry for more than half of that time.
  */
 export const DOWNTIME_FRACTION_MAX = 1 / 5;
 

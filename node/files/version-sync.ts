@@ -21,7 +21,7 @@ const VERSION_BYTES_MIN = 64 << 10;
 /** Maximum number of versions checked per loop iteration, if all their chunks are present. */
 const SCAN_BATCH_MAX = 500;
 const FETCH_RETRY_MS = 5000;
-/** Delay before this node reports changes in its versions; the longer delay applies if only the scan advanced. */
+/** Delay before this node reports which file versions it has; the longer delay applies if only the scan advanced. */
 const REPORT_DELAY_MS = 1000;
 const PROGRESS_REPORT_DELAY_MS = 60_000;
 const MISSING_VERSIONS_MAX = FILE_SERVICE.limits.missing_max.value;
@@ -39,7 +39,7 @@ export class VersionSync {
   readonly #store: ChunkStore;
   readonly #peers: PeerChunks;
   readonly #fetcher: ChunkFetcher;
-  /** All versions up to this number have been checked; null before the first check. */
+  /** All file versions up to this number have been checked for missing chunks; null before the first check. */
   #checkedUpTo: number | null = null;
   /** Checked versions that lack chunks on this node. The value is true while a version is being fetched. */
   readonly #missingVersions = new Map<number, boolean>();
@@ -64,7 +64,6 @@ export class VersionSync {
     this.#fetcher = fetcher;
   }
 
-  /** The number of checked versions that lack chunks on this node. */
   get missingCount(): number {
     return this.#missingVersions.size;
   }
@@ -100,7 +99,6 @@ export class VersionSync {
     if (this.#missingVersions.size > 0) this.#peers.timers.set(this.#retryTimer, REPORT_DELAY_MS);
   }
 
-  /** Processes further versions until the concurrency limit is reached. */
   #syncVersions(): void {
     // `#syncNext` can complete synchronously, and then re-enters this method.
     if (this.#isRunning) return;
@@ -186,7 +184,8 @@ export class VersionSync {
     if (this.#isReporting) return;
     const all = [...this.#missingVersions.keys()].sort((a, b) => a - b);
     const missing = all.slice(0, MISSING_VERSIONS_MAX);
-    // A report holds at most `MISSING_MAX` missing versions, so it covers only the versions before the next one.
+    // A report holds at most `MISSING_VERSIONS_MAX` missing versions, so it covers only the versions before the next
+    // one.
     const upTo = (all[MISSING_VERSIONS_MAX] ?? (this.#checkedUpTo ?? 0) + 1) - 1;
     this.#isReporting = true;
     this.#hasUnreportedChanges = false;

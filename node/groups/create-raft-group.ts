@@ -33,7 +33,6 @@ export interface RecoveredStorage {
   readonly corruptions: readonly Damage[];
 }
 
-/** The options shared by all Raft groups of a node. */
 export interface SharedRaftOptions {
   readonly self: NodeId;
   /** The initial members of the cluster, which are every Raft group's configuration before its first entry. */
@@ -47,7 +46,7 @@ export interface SharedRaftOptions {
   readonly repairing: readonly GroupId[];
 }
 
-/** `groupNumber` is the group's position among all Raft groups, and `now` is the monotonic time. */
+/** Creates a replica's Raft core. `groupNumber` is the position among all Raft groups; `now` is monotonic time. */
 export function createRaftGroup(
   id: GroupId,
   groupNumber: number,

@@ -3,7 +3,7 @@ import type { Replica } from '../replicas/replica.js';
 
 /** The fraction of the memory budget for dirty rows, which no checkpoint has written yet. */
 const DIRTY_FRACTION_MAX = 1 / 2;
-/** Minimum limit for all Raft groups together, because each checkpoint writes one group and small ones are slow. */
+/** Lower bound on the dirty byte limit of all groups together. A checkpoint writes one group; small ones are slow. */
 const TOTAL_BYTES_MIN = 16 << 20;
 /**
  * Counting dirty bytes costs more than applying a small entry. So a replica recounts only after applying this fraction

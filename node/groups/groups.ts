@@ -194,7 +194,7 @@ export class Groups {
     return this.#host.now() - (this.#roleSince.get(group)?.at ?? this.#host.now());
   }
 
-  /** Returns why the group does not serve the request's queue or key; undefined if it does, or none is named. */
+  /** Returns an error if the request's queue or key belongs to another Raft group; otherwise undefined. */
   checkRouting(request: Pick<Envelope, 'group' | 'operation' | 'name' | 'body'>) {
     // Until its state is loaded, a shard may hold messages of any queue.
     const messageCount = (queue: string) => {

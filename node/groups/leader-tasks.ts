@@ -62,7 +62,6 @@ export class LeaderTasks {
     this.#tasksByReplica.set(shard, { tasks: [revoker, sweeper, fencePruner, planner], notBefore: 0 });
   }
 
-  /** Runs the tasks that exist once per node. */
   runNodeTasks(now: number): void {
     this.sessionExpirer.onIterationEnd();
     this.#isolationGuard.onIterationEnd(now);
@@ -104,7 +103,7 @@ export class LeaderTasks {
     if (this.#userChanges.length > 0) this.#publishUserChanges(this.#userChanges.splice(0));
   }
 
-  /** Must be called when the coordination group's state is discarded. */
+  /** Makes leaders recheck all permissions. Must be called when the coordination group's state is discarded. */
   resetRevokers(): void {
     for (const revoker of this.#revokers) revoker.reset();
   }
@@ -136,7 +135,7 @@ export class LeaderTasks {
     return suspended ? 0 : machine.fences.floor(applied + 1);
   }
 
-  /** Makes every shard look for lanes of ended sessions in the next loop iteration. */
+  /** Makes every shard look for the state of ended sessions in the next loop iteration. */
   #scheduleSweep(): void {
     for (const sweeper of this.#sweepers) sweeper.requestCheck();
     this.#groups.markAllDue();

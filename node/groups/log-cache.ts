@@ -3,7 +3,6 @@ import type { RaftGroup } from '../raft/group.js';
 
 export class LogCache {
   readonly #bytes_max: number;
-  /** The cached bytes of each group's log, as of its last `update`. */
   readonly #cachedBytesByGroup = new Map<RaftGroup, number>();
   #totalBytes = 0;
 

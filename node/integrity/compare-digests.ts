@@ -26,7 +26,7 @@ export function compareDigests(
   return { index, nodes, majority, tables, compared, absent: members.filter((id) => !digests.has(id)) };
 }
 
-/** Updates the known difference after a comparison. A replica is cleared only by a comparison that included it. */
+/** Updates which replicas are known to differ. A replica is cleared only by a comparison that included it. */
 export function updateDifference(
   previous: ReplicaDifference | undefined,
   { index, nodes, majority, tables, compared, absent }: ComparisonResult,

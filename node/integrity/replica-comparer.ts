@@ -32,7 +32,7 @@ type ComparisonCallback = (error: ConcordError | null, result: ComparisonResult 
 /** The state digests that the replicas of a Raft group computed at one log index. */
 interface DigestRound {
   readonly index: number;
-  /** A null value means that the member has no digest, or a digest of another version. */
+  /** Each member's state digest; null if the member has no digest, or a digest of another version. */
   readonly digests: Map<NodeId, TableHashes | null>;
   startedAt: number | undefined;
   closesAt: number;
@@ -241,7 +241,7 @@ export class ReplicaComparer {
     const sources = result.majority.filter((member) => previous.result.majority.includes(member));
     this.#host.logEvent('rebuild requested', { group: id, node, sources });
     this.#host.send(node, { kind: 'rebuild', group: id, term, sources });
-    // Require two new comparisons before the next rebuild. By then this node will have reported its stopped replica.
+    // Require two new comparisons before the next rebuild. By then the rebuilt node will have reported itself stopped.
     group.previous = undefined;
     group.recheck_ms = RETRY_MS;
   }

@@ -36,7 +36,7 @@ interface RecoveryState {
   /** The only members from which the replica may be rebuilt. Undefined allows any member. */
   readonly sources: readonly NodeId[] | undefined;
   readonly reports: Map<NodeId, PeerReport>;
-  /** True until the replica starts reloading its state as of the entry before the failed one. */
+  /** True until the replica starts reloading the state that it had before the failed log entry. */
   needsReload: boolean;
   copyStatus: 'due' | 'running' | 'done';
   /** The member from which a snapshot was requested, or '' if none was. */
@@ -51,7 +51,7 @@ export class ReplicaRecovery {
   readonly #skippedEntries: SkippedEntries;
   readonly #copyState: StateCopier;
   readonly #recoveries = new Map<GroupId, RecoveryState>();
-  /** Replicas with a wrong state, to be stopped as soon as they run, and the members to rebuild them from. */
+  /** Replicas with a wrong state, to be stopped once they are running, each with the members to rebuild it from. */
   readonly #pendingRebuilds = new Map<Replica, readonly NodeId[]>();
   /** The current rebuild backoff of each Raft group, and when its last rebuild started. */
   readonly #backoffs = new Map<GroupId, { readonly ms: number; readonly at: number }>();
@@ -187,7 +187,7 @@ export class ReplicaRecovery {
     const { replica, stop } = recovery;
     const { storage, groups, self } = this.#host;
     const { id: group } = replica.raft;
-    // Reload the state before the failed entry, so that a stopped group `c` can still authenticate the operator.
+    // Reload the state before the failed entry, so a stopped coordination group can still authenticate the operator.
     if (recovery.needsReload && storage.isIdle(replica)) {
       recovery.needsReload = false;
       storage.reload(replica);

@@ -41,7 +41,6 @@ const FIRST_KEY: ScheduleDueKey = [0, '', ''];
 /** Logs that a schedule cannot run, or may run at unintended times. */
 export type ProblemReporter = (fields: { group: string; queue: string; schedule: string; problem: string }) => void;
 
-/** Collects the schedule plans for one log entry. */
 class PlanBatch {
   readonly plans: WallPlannedRun[] = [];
   #characters = 0;
@@ -78,7 +77,7 @@ export class CronPlanner {
     | { readonly applied: number; readonly cut: number; readonly review: ScheduleDueKey | undefined }
     | undefined;
   #lastVisited: UnplannedSchedule | undefined;
-  /** Frequent schedules and their next run, keyed by `made`. They cannot wait behind thousands of other schedules. */
+  /** Schedules that run at short intervals, by the log index that defined them. They are planned before the others. */
   readonly #frequentSchedules = new Map<
     number,
     { readonly queue: string; readonly name: string; readonly next: number }
@@ -89,7 +88,7 @@ export class CronPlanner {
   #lastPassWasReview = false;
   /** The highest difference between logged wall-clock time and cluster time since the review started, in ms. */
   #highestWallOffset = Number.NEGATIVE_INFINITY;
-  /** The schedules whose problem has been logged, identified by their `made` index. */
+  /** The schedules whose problem has been logged, each identified by the log index that defined it. */
   readonly #loggedProblems = new Set<number>();
 
   constructor(shard: Replica, report: ProblemReporter = () => {}) {
@@ -102,7 +101,7 @@ export class CronPlanner {
     if (schedules !== undefined) this.#proposePlans(schedules, now);
   }
 
-  /** Entries are applied after `onIterationEnd`, so this also detects schedules that have become unplanned since. */
+  /** Returns the time of the next check. Also detects schedules that entries applied since have left without a plan. */
   deadline(): number {
     const { raft, applied, suspended } = this.#shard;
     if (!raft.isEstablishedLeader || suspended) return Number.POSITIVE_INFINITY;
@@ -119,7 +118,7 @@ export class CronPlanner {
     return this.#nextCheckAt;
   }
 
-  /** Not cached, because a snapshot replaces the state machine. */
+  /** The shard's schedules. Not cached, because a snapshot replaces the state machine. */
   get #schedules(): Schedules | undefined {
     return this.#shard.machine.service(ShardQueueService)?.schedules;
   }
@@ -210,7 +209,7 @@ export class CronPlanner {
   #planSchedule(schedule: UnplannedSchedule, wall: number, batch: PlanBatch): void {
     const { queue, name, made, last } = schedule;
     const usesWallClock = this.#usesWallClock;
-    // A legacy `planSchedule` entry cannot express an overdue run, and would end a blocked schedule permanently.
+    // A legacy `'plan'` entry cannot express an overdue run, and would end a schedule that cannot be computed.
     const run = planRun(usesWallClock || last > wall ? schedule : { ...schedule, last: 0 }, wall);
     if (usesWallClock || !run.isBlocked) batch.add(schedule, run);
     this.#reportProblem(schedule, run.problem);

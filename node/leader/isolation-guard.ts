@@ -26,7 +26,7 @@ export class IsolationGuard {
     this.#election_ms = election_ms;
   }
 
-  /** Needs no deadline, because a node that leads a Raft group wakes up regularly to send heartbeats. */
+  /** Checks for isolation. Needs no timer, because a node that leads a Raft group wakes regularly for heartbeats. */
   onIterationEnd(now: number): void {
     const { raft } = this.#coordination;
     if (raft.leader !== '') this.#leaderLastKnownAt = now;

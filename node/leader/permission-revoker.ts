@@ -14,7 +14,7 @@ import { type Replica, toProposal } from '../replicas/replica.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
 import type { UserService } from '../services/users/users.js';
 
-/** Interval at which a new leader checks whether it has caught up enough to verify claims against permissions. */
+/** Interval at which a new leader checks whether it has caught up enough to recheck the sessions' permissions. */
 const CATCH_UP_POLL_MS = 10;
 /** Retry delay while a member runs release 0.2.0, which cannot apply revocations, or while group `c` is stopped. */
 const POSTPONED_RETRY_MS = 500;
@@ -29,7 +29,7 @@ export interface RevokerHost extends SessionsProvider {
 export class PermissionRevoker {
   readonly #replica: Replica;
   readonly #host: RevokerHost;
-  /** The Raft term in which this leader checked all claims against the current permissions, or 0. */
+  /** The Raft term in which this leader checked all waits and holds against the current permissions, or 0. */
   #verifiedTerm = 0;
   #retryAt = Number.POSITIVE_INFINITY;
 
@@ -47,12 +47,12 @@ export class PermissionRevoker {
     else for (const entry of encodeRevokeEntries(revocations)) replica.propose(toProposal(entry, RULES_V4), null);
   }
 
-  /** Forces a full check of all claims, because user changes may have been missed, for example through a snapshot. */
+  /** Forces a permission check of all waits and holds, because a snapshot, for example, can hide user changes. */
   reset(): void {
     this.#verifiedTerm = 0;
   }
 
-  /** Must be called before the replica proposes its batch. */
+  /** Rechecks permissions once per term. Must be called before the replica proposes its batch. */
   onIterationEnd(now: number): void {
     const replica = this.#replica;
     const { raft } = replica;

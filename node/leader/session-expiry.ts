@@ -147,7 +147,7 @@ export class SessionExpirer {
   }
 
   /**
-   * Returns true if the session's user was removed. Release 0.2.0 did not mark such sessions as leaving. A cache's
+   * Returns true if the session's user was removed; release 0.2.0 did not mark such sessions as expiring. A cache's
    * session is exempt and expires by its TTL, because the cache serves hits until its lease ends.
    */
   #isUserRemoved(session: number): boolean {

@@ -7,7 +7,7 @@ import { ENTRY_SESSIONS_MAX, encodeSweepEntry } from '../engine/log-entries.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
 
-/** Delay before a proposed sweep is checked, because a leadership transfer can drop the proposal. */
+/** Delay before the leader checks that its sweep entry was applied, because a leadership transfer can drop it. */
 const RECHECK_MS = 2000;
 
 export class SessionSweeper {

@@ -12,7 +12,6 @@ const FORMAT_SLICE_MS = 1;
 
 export interface MonitoredNode {
   readonly metrics: { readonly series: readonly MetricSeries[] };
-  /** Returns the reason why the node is not ready, or null if it is ready. */
   notReadyReason(): string | null;
   reportException(action: string, error: unknown): void;
 }

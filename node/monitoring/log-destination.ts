@@ -21,10 +21,7 @@ export function openLogDestination(path: string, dataDirectory: string, bytes_ma
   }
 }
 
-/**
- * Validates `log_file` without creating a file. Ignores permissions, because the node can run as another user.
- * @throws ConcordError BAD_CONFIG
- */
+/** Validates `log_file`, except permissions, as the node can run as another user. @throws ConcordError BAD_CONFIG */
 export function validateLogDestination(path: string, dataDirectory: string): void {
   if (path === '' || path === LOG_TO_STDOUT) return;
   // The node creates the data directory and its parents before it opens the log.

@@ -73,13 +73,13 @@ export class LogFile {
       if (this.#mustReopen && this.#rotation !== null)
         this.#fd = fs.openSync(this.#rotation.path, LOG_OPEN_FLAGS, LOG_FILE_MODE);
     } catch {
-      // Fall back to the file that is already open.
+      // If the path cannot be reopened, write to the log file that is already open.
     }
     for (let offset = 0, retries = 0; this.#fd !== null && offset < bytes.length; )
       try {
         offset += fs.writeSync(this.#fd, bytes, offset);
       } catch (error) {
-        // The last lines explain the exit, so wait briefly for the reader of a full pipe to catch up.
+        // The last log lines explain why the process exits, so wait briefly for the reader of a full pipe.
         if ((error as NodeJS.ErrnoException).code !== 'EAGAIN' || ++retries > EXIT_FLUSH_RETRIES_MAX) return;
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, EXIT_RETRY_MS);
       }
@@ -153,7 +153,7 @@ export class LogFile {
     const stats = await fstat(fd);
     if (!stats.isFile() || stats.size === 0 || stats.size + this.#unwrittenBytes <= bytes_max) return;
     try {
-      // If the file was moved without a signal, the path is missing or refers to a newer file.
+      // If another tool moved the log file without sending SIGHUP, the path is missing or refers to a newer file.
       const atPath = await fs.promises.stat(path).catch(() => null);
       if (atPath?.ino === stats.ino) {
         const realPath = await fs.promises.realpath(path);

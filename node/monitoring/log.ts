@@ -41,10 +41,10 @@ const WARNING_EVENTS: ReadonlySet<string> = new Set([
 export function openNodeLog(directory: string, node: string, settings: LogSettings = {}): NodeLog {
   const { log_level = 'info', log_file = '', log_file_bytes = SETTINGS.log_file_bytes.default } = settings;
   createDirectory(dirname(resolve(directory)));
-  // The data directory's own entry is synced later, when the identity file is written.
+  // The data directory is synced to its parent directory later, when the node writes its identity file.
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const file = openLogDestination(log_file, directory, log_file_bytes);
-  // A user can accidentally paste a secret wherever a name is expected.
+  // Redact every log line, because a user can accidentally paste a secret wherever a name is expected.
   const redacting = { write: (line: string) => file.write(redactSecrets(line)) };
   const options = { base: { node }, timestamp: pino.stdTimeFunctions.isoTime, level: log_level };
   const logger: Logger = pino(options, redacting);

@@ -18,7 +18,7 @@ import type { RequestCounts } from '../stats/request-counts.js';
 
 /** Limits a node's series. Label values are bounded by the configuration, except for a few user-chosen names. */
 const SERIES_MAX = 16_384;
-/** Metric rows that safely fit in one response. The first release cannot paginate, and needs the rows of 32 shards. */
+/** Maximum metric rows per response. The first release cannot paginate, so the rows of 32 shards must fit. */
 const RESPONSE_ROWS_MAX = 4000;
 
 /** A metric row takes at most this many bytes, unless its labels are long. */
@@ -65,12 +65,10 @@ type MetricLabelledBy<L extends string> = {
 export class MetricsRegistry {
   readonly #series: MetricSeries[] = [];
 
-  /** All series, in the order of registration. */
   get series(): readonly MetricSeries[] {
     return this.#series;
   }
 
-  /** Registers a counter or gauge whose value is read on demand. */
   add<N extends MetricNameOfKind<'counter' | 'gauge'>>(name: N, labels: MetricLabels<N>, read: () => number): void {
     this.#register({ name, labels, rows: () => [metricRow(name, '', labels, read())] });
   }
@@ -184,7 +182,7 @@ export class MetricsRegistry {
     let weight = 0;
     for (let index = from; index < series.length; index++) {
       const seriesRows = matchingRows(series[index] as MetricSeries, matches, pattern.includes('bucket'));
-      // A single series always fits in a page, because the metrics schema bounds its rows.
+      // One metric series always fits in a page, because the metrics schema limits its number of rows.
       weight += weightedRowCount(seriesRows);
       if (rows.length > 0 && weight > RESPONSE_ROWS_MAX) return { rows, next: index };
       rows.push(...seriesRows);

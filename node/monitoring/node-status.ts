@@ -47,7 +47,6 @@ export interface StatusSources {
   now(): number;
 }
 
-/** One session in the output of the `sessions` command. */
 export interface SessionListingRow {
   readonly id: number;
   readonly client: string;
@@ -232,7 +231,7 @@ export function describeLag(isRepairing: boolean, replicas: readonly ReplicaProg
 }
 
 export function catchUpStatus({ options, groups, stateStorage }: StatusSources): string | null {
-  // A replica that was removed while its node was down never learns of that if the log has been compacted since.
+  // A replica that was removed while its node was down never learns of its removal if the log has since been compacted.
   const hasLeft = ({ raft }: Replica) => {
     const placement = groups.clusterMap.placement(raft.id);
     return placement?.settled === true && !placement.replicas.includes(options.id);

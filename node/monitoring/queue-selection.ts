@@ -12,7 +12,6 @@ export const EMPTY_RETENTION_MS = 15 * 60_000;
 
 export interface SelectedQueue {
   readonly name: string;
-  /** The message store of the queue's shard. */
   readonly shard: MessageStore;
 }
 

@@ -5,7 +5,6 @@ import type { WireMessage } from '../../protocol/wire/messages.js';
 
 export const PUSH_INTERVAL_MS_MIN = 100;
 
-/** The connection of a status subscriber. */
 export interface StatusConnection {
   send(message: WireMessage): unknown;
 }
@@ -23,7 +22,7 @@ interface Subscriber {
 /** Keys whose values change with time alone. They are sent with a changed Raft group, but never trigger a push. */
 const TIME_KEYS = new Set(['started_ms', 'since_ms']);
 
-/** A placeholder that differs from the JSON of every value. */
+/** Marks a status field as not sent. It differs from the JSON of every value, so the next push includes the field. */
 const NOT_SENT = '?';
 
 export class StatusFeed {

@@ -39,7 +39,7 @@ export interface MemberInfo {
 
 export type AdmissionResult =
   | { readonly action: 'welcome' }
-  /** The peer is accepted, and this node's identity has changed and must be persisted. */
+  /** The peer is accepted, and this node must persist its own changed identity. */
   | { readonly action: 'remember' }
   /** The peer is not the member that it claims to be. */
   | { readonly action: 'refuse'; readonly error: ConcordError }
@@ -65,7 +65,7 @@ export class Bootstrap {
     this.#shards = shards;
   }
 
-  /** The latest identity, which may not be durable yet. */
+  /** This node's latest identity, which may not be durable yet. */
   get identity(): Identity {
     return this.#identity;
   }
@@ -131,7 +131,7 @@ export class Bootstrap {
   admitPeer(peer: PeerIntroduction): AdmissionResult {
     const own = this.#identity;
     const expected = this.#expectedPeers;
-    // Check this first, because the only survivors may have joined later and be missing from this node's settings.
+    // Check for lost data first, because the only surviving members may be missing from this node's settings.
     const knowsOtherIncarnation = peer.bootstrapped && peer.recorded !== '' && peer.recorded !== own.incarnation;
     if (!isComplete(own) && knowsOtherIncarnation && own.cluster === clusterName(peer.cluster))
       return { action: 'stop', error: unknownMemberError(lostDataMessage(own.node, peer.recorded, own.incarnation)) };

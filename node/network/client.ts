@@ -40,7 +40,6 @@ export interface Client {
   /** The authenticated user. Undefined for nodes and if authentication is disabled, and then everything is allowed. */
   readonly user?: string | undefined;
   readonly address?: string;
-  /** Sends the response to a request, which completes that request. */
   respond(message: WireMessage): void;
   /** Flushes responses now if no other request is in flight. Otherwise they leave when the loop iteration ends. */
   flushIfIdle(): void;
@@ -51,7 +50,6 @@ export interface Client {
   queueLargeResponse(produce: (done: () => void) => void): void;
   /** Returns true if a revocation has failed the request. Its handler must still respond; that response is dropped. */
   isCancelled?(correlation: number): boolean;
-  /** Sends an unsolicited message to the client. */
   push(message: WireMessage): void;
   /** Enables tracing for the next request with this correlation number. */
   startTrace(correlation: number, trace: RequestTrace): void;

@@ -32,7 +32,7 @@ export class ClientConnection implements Client {
   readonly login: Login | null;
   /** The byte budgets that this connection's requests count against: its own, its user's and the node's. */
   readonly #budgets: readonly ByteBudget[];
-  /** The user's fair share of the node. Undefined if the client has not logged in. */
+  /** The user's share of this node's request capacity. Undefined if the client has not logged in. */
   readonly #share: UserShare | undefined;
   /** The number of requests that the fair scheduler has started for this connection. */
   #runningCount = 0;
@@ -47,7 +47,7 @@ export class ClientConnection implements Client {
   readonly #largeResponseQueue: ((done: () => void) => void)[] = [];
   /** Request traces by correlation number. Allocated lazily, because few connections trace requests. */
   #traces: Map<number, RequestTrace> | undefined;
-  /** Undefined if the client has not logged in. */
+  /** The requests that a revocation can cancel. Undefined if the client has not logged in. */
   #openRequests: OpenRequests<TrackedRequest> | undefined;
 
   constructor(
@@ -235,7 +235,8 @@ export class ClientConnection implements Client {
       this.connection.send(message);
     } catch (error) {
       if (!(error instanceof ConcordError)) throw error;
-      // After reconnecting, the client requests the outcome that this push contained, and gets the error then.
+      // The failed message was a pushed command outcome. The client requests it after reconnecting, and gets the error
+      // then.
       if (!('correlation' in message)) {
         this.connection.refuse(error.code, error.message);
         return;
@@ -267,7 +268,6 @@ function isInternalClient(name: string): boolean {
   return isCacheClient(name) || name.startsWith(FILE_CLIENT_PREFIX);
 }
 
-/** All client connections of a node. */
 export class ClientRegistry {
   readonly traffic = createTrafficCounters();
   openedCount = 0;

@@ -5,7 +5,6 @@
 import { ownValue } from '../../protocol/util/records.js';
 import { versionOfBootId } from '../storage/boot-ids.js';
 
-/** The sources from which a node learns which log entry version each other member supports. */
 export interface VersionSources {
   /** The highest entry version that each member has announced to this process. */
   readonly announced: ReadonlyMap<string, number>;

@@ -32,7 +32,6 @@ interface QueuedRequest {
 export class FairScheduler {
   readonly scheduler: Scheduler;
   readonly #busyUsers = new Set<UserShare>();
-  /** The user who most recently became idle. */
   #lastIdleUser: UserShare | undefined;
   #lastIdleAt = Number.NEGATIVE_INFINITY;
   /** When a user other than `#lastIdleUser` last became idle. */

@@ -5,14 +5,14 @@ import type { MemberFeatures } from './features.js';
 import type { MemberClocks } from './member-clocks.js';
 import type { PeerLinks } from './peer-links.js';
 
-/** The entry version that introduced each message. Version 4 and later also send pongs while receiving a frame. */
+/** The log entry version that introduced each gossip message. From version 4, nodes also send pongs during a frame. */
 const MESSAGE_VERSIONS = { room: 2, behind: 3, clock_ask: 3, addresses: 4 } as const;
 
 /** Time that a link's idle timeout allows for a ping and its pong, in addition to the election timeout. */
 const PING_ALLOWANCE_MS = 1000;
 /** Link timeouts assume at least this election timeout, because reconnecting costs more than a short stall. */
 export const ELECTION_MS_MIN = 1000;
-/** While a 0.2.0 member receives a large frame, it may send nothing but a `clock_ask` at this interval. */
+/** While a member of release 0.2.0 receives a large frame, it may send only a `clock_ask` at this interval. */
 const LEGACY_IDLE_MS = 5000;
 
 export class Gossip {

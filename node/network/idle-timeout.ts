@@ -18,7 +18,6 @@ export class IdleTimeout {
     this.#clients = clients;
   }
 
-  /** Starts the periodic idle checks, unless they are already running. */
   start(): void {
     this.#timer ??= this.#scheduler.after(LIMITS.silence_ms_max / CHECKS_PER_TIMEOUT, () => {
       this.#timer = null;
@@ -30,7 +29,7 @@ export class IdleTimeout {
     this.#timer?.cancel();
   }
 
-  /** Returns false if no authenticated client remains. Other clients are exempt, because they need not send pings. */
+  /** Closes idle authenticated clients, and returns false if none remain. Other clients need not send pings. */
   #closeIdleClients(): boolean {
     const now = this.#scheduler.now();
     let hasClients = false;

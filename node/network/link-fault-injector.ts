@@ -22,7 +22,6 @@ interface DelayedMessage {
 
 interface FaultyLink {
   faults: LinkFaults;
-  /** Delayed messages, oldest first. */
   delayed: DelayedMessage[];
   timer: Timer | null;
 }

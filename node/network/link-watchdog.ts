@@ -4,7 +4,7 @@ import { startDeadline } from '../../protocol/platform/deadline.js';
 import type { Scheduler, Timer } from '../../protocol/platform/env.js';
 import type { Connection } from '../../protocol/wire/connection.js';
 
-/** Idle time is counted in checks, not in elapsed time, so that a stall of this process counts as only one interval. */
+/** Idle time is counted in checks of this interval, so that a long stall of this process counts as only one check. */
 const CHECK_INTERVAL_MS = 500;
 /** A link's idle timeout is multiplied by this while the connection is slow. */
 const SLOW_LINK_FACTOR = 4;

@@ -7,7 +7,7 @@ import type { WrongClocks } from '../../protocol/schema/node-state.js';
 import { quorumTime } from '../raft/quorum.js';
 import type { Configuration } from '../raft/types.js';
 
-/** If clock rates differ by 5 %, the extrapolation error reaches 250 ms within one sampling interval. */
+/** Interval between clock samples. If clock rates differ by 5 %, the extrapolation error reaches 250 ms. */
 const SAMPLE_INTERVAL_MS = 5000;
 const SAMPLE_RETRY_MS = 500;
 const ROUND_TRIP_MS_MAX = 500;
@@ -19,7 +19,7 @@ const STARTUP_WAIT_MS = 3000;
 /** A clock that moves more than this between two samples was set, because drift alone moves it less. */
 const JUMP_THRESHOLD_MS = 1000;
 
-/** Clocks this close count as equal. The wrong one can use up half of the permitted 1 s error, sampling the rest. */
+/** Clocks this close count as equal. It is half of the permitted time error of 1 s; sampling can cause the rest. */
 const CLOCK_TOLERANCE_MS = 500;
 
 /** Clock errors are reported in whole minutes, because the report would otherwise change constantly. */
@@ -35,7 +35,6 @@ export interface MemberClocksHost {
   onClockJump(): void;
 }
 
-/** The time that a majority of the voters' clocks agree on. */
 interface ClockAgreement {
   /** The earliest possible wall-clock time minus the monotonic time, in ms. Undefined if no majority agrees. */
   readonly offset: number | undefined;
@@ -84,7 +83,7 @@ export class MemberClocks {
     return this.#earliestSampleAt;
   }
 
-  /** Returns the majority's wall-clock time in ms since 1970, 0 if unknown, or undefined if it may be known soon. */
+  /** Returns the wall-clock time of a majority of clocks in ms since 1970, 0 if unknown, or undefined if pending. */
   time(configuration: Configuration): number | undefined {
     const { offset, spread } = this.#agreement(configuration);
     const now = this.#host.now();

@@ -60,9 +60,7 @@ export class Membership {
   readonly #options: MembershipOptions;
   readonly #address: () => string;
   readonly #handlers: MembershipHandlers;
-  /** The last reason for which each member rejected this node or was rejected by it. */
   readonly #lastRejectionByPeer = new Map<string, string>();
-  /** The number of messages received from each member, excluding pings and pongs. */
   readonly #messageCountByPeer = new Map<string, number>();
   readonly #bootstrap: Bootstrap;
   readonly #faultInjector: LinkFaultInjector | null;
@@ -133,7 +131,6 @@ export class Membership {
     return Object.keys(this.#bootstrap.identity.members);
   }
 
-  /** Returns the IDs of all members, including this node. */
   allIds(): string[] {
     return [this.#options.id, ...this.peers.ids()].sort();
   }
@@ -249,8 +246,7 @@ export class Membership {
     );
   }
 
-  // Record a member's new boot ID only after sending it the previous one, which is how the member detects that its data
-  // directory is an outdated copy.
+  // Record a member's new boot ID only after sending it the previous one, which lets it detect outdated data.
   #recordBootId(peer: string): void {
     if (this.#bootstrap.recordBootId(peer, this.features.get(peer, 'start'))) this.#persistIdentity(() => {});
   }
@@ -307,7 +303,7 @@ export class Membership {
     if (fault !== null) return fault;
     const { members, asOf } = this.#bootstrap.identity;
     const details = { as_of: asOf };
-    // Another cluster's node can dial an address that this node has taken over. REMOVED would stop it permanently.
+    // A node of another cluster can dial this address. Never send it REMOVED, which would stop it permanently.
     const isForeign = isComplete(introduction) && introduction.cluster !== this.#bootstrap.identity.cluster;
     if (!isForeign && ownValue(members, id) === undefined && this.#handlers.wasRemoved(id))
       return new ConcordError('REMOVED', `${id} was removed from the cluster`, { details });

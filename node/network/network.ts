@@ -117,7 +117,6 @@ export class NodeNetwork {
     return this.#limits.established - this.peers.ids().length;
   }
 
-  /** The address at which peers and clients reach this node. */
   get address(): string {
     return this.#options.advertise || (this.#listener?.address ?? this.#options.listen);
   }

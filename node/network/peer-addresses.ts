@@ -3,9 +3,7 @@
  * agree on new addresses. The node therefore tries all of them, and the handshake identifies the listener.
  */
 export class PeerAddresses {
-  /** The member's address from the `peers` setting. */
   readonly #fromSettings: string;
-  /** The member's address from the cluster map. */
   #fromClusterMap: string;
   /** The address from the member's last `hello` or `welcome`, or from a later change of the cluster map. */
   #announced = '';

@@ -25,7 +25,7 @@ import { PeerAddresses } from './peer-addresses.js';
 
 const REDIAL_BACKOFF_MS_MIN = 20;
 const REDIAL_BACKOFF_MS_MAX = 200;
-/** Delay before the node with the larger ID also dials a missing link. */
+/** Of two nodes, the one with the smaller ID dials. The other also dials if the link is missing for this long. */
 const PASSIVE_DIAL_DELAY_MS = 3000;
 /** Longer retry delay after a failed DNS lookup, because other processes share the resolver. */
 const DNS_RETRY_MS = 700;
@@ -50,7 +50,7 @@ export interface PeerLinksOptions {
   readonly configured: ReadonlyMap<string, string>;
   /** Addresses from the `join` setting, whose node IDs are unknown. */
   readonly seeds: readonly string[];
-  /** While a connection attempt gets no response, a hedged attempt starts at this interval. */
+  /** While a connection attempt gets no response, a parallel (hedged) attempt starts at this interval. */
   readonly hedge_ms: number;
   readonly faultInjector: LinkFaultInjector | null;
 }
@@ -61,14 +61,13 @@ interface PeerLink {
   connection: Connection | null;
   /** The primary connection attempt. It gets the full handshake timeout, in case the member is only slow. */
   dialling: Connection | null;
-  /** The latest hedged attempt, needed because TCP backs off the primary attempt's retries during an outage. */
+  /** The latest parallel connection attempt, needed because TCP backs off the first attempt during an outage. */
   hedge: Connection | null;
   hedgeTimer: Timer | null;
   hasEverConnected: boolean;
   backoff_ms: number;
   redialTimer: Timer | null;
   disconnectCount: number;
-  /** Traffic counters, summed over all connections to this member. */
   readonly traffic: TrafficCounters;
 }
 
@@ -187,7 +186,7 @@ export class PeerLinks {
     else this.#faultInjector.sendWithFaults(id, message, () => connection.send(message));
   }
 
-  /** Dials now, even if the member normally dials, because an idle member may not notice that the old link is dead. */
+  /** Dials a member now, even if it normally dials this node, because it may not notice that the old link is dead. */
   dialNow(id: string): void {
     const peer = this.#peers.get(id);
     if (peer?.connection !== null || peer.dialling !== null) return;
@@ -224,7 +223,7 @@ export class PeerLinks {
     peer.redialTimer?.cancel();
     peer.redialTimer = null;
     connection.shareCounters(peer.traffic);
-    // Keep an attempt that has already sent its `hello`, because the member will replace this link with it.
+    // Keep a connection attempt that has already sent its `hello`, because the member will replace this link with it.
     peer.hedgeTimer?.cancel();
     for (const attempt of [peer.dialling, peer.hedge]) if (attempt?.isConnecting) attempt.destroy();
     const previous = peer.addresses.advertised;
@@ -307,7 +306,6 @@ export class PeerLinks {
     if (this.#isStopped) return;
     peer.redialTimer?.cancel();
     peer.redialTimer = null;
-    // No connection can be established while an injected fault cuts the link.
     if (this.#faultInjector?.isCut(peer.id)) {
       this.#scheduleRedial(peer);
       return;

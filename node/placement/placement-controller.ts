@@ -21,7 +21,7 @@ import { planPlacements } from '../shards/plan.js';
 import { chooseVoters } from '../shards/voters.js';
 
 const CONCURRENT_MOVES_MAX = 2;
-/** Delay before a proposal is checked, because a leadership transfer can drop it. */
+/** Delay before the leader checks that its proposal was applied, because a leadership transfer can drop it. */
 const RECHECK_MS = 1000;
 
 /** A member whose repair takes longer than this is assumed to be waiting for another member. */
@@ -32,7 +32,6 @@ const UNRESPONSIVE_MS = 5000;
 
 export interface PlacementControllerHost {
   now(): number;
-  /** Returns the cluster map as this node has applied it. */
   map(): ClusterMap;
   /** Returns the cluster's name, including its digest. */
   clusterName(): string;
@@ -93,7 +92,7 @@ export class PlacementController {
 
   deadline(): number {
     const { raft, readableIndex } = this.#coordination;
-    // Otherwise no timer is needed, because the awaited election or commit triggers a loop iteration.
+    // A replica that is not a caught-up leader needs no timer, because an election or commit triggers a loop iteration.
     return raft.isEstablishedLeader && readableIndex >= raft.commit
       ? Math.max(this.#nextCheckAt, 0)
       : Number.POSITIVE_INFINITY;
@@ -116,7 +115,7 @@ export class PlacementController {
     const lost = this.#findLostMembers(members, now);
     this.#configureCoordinationGroup(map, members, staying, lost);
     const responsive = staying.filter(({ id }) => !lost.has(id));
-    // If too few members are responsive, keep the lost ones: replicas that may return are better than none.
+    // If too few members are responsive, plan with the lost ones too, because their replicas may return.
     const nodes = responsive.length >= Math.min(copies, staying.length) ? responsive : staying;
     if (nodes.length > 0) this.#proposeMoves(map, nodes, copies);
     this.#removeDrainedMembers(map, members);
@@ -136,7 +135,7 @@ export class PlacementController {
     return new Set(waiting.map(({ id }) => id));
   }
 
-  /** Returns the members that are unresponsive for `replace_ms`. An open link does not prove that one replicates. */
+  /** Returns the members that have been unresponsive for `replace_ms`, even if their link is still open. */
   #findLostMembers(members: readonly ClusterMember[], now: number): ReadonlySet<string> {
     const lost = new Set<string>();
     for (const { id } of members) {

@@ -24,7 +24,7 @@ export interface ShardMoverHost {
   shards(): Iterable<Replica>;
   /** Returns how long this node has had its current role in a Raft group, in ms. */
   timeInRole(group: GroupId): number;
-  /** Returns true if the member is connected, caught up, not stopping, has disk space and reaches the leader of `c`. */
+  /** True if the member is connected, caught up, not stopping, has disk space and reaches the coordination leader. */
   canLead(id: NodeId): boolean;
   /** Calls `done` with true once the local cluster map is confirmed to be current, or with false if that fails. */
   refreshMap(done: (isFresh: boolean) => void): void;

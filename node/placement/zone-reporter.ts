@@ -1,7 +1,7 @@
 /** Keeps this node's zone on the cluster map equal to its `zone` setting. */
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 
-/** Minimum time between two zone reports. It covers a rejected command, and a cluster map that lags the response. */
+/** Minimum time between two zone reports, because a report can be rejected and the local cluster map can lag. */
 const RETRY_MS = 1000;
 
 export interface ZoneReporterHost {

@@ -6,7 +6,7 @@ import type { HardState, NodeId, PeerMessage } from './types.js';
 /** Two kinds of message wait for a disk write: votes and acknowledgements. One of each can wait per member. */
 export const HELD_MESSAGE_KINDS = 2;
 
-/** Sends once the current term and vote are durable. Replaces any held message of the same kind to the same peer. */
+/** Sends a message once the term and vote are durable. Replaces a waiting message of the same kind to the same peer. */
 export function sendWhenDurable(s: RaftState, to: NodeId, message: PeerMessage): void {
   const sequence = s.isHardStateDirty ? s.writeSequence + 1 : s.hardStateSequence;
   if (sequence <= s.durableSequence) send(s, to, message);

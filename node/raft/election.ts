@@ -16,7 +16,7 @@ import {
 } from './state.js';
 import { invariant, type NodeId, type VoteReply, type VoteRequest } from './types.js';
 
-/** The maximum random backoff after a lost election doubles from this with each attempt, up to `election_ms`. */
+/** Initial limit of the random backoff after a lost election. It doubles with each attempt, up to `election_ms`. */
 const ELECTION_BACKOFF_MS = 50;
 /** Maximum delay before an election if the leader's link has closed, or if a reachable quorum has no leader. */
 const FAST_ELECTION_DELAY_MS = 100;
@@ -246,7 +246,7 @@ function scheduleElectionRetry(s: RaftState): void {
   s.electionAt = Math.min(s.electionAt, s.now + ELECTION_BACKOFF_MS / 2 + randomDelay(s, backoff_ms_max));
 }
 
-// Compares last terms, then lengths. Only durable entries count, since a crash could erase the others.
+// True if a candidate's log is at least as up to date as the durable part of this log. A crash can erase the rest.
 function isUpToDate(s: RaftState, lastTerm: number, lastIndex: number): boolean {
   const ownTerm = s.log.termAt(s.log.durable) ?? 0;
   return lastTerm > ownTerm || (lastTerm === ownTerm && lastIndex >= s.log.durable);

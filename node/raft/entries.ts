@@ -22,7 +22,7 @@ export function truncateLog(s: RaftState, index: number): void {
   s.log.truncate(index);
   s.appendTimes.truncate(index);
   s.durableTimes.truncate(index);
-  // Later writes may overwrite the pending ones, which therefore no longer make entries from `index` on durable.
+  // Pending disk writes must not mark truncated entries as durable, because later writes may overwrite those entries.
   for (const write of s.pendingWrites) write.last = Math.min(write.last, index - 1);
   s.unsavedBatches = s.unsavedBatches.filter((batch) => batch.first < index);
   if (activeConfiguration(s).index < index) return;

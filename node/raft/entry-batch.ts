@@ -20,7 +20,7 @@ export interface EntryBatch {
   /** Encoded length in bytes. It is not updated if the batch is truncated while it is not in memory. */
   size: number;
   bytes: Buffer | null;
-  /** Opaque disk location, or null until durable. The record there has extra entries if the batch was truncated. */
+  /** The batch's opaque disk location, or null until durable. After a truncation, the record has extra entries. */
   location: unknown;
 }
 
@@ -150,7 +150,7 @@ export function firstEntry(bytes: Buffer): Buffer {
   return bytes.subarray(offset, offset + bytes.readUInt32BE(fieldsAt + LENGTHS_OFFSET));
 }
 
-/** Copies the entries `from` to `to` of an in-memory batch into a new one. Returns `batch` itself if that is all. */
+/** Copies the entries `from` to `to` of an in-memory batch into a new batch. Returns `batch` for its full range. */
 export function sliceBatch(batch: EntryBatch, from: number, to: number): EntryBatch {
   if (from === batch.first && to === lastIndexOf(batch)) return batch;
   const { bytes } = batch;

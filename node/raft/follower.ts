@@ -90,7 +90,7 @@ function decodeBatches(s: RaftState, message: AppendRequest): EntryBatch[] {
   });
 }
 
-// Only a conflict removes entries, so reordered appends are harmless (Raft paper 5.3). Skips compacted entries.
+// Appends the batch's new entries. Only a conflict removes entries, so reordered appends are harmless (paper 5.3).
 function mergeBatch(s: RaftState, batch: EntryBatch): void {
   const { start } = s.log;
   const last = lastIndexOf(batch);

@@ -72,11 +72,9 @@ export class RaftGroup {
     this.#onDirty = options.onDirty ?? (() => {});
   }
 
-  // --- Input events ---
-
   /** `round` is the number of the next heartbeat round. @throws EntryBatchError if an entry batch is malformed */
   receive(from: NodeId, message: GroupMessage, round: number, now: number): void {
-    // Many acknowledgements produce no output, so an acknowledgement marks the group dirty only if it does.
+    // An append reply often produces no output, so it marks the Raft group dirty only if it changes something.
     const s = message.kind === 'append_reply' ? this.#stateAt(now) : this.#beginEvent(now);
     if (s.repair?.phase === 'asking') return;
     switch (message.kind) {
@@ -217,10 +215,7 @@ export class RaftGroup {
     this.#evict(this.#state.applied, cache_bytes_max);
   }
 
-  /**
-   * Removes the entry batches that end at or before `index`. `checkpoint` is the index of a flushed checkpoint, at
-   * least `index`. Storage can then delete the entries up to `log.start`.
-   */
+  /** Removes whole entry batches up to `index`, which must not exceed `checkpoint`, a flushed checkpoint's index. */
   compact(index: number, checkpoint = index): void {
     compactLog(this.#state, index, checkpoint);
   }
@@ -287,9 +282,7 @@ export class RaftGroup {
     this.#markDirtyIfChanged();
   }
 
-  // --- Output ---
-
-  /** Returns the next disk write, or null. A write batch can hold one per group, and they must complete in order. */
+  /** Returns the next disk write, or null. The node can sync one per Raft group together, but must keep their order. */
   takeWrite(now: number): LogWrite | null {
     return takeWrite(this.#state, now);
   }
@@ -337,10 +330,7 @@ export class RaftGroup {
     return this.#state.progress.get(id)?.contactAt;
   }
 
-  /**
-   * On a leader, the lowest match index of the members that are being sent entries and responded within `ms`, or
-   * Infinity if there are none. These members still need the log after that index.
-   */
+  /** On a leader, the lowest match index of replicating members that responded within `ms`, or Infinity if none. */
   lowestActiveMatch(ms: number, now: number): number {
     let index = Number.POSITIVE_INFINITY;
     for (const { isConnected, state, contactAt, match } of this.#state.progress.values())
@@ -375,7 +365,7 @@ export class RaftGroup {
     return entryTimesOf(this.#state, index);
   }
 
-  /** The entry at `index` must not be compacted. */
+  /** Returns the Raft configuration at log entry `index`, which must not be compacted. */
   configurationAt(index: number): Configuration {
     return configurationAt(this.#state, index);
   }
@@ -400,8 +390,6 @@ export class RaftGroup {
   checkInvariants(): void {
     checkInvariants(this.#state);
   }
-
-  // Cheap accessors for hot paths, which should not build a whole `view`.
 
   get id(): GroupId {
     return this.#state.group;
@@ -464,8 +452,7 @@ export class RaftGroup {
     this.#isDirty = true;
   }
 
-  // Most heartbeats of an idle cluster change nothing, and only one of the writes of an entry completes the majority.
-  // After all other such events, the end of the loop iteration can skip this group.
+  // Most idle heartbeats and disk writes produce no output, and the loop iteration can then skip this Raft group.
   #markDirtyIfChanged(): void {
     const { applied, commit, out } = this.#state;
     const { messages, reads, loads, snapshots, repaired, changed } = out;

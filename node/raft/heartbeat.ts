@@ -11,7 +11,6 @@ import { type Heartbeat, LostEntriesError, type NodeId } from './types.js';
 /** The backoff before entries are resent to a member doubles at most this many times. Its disk may be slow. */
 const RESEND_DOUBLINGS_MAX = 6;
 
-/** Returns this group's row in the heartbeat to `peer`, or null if this replica does not lead `peer`. */
 export function heartbeatFor(s: RaftState, peer: NodeId, round: number): Heartbeat['groups'][number] | null {
   const progress = s.progress.get(peer);
   if (s.role !== 'leader' || progress === undefined) return null;
@@ -46,7 +45,6 @@ export function onHeartbeat(s: RaftState, from: NodeId, term: number, commit: nu
   return null;
 }
 
-/** Handles the reply to a heartbeat sent at `sentAt`. `peerTerm` is null if the peer follows this leader. */
 export function onHeartbeatReply(
   s: RaftState,
   from: NodeId,

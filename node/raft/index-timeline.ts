@@ -9,7 +9,7 @@ const ROWS_MAX = 2048;
 const RETENTION_MS = 1000;
 
 export class IndexTimeline {
-  /** Ring buffer, indexed by row number modulo its length. It is allocated on first use. */
+  /** Ring buffer of log indexes, addressed by row number modulo its length. It is allocated on first use. */
   #indexes = new Float64Array(0);
   #times = new Float64Array(0);
   #firstRow = 0;
@@ -44,7 +44,7 @@ export class IndexTimeline {
       if ((this.#indexes[middle % this.#indexes.length] ?? 0) >= value) high = middle;
       else low = middle + 1;
     }
-    // If the match is the oldest row, an overwritten row may have reached the value earlier.
+    // If the search ends at the oldest row, the time is unknown: an overwritten row may have reached the index first.
     if (low === this.#nextRow || (low === this.#firstRow && this.#firstRow > 0)) return null;
     return this.#times[low % this.#times.length] ?? null;
   }

@@ -48,7 +48,7 @@ export interface RaftGroupOptions {
   readonly now: number;
 }
 
-/** Memory for reloaded entry batches, in maximum-size appends. Several followers may need the same batches. */
+/** Memory limit for entry batches read back from disk, as a multiple of `append_bytes_max`. Followers share them. */
 const RELOADED_APPENDS_MAX = 8;
 
 export function createRaftState(options: RaftGroupOptions): RaftState {

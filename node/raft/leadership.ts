@@ -28,7 +28,7 @@ const SLOW_DISK_FACTOR = 4;
  */
 const CHECK_POSTPONE_FRACTION = 2 / 3;
 
-/** The new leader's no-op commits the entries of earlier terms, and reads wait for it (Raft paper 5.4.2, 8). */
+/** Makes this replica leader and appends a no-op, which commits earlier entries and unblocks reads (paper 5.4.2, 8). */
 export function becomeLeader(s: RaftState): void {
   invariant(s.role !== 'leader', 'a replica that is already the leader must not be elected again');
   s.role = 'leader';
@@ -150,10 +150,7 @@ function hasSlowDisk(s: RaftState): boolean {
   );
 }
 
-/**
- * True if a transfer to `to` would delay commands less than an election: neither disk is slow, and `to` has all
- * committed entries except those that thrifty replication has deferred.
- */
+/** True if a transfer is faster than an election: no disk is slow, and `to` has all committed, undeferred entries. */
 export function canTransferQuickly(s: RaftState, to: NodeId): boolean {
   const limit_ms = s.settings.election_ms / 4;
   const [write] = s.pendingWrites;

@@ -6,7 +6,6 @@ import { sendProbe } from './replication.js';
 import { clearLeader, configurationOf, type RaftState, resetElectionTimer, shouldYieldElection } from './state.js';
 import type { NodeId } from './types.js';
 
-/** Called when a link to `peer` is up. The link must not deliver messages that were sent over an earlier link. */
 export function onLinkUp(s: RaftState, peer: NodeId): void {
   s.connectedPeers.add(peer);
   const progress = s.progress.get(peer);

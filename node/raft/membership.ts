@@ -18,7 +18,6 @@ import { CONFIGURATION_ENTRY, type Configuration, type Members, type NodeId, typ
 /** Election timeouts between a leaving leader's attempts to transfer leadership. Each attempt delays clients. */
 const LEAVE_RETRY_TIMEOUTS = 5;
 
-/** Sets the members that the group should move to; null keeps the current ones. Ignores a target without voters. */
 export function setTargetMembers(s: RaftState, target: Members | null): void {
   if (s.membership === null) return;
   const voters = [...new Set(target?.voters)];

@@ -37,7 +37,6 @@ export class MultiRaft {
   #round = 0;
   #lastHeartbeatAt = Number.NEGATIVE_INFINITY;
   #nextHeartbeatAt = Number.POSITIVE_INFINITY;
-  /** The Raft groups that this node leads, each with its commit index at the last check. */
   readonly #commitByLedGroup = new Map<RaftGroup, number>();
   readonly #sendingGroups = new Set<RaftGroup>();
   /** True if a commit index or a leadership has changed since the last heartbeat round. */
@@ -70,10 +69,7 @@ export class MultiRaft {
     return this.#round + 1;
   }
 
-  /**
-   * Returns the bytes of entries that all Raft groups have in flight to a peer. Each group calls this before it sends,
-   * so only the groups that have called it need to be counted.
-   */
+  /** Returns the bytes that all Raft groups have in flight to a peer. A group passes itself before it sends. */
   bytesInFlightTo(peer: NodeId, sender?: RaftGroup): number {
     let bytes = 0;
     for (const group of this.#sendingGroups) {
@@ -107,10 +103,7 @@ export class MultiRaft {
     else this.#groups.get(message.group)?.receive(from, message, this.nextRound, now);
   }
 
-  /**
-   * Sends a heartbeat round if one is due or reads are waiting for one. Called once at the end of each loop iteration,
-   * with the groups that have had an event since the last call.
-   */
+  /** Sends heartbeats if due or if reads need them. Called once per loop iteration with the groups that had events. */
   sendHeartbeatsIfDue(now: number, dirtyGroups: Iterable<RaftGroup> = this.#groups.values()): void {
     const { heartbeat_ms, election_ms } = this.#settings;
     let isRoundNeeded = this.#nextHeartbeatAt === Number.POSITIVE_INFINITY;
@@ -166,7 +159,8 @@ export class MultiRaft {
   }
 
   #onHeartbeat(from: NodeId, message: Heartbeat, now: number): void {
-    // Past half the heartbeat interval, send the next round with this reply, so that idle nodes wake together.
+    // If half the heartbeat interval has passed, send this node's next heartbeats now, so that idle nodes wake
+    // together.
     if (now - this.#lastHeartbeatAt >= this.#nextHeartbeatAt - now) this.#nextHeartbeatAt = now;
     const strays: [GroupId, number][] = [];
     for (const [id, term, commit, time] of message.groups) {

@@ -33,7 +33,7 @@ export class FollowerProgress {
   /** Until when thrifty replication withholds new entries from the member, or null if it does not. */
   deferredUntil: number | null = null;
   deferredBytes = 0;
-  /** True if the leader relied on the member for the majority of its last proposal. */
+  /** True if the member was among the fastest voters, to which the leader sent its last proposal without delay. */
   isInThriftyQuorum = true;
   /** True while the member's next entries are being read from disk. */
   isLoading = false;
@@ -66,10 +66,7 @@ export class FollowerProgress {
     return this.#inFlight.length < appends_max && this.#bytesInFlight < bytes_max;
   }
 
-  /**
-   * Estimates how long the member takes to persist entries, in ms. In an idle group the last measurement expires,
-   * because a slow disk may have recovered and no new append would show it.
-   */
+  /** Estimates the member's time to persist entries, in ms. When idle, the estimate expires, as a disk can recover. */
   estimateLatency(now: number): number {
     const [append] = this.#inFlight;
     if (append === undefined) return now - this.waitingSince > ACK_LATENCY_TTL_MS ? 0 : this.ackLatency_ms;
@@ -84,7 +81,7 @@ export class FollowerProgress {
     return this.#bytesInFlight;
   }
 
-  /** The index to resend from after possible message loss: after `match`, or at the last probe if that is 0. */
+  /** The log index to resend from after message loss: `match` + 1, or the last probed index if `match` is 0. */
   get resendIndex(): number {
     return this.match === 0 ? this.next : this.match + 1;
   }

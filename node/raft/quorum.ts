@@ -58,7 +58,6 @@ function majorityValue(voters: readonly NodeId[], getValue: (id: NodeId) => numb
   return values[voters.length >> 1] ?? 0;
 }
 
-/** Maximum difference between two clocks that count as agreeing. */
 const CLOCK_SKEW_MS_MAX = 60_000;
 
 /**

@@ -48,7 +48,7 @@ export type RaftLogView = Pick<
 
 export class RaftLog {
   #start: LogStart;
-  /** Contiguous, with non-decreasing terms. Entries of the first batch up to `#start` are not part of the log. */
+  /** The entry batches, contiguous and in term order. Entries up to `#start` in the first are not in the log. */
   readonly #batches: EntryBatch[];
   /** Highest index that is durable here, in the log or a checkpoint. Invariant: start <= durable <= last. */
   #durable: number;
@@ -139,8 +139,8 @@ export class RaftLog {
   }
 
   /**
-   * Returns the highest index <= `index` whose term is <= `term`: the last point at which a log that ends in `term`
-   * could match this log. A result before the log's start means that the point is unknown.
+   * Returns the highest index up to `index` whose term is at most `term`: the last point at which a log that ends in
+   * `term` could match this log. A result before the log's start means that the point is unknown.
    */
   lastPossibleMatch(index: number, term: number): number {
     const { index: start, term: startTerm } = this.#start;
@@ -211,8 +211,8 @@ export class RaftLog {
   }
 
   /**
-   * Moves the log's start to that of a durable checkpoint. Later entries are kept only if the log has the entry `start`
-   * with the same term, because a log that differs there differs from there on. Returns true if they were kept.
+   * Moves the log's start to a durable checkpoint. Keeps later entries, and returns true, only if the log has the entry
+   * `start` with the same term, because a log that differs there differs from there on.
    */
   moveStart(start: LogStart): boolean {
     const hasMatchingEntry = this.termAt(start.index) === start.term;

@@ -32,7 +32,7 @@ export function onReadIndex(s: RaftState, from: NodeId, message: ReadIndex, roun
   requestReadIndex(s, from, context, round);
 }
 
-/** Resends overdue read index requests. The context is reused, because any reply to it postdates the read. */
+/** Resends overdue read index requests with their original IDs, because any reply is newer than the read. */
 export function resendForwardedReads(s: RaftState): void {
   for (const [context, sentAt] of s.forwardedReads) {
     if (s.now - sentAt <= s.settings.resend_ms) return;
@@ -64,7 +64,7 @@ export function confirmReads(s: RaftState): void {
   for (const read of confirmed) completeRead(s, read, false);
 }
 
-/** Drops the reads of a disconnected peer, because after a restart it may reuse their contexts for other reads. */
+/** Drops the reads of a disconnected peer, because after a restart it may reuse their request IDs. */
 export function dropReadsOf(s: RaftState, peer: NodeId): void {
   s.reads = s.reads.filter(({ from }) => from !== peer);
 }

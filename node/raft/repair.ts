@@ -56,10 +56,7 @@ export function enterRepairTerm(s: RaftState, term: number): void {
   repair.phase = 'filling';
 }
 
-/**
- * Requests the log index that the repair must reach. Called after the replica has accepted an append from the current
- * leader, because from then on that leader's view of its log is correct.
- */
+/** Requests the index that the repair must reach. Call after accepting an append, which corrects the leader's view. */
 export function requestRepairTarget(s: RaftState): void {
   const { repair } = s;
   if (repair?.phase !== 'filling' || repair.requestTerm === s.term) return;
@@ -107,7 +104,7 @@ function sendTargetRequest(s: RaftState, repair: RaftRepairState): void {
   send(s, s.leader, { kind: 'read_index', group: s.group, term: s.term, context: repairContextOf(s.term) });
 }
 
-// One context per term, counting down from the maximum. Ordinary reads count up from 1, so they never collide.
+// Returns the ID of a term's repair target request. It counts down, to avoid read IDs, which count up from 1.
 function repairContextOf(term: number): number {
   return Number.MAX_SAFE_INTEGER - term;
 }

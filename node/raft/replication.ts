@@ -6,11 +6,11 @@ import { quorumValue } from './quorum.js';
 import { activeConfiguration, becomeFollower, clusterTime, configurationOf, type RaftState, send } from './state.js';
 import { type AppendReply, CONFIGURATION_ENTRY, invariant, type NodeId, type Proposal } from './types.js';
 
-/** Each Raft group is guaranteed one in this many shares of a link's window, regardless of other groups' traffic. */
+/** Each Raft group is guaranteed 1/64 of a link's flow control window, regardless of other groups' traffic. */
 const LINK_WINDOW_SHARES = 64;
 /**
- * Hard limit on the windows in flight on one link, including the guaranteed shares. It is half of what can be queued on
- * a connection. If the limit is reached, the member is retried after `resend_ms`.
+ * Hard limit on a link's bytes in flight, in flow control windows, including the guaranteed shares. It is half of what
+ * a connection can queue. At the limit, the leader retries after `resend_ms`.
  */
 const LINK_WINDOWS_MAX = 4;
 

@@ -22,8 +22,6 @@ export interface RaftSnapshot extends RaftCheckpoint {
   readonly leaderTerm: number;
 }
 
-// --- All replicas ---
-
 /** Removes whole entry batches up to `index`. `checkpoint` is the index of a flushed checkpoint. */
 export function compactLog(s: RaftState, index: number, checkpoint: number): void {
   invariant(checkpoint <= s.applied, `checkpoint index ${checkpoint} exceeds applied index ${s.applied}`);
@@ -37,7 +35,6 @@ export function compactLog(s: RaftState, index: number, checkpoint: number): voi
   cancelObsoleteLoads(s);
 }
 
-/** The entry at `index` must not be compacted. */
 export function configurationAt(s: RaftState, index: number): Configuration {
   invariant(
     index >= s.log.start.index,
@@ -46,8 +43,6 @@ export function configurationAt(s: RaftState, index: number): Configuration {
   const active = s.configurations.findLast((entry) => entry.index <= index);
   return active?.configuration ?? configurationOf(s);
 }
-
-// --- Leader ---
 
 /** Resumes replication after a follower has installed a snapshot. The probe detects any further compaction. */
 export function onSnapshotSent(s: RaftState, to: NodeId, index: number): void {
@@ -66,8 +61,6 @@ export function onSnapshotFailed(s: RaftState, to: NodeId): void {
   progress.isSendingSnapshot = false;
   progress.waitingSince = s.now;
 }
-
-// --- Follower ---
 
 /**
  * True if a snapshot, whose rows are durable but not yet in use, can replace this replica's state. The sending leader's

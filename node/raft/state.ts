@@ -73,7 +73,7 @@ export interface UnconfirmedRead {
   readonly isUrgent: boolean;
 }
 
-/** If `refused`, retry the read. Otherwise serve it after applying the entries up to `index`. */
+/** The result of a read index request. If `refused`, retry the read; otherwise serve it once `index` is applied. */
 export interface ReadIndexResult {
   readonly context: number;
   readonly index: number;
@@ -125,7 +125,7 @@ export interface RaftState {
   readonly random: RandomSource;
   /** The member that gets a head start in the group's first election, or ''. */
   readonly firstCandidate: NodeId;
-  /** The group's position among all groups. It gives the groups of a failed leader different successors. */
+  /** The Raft group's position among all groups, used to spread a failed leader's groups over different successors. */
   readonly groupNumber: number;
   /** Returns the bytes of entries that all groups of this node have in flight to a peer. */
   readonly bytesInFlightTo: (to: NodeId) => number;
@@ -178,7 +178,7 @@ export interface RaftState {
   electionAttempts: number;
   isTransferTarget: boolean;
   readonly connectedPeers: Set<NodeId>;
-  /** When each peer last refused a pre-vote. Repeated refusals mean that only the peer can reach the leader. */
+  /** When each peer last refused a pre-vote. Repeated refusals mean that only this node cannot reach the leader. */
   readonly preVoteRefusedAt: Map<NodeId, number>;
   /** When each peer last requested a pre-vote while this replica was in contact with the leader. */
   readonly cutOffAt: Map<NodeId, number>;
@@ -209,7 +209,7 @@ export interface RaftState {
   durableSequence: number;
   readonly pendingWrites: PendingLogWrite[];
   lastWrite_ms: number;
-  /** Keyed by recipient and message kind, because only the newest message of each kind matters. */
+  /** Messages that wait for a disk write, by recipient and kind, because only the newest of each kind matters. */
   readonly heldMessages: Map<string, HeldMessage>;
   readonly loadingBatches: Set<EntryBatch>;
   /** Null unless the replica is recovering from data loss. */
@@ -218,7 +218,6 @@ export interface RaftState {
   readonly out: RaftOutbox;
 }
 
-/** Returns the last configuration in the log, with its index. */
 export function activeConfiguration(s: RaftState): IndexedConfiguration {
   const last = s.configurations.at(-1);
   invariant(last !== undefined, 'a Raft group must have a configuration');
@@ -247,7 +246,7 @@ export function send(s: RaftState, to: NodeId, message: PeerMessage): void {
   s.out.messages.push({ to, message });
 }
 
-/** Election timeouts for which other members wait for a new group's first candidate, which may have a slow disk. */
+/** A new Raft group's members wait this many election timeouts for its designated first candidate to be elected. */
 const HEAD_START_TIMEOUTS = 5;
 
 export function resetElectionTimer(s: RaftState): void {
@@ -287,7 +286,7 @@ export function becomeFollower(s: RaftState, term: number, leader: NodeId, reaso
   resetElectionTimer(s);
 }
 
-/** `vote` is '' if the replica has not voted yet. Resets `verified`, which referred to the previous leader's log. */
+/** Enters a term with `vote` ('' for none). Resets `verified`, which referred to the previous leader's log. */
 export function enterTerm(s: RaftState, term: number, vote: NodeId): void {
   s.term = term;
   s.vote = vote;

@@ -10,13 +10,13 @@
 import type { FollowerProgress } from './progress.js';
 import { configurationOf, type RaftState } from './state.js';
 
-/** Deferral starts after this many proposals in close succession, so interactive commands are never deferred. */
+/** The leader defers replication only after this many proposals in close succession, to spare interactive commands. */
 const PROPOSAL_STREAK_MIN = 8;
 /** Disks and links count as fast if their latency is below this fraction of `thrift_ms`. */
 const FAST_LATENCY_FRACTION = 1 / 2;
 /** A voter replaces a chosen voter only if it is this many times as fast, so that the choice does not flap. */
 const SWITCH_SPEED_FACTOR = 4;
-/** Deferral ends at this fraction of `append_bytes_max`, because the sync is then the smaller part of the cost. */
+/** Deferred entries are sent once they reach this fraction of `append_bytes_max`, as batching then saves little. */
 const DEFERRED_BYTES_FRACTION = 1 / 2;
 
 export function deferReplication(s: RaftState, first: number, bytes: number): void {

@@ -42,7 +42,7 @@ export interface Proposal {
 export const NOOP_ENTRY = 0;
 export const CONFIGURATION_ENTRY = 1;
 
-/** With `pre`, only asks whether the vote would be granted. `transfer` means that the leader requested the election. */
+/** Raft's RequestVote. With `pre` it is only a pre-vote. `transfer` means that the leader requested the election. */
 export interface VoteRequest {
   readonly kind: 'vote_request';
   readonly group: GroupId;
@@ -73,7 +73,7 @@ export interface AppendRequest {
   readonly runs: Buffer[];
 }
 
-/** `match` is the highest durable index that matches the leader's log, or the rejected `previousIndex`. */
+/** The reply to an append. `match` is the highest durable matching index, or the rejected `previousIndex`. */
 export interface AppendReply {
   readonly kind: 'append_reply';
   readonly group: GroupId;
@@ -146,7 +146,6 @@ export interface RaftSettings {
   /** The election timeout is random, between this value and twice this value. */
   readonly election_ms: number;
   readonly heartbeat_ms: number;
-  /** Maximum number of appends in flight to one follower. */
   readonly appends_in_flight_max: number;
   /** Maximum bytes in flight to one follower. Later messages queue behind them, so more bytes add latency. */
   readonly append_bytes_in_flight_max: number;
@@ -164,7 +163,7 @@ export interface RaftSettings {
   readonly resend_ms: number;
   /** Maximum time for which entries are withheld from members that the majority does not need. 0 disables this. */
   readonly thrift_ms: number;
-  /** Maximum number of unconfirmed reads per Raft group. */
+  /** Maximum number of reads per Raft group that wait for a quorum to confirm the leader. */
   readonly reads_max: number;
 }
 

@@ -55,7 +55,7 @@ export function matchIndexesOf(s: RaftState): Record<NodeId, number> {
 /** When a log entry reached each stage, in monotonic ms. Null if not yet, not on this replica, or no longer known. */
 export interface EntryTimes {
   readonly appended: number | null;
-  /** When the entry became durable on this node. */
+  /** When the log entry became durable on this node. */
   readonly saved: number | null;
   /** When this replica, as the leader, learned that a majority had the entry. */
   readonly committed: number | null;

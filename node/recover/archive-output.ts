@@ -30,7 +30,7 @@ export class ArchiveOutput {
     else this.file = stats === undefined ? join(realpathSync(dirname(path)), basename(path)) : realpathSync(path);
   }
 
-  /** Parent of the temporary files. Next to the output file, they need no second disk and can be renamed into place. */
+  /** The directory for temporary files. Next to the output file, they need no second disk and can be renamed. */
   get scratchParent(): string {
     return this.file === null ? tmpdir() : dirname(this.file);
   }

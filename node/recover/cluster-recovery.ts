@@ -37,12 +37,12 @@ export interface ReplayedGroup {
   readonly lastEntryAt: number;
 }
 
-/** Call `prepare`, then consume `archive`. Always call `close`. */
+/** Recovers a cluster's data as a backup. Call `prepare`, then consume `archive`, and always call `close`. */
 export class ClusterRecovery {
-  /** The coordination group `c` comes first. */
+  /** The replayed Raft groups, starting with the coordination group `c`. */
   readonly groups: ReplayedGroup[] = [];
   readonly missingShards: string[] = [];
-  /** Number of file chunks of which no survivor has an intact copy. Valid once the archive is written. */
+  /** Number of file chunks of which no surviving node has an intact copy. Valid once the archive is written. */
   missingChunks = 0;
   readonly #env: Environment;
   readonly #options: ClusterRecoveryOptions;
@@ -154,10 +154,7 @@ interface RankedReplica {
   readonly checkpoint: { readonly index: number };
 }
 
-/**
- * Sorts a Raft group's surviving replicas, whose logs are never merged. The most up-to-date log by Raft's election rule
- * comes first. Among equal logs, the one with the least to replay comes first.
- */
+/** Sorts a Raft group's surviving replicas: most up-to-date log first, then least to replay. Logs are never merged. */
 export function rankReplicas<C extends RankedReplica>(replicas: readonly C[]): C[] {
   return replicas.toSorted(
     (a, b) => b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex || b.checkpoint.index - a.checkpoint.index,

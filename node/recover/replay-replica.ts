@@ -14,7 +14,7 @@ import type { SurvivingReplica } from './survivor.js';
 const FIRST_APPLICATION_KIND = 16;
 /** Changed rows are written to the state store once they exceed this size. */
 const DIRTY_BYTES_MAX = 16 << 20;
-/** If more entries than this throw, the cause is the replica's state rather than the entries. */
+/** If more log entries than this throw during a replay, the replica's state is assumed to be corrupt. */
 const FAULTY_ENTRIES_MAX = 16;
 
 export interface FaultyEntry {

@@ -26,7 +26,7 @@ const UNUSED_KEY_SPACE = 0;
 export interface SurvivingReplica {
   readonly survivor: SurvivingNode;
   readonly group: string;
-  /** Its index is 0 if the replica has no checkpoint. */
+  /** The replica's newest checkpoint, with index 0 if it has none. */
   readonly checkpoint: CheckpointMetadata;
   /** The log after the checkpoint, including uncommitted entries. */
   readonly batches: readonly RecoveredBatch<RecoveredEntryBatch>[];
@@ -56,7 +56,6 @@ export class SurvivingNode {
     this.#segments = new SegmentFiles(readOnlyFiles, `${directory}/log`);
   }
 
-  /** The scratch copy of the state store. */
   get scratchStore(): StateStore {
     if (this.#scratchStore === null) throw new Error(`the state store of ${this.directory} is not open`);
     return this.#scratchStore;
@@ -173,7 +172,7 @@ export class SurvivingNode {
   }
 }
 
-/** True if the error means lost or corrupt data. An operator can fix other errors, so they must not cost a replica. */
+/** True if the error means lost or corrupt data. Other errors are fixable, so recovery must keep the replica. */
 export function isDataLossError(error: unknown): boolean {
   return ['ROT', 'ENOENT', 'EIO'].includes((error as FileError).code ?? '');
 }

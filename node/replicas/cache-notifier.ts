@@ -12,7 +12,7 @@ export class CacheNotifier extends SessionConnections {
     this.#group = group;
   }
 
-  /** Handles `line.watch`. The response contains the first page of the cache's notices, and this pushes the rest. */
+  /** Handles `line.watch`: registers the cache's connection, and pushes the notices that exceed the response. */
   watch(session: number, client: Client, { recalls, orphans }: CacheNotices): void {
     this.add(session, client);
     this.#push(session, recalls.slice(LIMITS.recalls_max), orphans.slice(LIMITS.recalls_max));

@@ -9,17 +9,16 @@
  * number doubles with each wasted wait.
  */
 
-/** After the last sync or response, a batch waits the minimum plus the previous batch's latency, up to the maximum. */
+/** After the last sync or response, a batch waits `WAIT_MS_MIN` plus the previous latency, up to `WAIT_MS_MAX`. */
 const WAIT_MS_MIN = 1;
 const WAIT_MS_MAX = 4;
 /** A batch of this size does not wait, because the sync is then the smaller part of its cost. */
 const BATCH_BYTES_MAX = 256 << 10;
-/** A batch's wait was wasted if more than this fraction of its size arrives while it is in flight. */
+/** Waiting to fill a batch was wasted if late commands exceed this fraction of its size while it is in flight. */
 const LATE_FRACTION = 1 / 8;
 /** Maximum number of batches that are proposed without waiting after a wasted wait. */
 const SKIPPED_WAITS_MAX = 256;
 
-/** A leader's queued and in-flight commands. */
 export interface LeaderLoad {
   /** The number of commands in the batch that has not been proposed yet. */
   readonly commands: number;

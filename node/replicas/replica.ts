@@ -36,10 +36,7 @@ const APPLY_ENTRIES_MAX = 4096;
 const ENTRIES_PER_CLOCK_CHECK = 256;
 /** Limits the entry batches read from disk in one step to be applied. A single batch can be larger than this. */
 const LOAD_BYTES_MAX = 1 << 20;
-/**
- * Minimum delay before a tick (an entry that only advances time) is proposed, because cluster time advances in steps
- * and a leader accepts no proposals during a leadership transfer.
- */
+/** Minimum delay before proposing a tick entry, as cluster time moves in steps and leader transfers block proposals. */
 const TICK_MS_MIN = 10;
 const OUTCOME_COUNTERS = {
   result: REQUEST_OUTCOMES.done,
@@ -67,7 +64,6 @@ interface QueuedProposal {
   readonly waiter: CommandWaiter | null;
 }
 
-/** The callbacks through which a replica uses the node's integrity checks. */
 export interface IntegrityHooks {
   /** Called when the replica has stopped. `error` is the exception that caused the stop, if any. */
   onStopped(replica: Replica, error: unknown): void;
@@ -142,7 +138,6 @@ export class Replica {
     this.#injectFaults();
   }
 
-  /** Index of the last applied entry. */
   get applied(): number {
     return Math.max(this.#applied, this.#replayToIndex);
   }
@@ -186,7 +181,7 @@ export class Replica {
     this.#isLoadingState = true;
     this.#machine = machine;
     this.#injectFaults();
-    // Reads for the old state machine never complete if their part of the log has been removed.
+    // Abandon the old state machine's disk reads, which never complete if their part of the log has been removed.
     this.#loadingBatches = new Set();
   }
 
@@ -254,7 +249,6 @@ export class Replica {
     this.#host.wake();
   }
 
-  /** The highest log index that can be applied now. */
   get #applyLimit(): number {
     return this.#stopInfo === null ? this.raft.commit : this.#replayToIndex;
   }
@@ -301,7 +295,7 @@ export class Replica {
     if (this.reads.size >= PENDING_READS_MAX)
       done(new ConcordError('OVERLOADED', `too many reads are waiting in Raft group ${id}: retry shortly`));
     else if (this.#stopInfo !== null) done(replicaStoppedError(id, this.#stopInfo, true));
-    // Only the leader queues reads while suspended, as their last resort. Other reads are faster on another replica.
+    // While its state loads, only the leader queues reads, as the last resort. Otherwise another replica is faster.
     else if (this.suspended && !isLeader)
       done(new ConcordError('NO_LEADER', `this node has not loaded the state of Raft group ${id} yet`));
     else {
@@ -512,7 +506,7 @@ export class Replica {
     try {
       return isSkipped ? this.#machine.skipEntry(entry, position) : this.#machine.applyEntry(entry, position);
     } catch (error) {
-      // Skipping is no remedy for an entry that is already skipped, and must not undo one that has succeeded before.
+      // Blame the state, not the entry, if the entry was already skipped or has been applied successfully before.
       if (isSkipped || position.index <= this.#replayToIndex || !isContainable(error)) this.fail('state', error);
       else {
         this.suspend(this.#machine);
@@ -602,7 +596,7 @@ export class Replica {
     return this.#nextTickAt() <= this.time;
   }
 
-  /** On the leader: the majority's wall-clock time in ms since 1970, or 0 if it is unknown. */
+  /** On the leader: the wall-clock time of a majority of the members' clocks in ms since 1970, or 0 if unknown. */
   get wall(): number {
     return this.#sampleClock().wall;
   }

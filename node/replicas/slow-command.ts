@@ -6,7 +6,7 @@ import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { EntryTimes } from '../raft/view.js';
 
 export interface SlowCommandRecord {
-  /** The command as the `log` command describes it. */
+  /** The description of the slow command, in the format of the `log` command's output. */
   readonly command: string;
   readonly group: string;
   readonly index: number;

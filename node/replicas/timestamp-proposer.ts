@@ -26,7 +26,6 @@ export interface ClockReading {
 }
 
 export class TimestampProposer {
-  /** The Raft term for which this object's state is valid. */
   #sampledInTerm = 0;
   /** The majority's last known wall-clock time minus the monotonic time. Undefined if it was never known. */
   #wallOffset: number | undefined;

@@ -43,7 +43,7 @@ export function logIn(groups: Groups, now: number, secret: Buffer, done: (result
 /** For each login, the user row against which its secret was last verified. */
 const verifiedRows = new WeakMap<Login, User>();
 
-/** Returns `LOGIN_FAILED` if the user was removed, or `STOPPING` (the client reconnects) if only the secret was. */
+/** Returns `LOGIN_FAILED` if the user was removed, or `STOPPING` (the client reconnects) if the secret was revoked. */
 export function checkLogin({ users, knownIndex }: AccessState, login: Login): ConcordError | null {
   const { user, hash } = login;
   const row = users.find(user);

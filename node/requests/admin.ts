@@ -25,7 +25,7 @@ const LOG_ROWS_MAX = 500;
 /** Maximum wait for a leadership transfer. By then the Raft core has aborted it, and a retry can succeed. */
 const TRANSFER_WAIT_MS_MAX = 5000;
 
-/** Longest time for which admin requests are handled back to back. */
+/** Longest time that the node spends on consecutive admin requests before it rejects further ones as OVERLOADED. */
 const ADMIN_BURST_MS = 250;
 
 type AdminRequestArgument = Readonly<Record<string, unknown>>;
@@ -58,7 +58,7 @@ export interface AdminHost extends ReplicaSource {
   status(): unknown;
   /** Returns one page of the sessions whose IDs are greater than `after`. Only for the leader of group `c`. */
   sessions(after: number): unknown;
-  /** Returns all matching metrics, or the page at `from`. @throws ConcordError INVALID if all are too many */
+  /** Returns all matching metrics, or the page at `from`. @throws ConcordError INVALID if they exceed one response */
   metrics(pattern: string, from: number | null): unknown;
   /** Describes the placement of all shards, or explains that of the named queue. @throws ConcordError NOT_FOUNDED */
   ring(name: string): unknown;

@@ -78,7 +78,7 @@ function describeOperation(request: Pick<Envelope, 'operation' | 'name' | 'body'
   const [subject, , secretsKept] = argument ?? [];
   const target = service.home === 'shard' ? request.name || DEFAULT_QUEUE : formatValue(subject);
   const text = argument === undefined ? '' : operation.explain(argument, request.name, 0);
-  // Only this number shows whether the command revokes the user's earlier secrets or keeps them.
+  // Only `secretsKept` shows whether `user.set` revokes the user's earlier secrets, so the audit log includes it.
   const suffix = action === 'user.set' && argument !== undefined ? ` (earlier secrets kept: up to ${secretsKept})` : '';
   return { action, target, detail: text + suffix, request: requestId, isRoutine: ROUTINE_OPERATIONS.has(action) };
 }
@@ -111,7 +111,7 @@ function isPrivileged(need: AccessRequirement): boolean {
   return 'level' in need && (need.level === 'operate' || need.level === 'join' || need.level === 'backup');
 }
 
-/** A permission that depends on the argument throws for an empty body, and so does not count as always needed. */
+/** True if an operation always needs a privileged permission. One that depends on the argument throws for no body. */
 function alwaysNeedsOperator(needs: (body: Buffer, name: string) => readonly AccessRequirement[]): boolean {
   return tryDecode(() => needs(Buffer.alloc(0), '').some(isPrivileged)) ?? false;
 }

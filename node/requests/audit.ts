@@ -17,7 +17,6 @@ import { rejectionCodeOf } from './rejection.js';
 export type AuditLine = {
   /** Null if the client has a node's certificate, or if authentication is disabled. */
   readonly user: string | null;
-  /** The client's `host:port`. */
   readonly address: string | null;
   readonly action: string;
   readonly target: string;
@@ -38,7 +37,7 @@ const FAILURE_LINE_LIMITS = { perSource: 100, total: 500 };
 /** Number of recent commands that are remembered, so that a retry is not logged twice. */
 const RECENT_COMMANDS_MAX = 1024;
 const TEXT_LENGTH_MAX = 1024;
-/** Fits the longest list of permissions. Applies only to actions that may have taken effect. */
+/** Length limit of the audit detail of an action that may have taken effect. It fits the longest permission list. */
 const DETAIL_LENGTH_MAX = 20_000;
 
 /** Errors that are not audited, because the request had no effect and the client retries, usually on another node. */

@@ -25,18 +25,15 @@ const LINE_GIVE = OPERATIONS['line.give'].number;
 const LANE_CONFIRM = OPERATIONS['lane.confirm'].number;
 const QUEUE_SCHEDULE = OPERATIONS['queue.schedule'].number;
 
-/**
- * How long a `lane.confirm` is delayed so that it shares a log write with the next command. No caller waits for its
- * response, and a separate sync would delay the next command, which for a worker is its ack.
- */
+/** How long a `lane.confirm`, which no caller awaits, is delayed to share a disk sync with the next command. */
 const CONFIRM_DELAY_MS = 10;
 const DELAYED_CONFIRMS_MAX = 1024;
-/** Longest time for which cron expressions are checked back to back. */
+/** Longest time that the leader spends on consecutive cron checks before it rejects further ones as OVERLOADED. */
 const CRON_BURST_MS = 50;
 
 /** Maximum number of commands that wait for this node's replica of group `c` to learn of their sessions. */
 export const PARKED_MAX = 16_384;
-/** Maximum total size of parked commands. A command that names a nonexistent session waits until its deadline. */
+/** Maximum total size of commands that wait for this node to learn of their sessions, possibly until their deadline. */
 export const PARKED_BYTES_MAX = 64 << 20;
 
 export interface CommandHost {
@@ -44,7 +41,7 @@ export interface CommandHost {
   /** True while the Raft group lacks the disk space for commands that add data. */
   lacksSpace(replica: Replica): boolean;
   notLeader(replica: Replica): ConcordError;
-  /** Checks what the log cannot, such as file chunks. If there is nothing to check, returns false and skips `done`. */
+  /** Checks preconditions outside the log, such as file chunks. If there are none, returns false and skips `done`. */
   verify(command: Envelope, done: (error: ConcordError | null) => void): boolean;
   /** Rechecks the permissions for a command that was delayed at this node. Returns null if it is still allowed. */
   checkPermissions?(user: string, envelope: Buffer): ConcordError | null;

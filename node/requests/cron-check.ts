@@ -14,14 +14,13 @@ export function findCronProblem(
 ): string | undefined {
   const [, , , cron, timezone] = argument;
   const reason = findScheduleProblem(cron, timezone, shard.wall);
-  // Applications set their schedules at each start, and must still start after an upgrade or a leader change.
+  // Accept an invalid schedule if it is already stored, because applications set their schedules at each start.
   if (reason !== undefined) return isScheduleUnchanged(shard, queue || DEFAULT_QUEUE, argument) ? undefined : reason;
   const outdated = shard.findOutdated(RULES_V4);
   if (outdated === '' || !usesNewCronSyntax(cron)) return undefined;
   return `cron expression \`${cron}\` needs release 0.3.0, which ${outdated} is not known to run: write a step as \`*/15\` or \`5-59/15\``;
 }
 
-/** True if the schedule exists with the same expression and time zone. */
 function isScheduleUnchanged(
   shard: Replica,
   queue: string,

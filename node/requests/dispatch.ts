@@ -26,7 +26,6 @@ export interface RequestHandlers {
   readonly admin: AdminHandler;
   readonly audit: AuditLog;
   readonly sessionAddresses: SessionAddresses;
-  /** Pushes this node's status to subscribed clients. */
   readonly status: { subscribe(connection: Connection, interval_ms: number): void };
   readonly cache: NodeCache;
   readonly renewalGate: RenewalGate;

@@ -36,7 +36,7 @@ export function isReleasingOwnHold(
   machine: GroupMachine,
   { operation, session, name, fence, body }: Envelope,
 ): boolean {
-  // A fencing token would raise the token that the Raft group requires from all other holders of the lock.
+  // Never exempt a fenced command, because its token would raise the minimum token for all other holders of the lock.
   if (fence !== '') return false;
   const holdsMessage = ([id, delivery]: readonly [number, number, ...unknown[]]) =>
     machine.service(ShardQueueService)?.isHeldBy(session, name || DEFAULT_QUEUE, id, delivery) === true;

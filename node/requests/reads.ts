@@ -15,7 +15,7 @@ const LINE_WATCH = CACHE_SERVICE.operations['line.watch'].number;
 /** How long a keepalive can wait for a majority to confirm the leader. */
 const KEEPALIVE_WAIT_MS_MAX = 5000;
 
-/** Longest time for which reads of one operation are served back to back. */
+/** Longest time that the node spends on consecutive reads of one operation before it rejects further ones. */
 const READ_BURST_MS = 100;
 
 export interface ReadHost {

@@ -62,7 +62,7 @@ function recheckConnection(host: RecheckHost, state: AccessState, client: Client
   });
 }
 
-/** A file append has no effect yet: the client commits it with `file.put`, which is checked separately. */
+/** True if a cancelled request may still take effect. A file append cannot, because it needs a later `file.put`. */
 function canTakeEffect(kind: WireMessage['kind']): boolean {
   return kind === 'cache_write' || kind === 'admin';
 }

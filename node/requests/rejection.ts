@@ -22,8 +22,8 @@ export function encodeUnfencedVoidFor(command: Envelope): Buffer {
 }
 
 /**
- * Wraps `client` so that it receives `error` in place of `VOID`. Other responses pass unchanged: if an earlier leader
- * has accepted the command, the `lane.void` returns the cached response.
+ * Wraps `client` so that it receives `error` in place of the VOID error. Other responses pass unchanged: if an earlier
+ * leader has accepted the command, the `lane.void` returns the cached response.
  */
 export function replaceVoidWith(client: Client, error: ConcordError): Client {
   const { code, message, details } = toFailureFields(error);

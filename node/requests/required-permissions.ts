@@ -107,7 +107,7 @@ function adminPermissions({ word: command, argument }: MessageOf<'admin'>): read
   return isReadOnly ? READ_ALL_ACCESS : OPERATE_ACCESS;
 }
 
-/** A backup begins by flushing every cache. Any further argument of `cache` would change a setting. */
+/** True if a `cache` request only flushes, as a backup does. Any other argument would change a setting. */
 function isFullFlush(argument: unknown): boolean {
   return Object.keys(argument ?? {}).length === 1 && (argument as { flush?: unknown }).flush === true;
 }

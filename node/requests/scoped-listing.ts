@@ -16,7 +16,7 @@ const SCOPED_OPERATIONS = new Map(
   ),
 );
 
-/** Returns undefined unless this is a valid listing that the user can partly read. The result must be authorized. */
+/** Limits a listing request to the names that the user can read, or returns undefined. Authorize the result. */
 export function scopeListing(message: WireMessage, rights: readonly Permission[]): WireMessage | undefined {
   try {
     if (message.kind === 'read') return withScope(message, rights);

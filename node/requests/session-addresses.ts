@@ -3,7 +3,7 @@ import { decode } from '../../protocol/encoding/codec.js';
 import { type Client, observeResponse } from '../network/client.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
 
-/** Number of addresses of ended sessions that are tolerated, in addition to one per open session. */
+/** Number of ended sessions whose addresses can stay in memory, in addition to one per open session. */
 const STALE_ADDRESSES_MAX = 64;
 
 export class SessionAddresses {

@@ -1,4 +1,4 @@
-/** Caps the charged time, so that a process that was paused during a request does not reject requests for as long. */
+/** Maximum time charged to the budget, so that a long process pause does not cause equally long rejections. */
 const DEBT_MS_MAX = 1000;
 
 /**
@@ -17,7 +17,7 @@ export class WorkBudget {
     this.#burst_ms = burst_ms;
   }
 
-  /** If true, the caller must reject or defer the request. */
+  /** True if the work budget is used up, so that the caller must reject or defer an expensive request. */
   get isExhausted(): boolean {
     return this.#busyUntil - this.#now() > this.#burst_ms;
   }

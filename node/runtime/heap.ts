@@ -18,7 +18,7 @@ const SMALL_HEAP_FRACTION = 1 / 2;
 const BUSY_UTILIZATION = 1 / 5;
 /** Allowed heap growth between garbage collections, as a percentage of live data. */
 const HEAP_GROWTH_PERCENT = { idle: 30, busy: 300 } as const;
-/** Only a heap below this size gets the higher growth limit of a busy node. */
+/** A busy node allows faster heap growth only while its heap is smaller than this. */
 const FAST_GROWTH_BYTES_MAX = 64 << 20;
 
 /** Must be called before compiling any code, because the V8 code cache is valid only for identical flags. */

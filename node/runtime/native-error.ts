@@ -6,7 +6,7 @@ export const GLIBCXX_MIN = '3.4.29';
 
 const PLATFORM_ADVICE = 'Use Debian 12, Ubuntu 22.04, RHEL 9 or newer, or the container image.';
 
-/** Returns null if the error was not caused by loading lmdb's native binary. */
+/** Explains a failure to load lmdb's native binary. Returns null for any other error. */
 export function explainNativeError(error: unknown, platform = `${process.platform}-${process.arch}`): string | null {
   const { code, message = '' } = Object(error) as { code?: string; message?: string };
   const [cause] = message.split('\n');

@@ -14,7 +14,6 @@ export interface MainLoopHandlers {
   endIteration(now: number, responsesOnly: boolean): number;
 }
 
-/** A timer that is due within this time counts as about to fire. */
 const TIMER_DUE_SOON_MS = 10;
 
 export class MainLoop {
@@ -64,8 +63,8 @@ export class MainLoop {
     this.durations.recordMs(this.#scheduler.now() - startedAt);
   }
 
-  // Most deadlines move later with every heartbeat, and resetting the timer in each iteration is expensive. So an early
-  // timer is kept, unless it is about to wake the process needlessly.
+  // Most deadlines move later with every heartbeat, and resetting the timer in each iteration is expensive. So a timer
+  // that is set too early is kept, unless it is about to wake the process needlessly.
   #armTimer(deadline: number): void {
     this.#deadline = deadline;
     const wouldFireEarly = deadline > this.#timerDueAt && this.#timerDueAt < this.#scheduler.now() + TIMER_DUE_SOON_MS;

@@ -32,7 +32,7 @@ const WRITE_IDLE_MS = 50;
 const WRITE_DRAIN_MS_MAX = 500;
 
 export class Node {
-  /** Public for tests and the simulator, like `integrity`, `cache` and `files`. */
+  /** The Raft groups. Public for tests and the simulator, like `integrity`, `cache` and `files`. */
   readonly groups: Groups;
   readonly integrity: IntegrityManager;
   readonly cache: NodeCache;
@@ -43,7 +43,6 @@ export class Node {
   #unflushedConnections: Connection[] = [];
   /** True while the end of a loop iteration runs. Outgoing messages are then buffered and flushed together. */
   #isEndingIteration = false;
-  /** The next deadline of the Raft groups, in monotonic ms. */
   #raftDeadline = Number.POSITIVE_INFINITY;
   #isBootstrapped = false;
   #isStopping = false;
@@ -114,7 +113,7 @@ export class Node {
     poll();
   }
 
-  /** Stops immediately and closes all resources, without finishing pending work. */
+  /** Stops the node immediately and closes all resources, without finishing pending work. */
   halt(done: () => void): void {
     this.#subsystems.isHalted = true;
     this.#subsystems.loop.stop();
@@ -321,7 +320,7 @@ export class Node {
     this.integrity.reportException(source, error);
   }
 
-  /** Returns why clients should avoid this node and no peer should stop yet, or null. A missing leader is no reason. */
+  /** Returns why this node is not ready for clients or for a peer to stop, or null. Ignores missing leaders. */
   notReadyReason(): string | null {
     return this.#notReadyError()?.message ?? catchUpStatus(this.#subsystems);
   }

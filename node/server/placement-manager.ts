@@ -85,7 +85,6 @@ export class PlacementManager {
     this.#mover.requestCheck();
   }
 
-  /** Schedules a placement check if the Raft output reports a state change in any group. */
   onRaftOutput({ changes }: GroupsOutput): void {
     if (changes.length > 0) this.requestCheck();
   }

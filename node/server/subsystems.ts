@@ -46,7 +46,7 @@ import type { LogLocation, WriteAheadLog } from '../storage/write-ahead-log.js';
 import { MainLoop, type MainLoopHandlers } from './main-loop.js';
 import { PlacementManager } from './placement-manager.js';
 
-/** The first entry version whose members also understand the cache shutdown messages `stopping` and `needed`. */
+/** The first log entry format version whose nodes support the cache shutdown messages `stopping` and `needed`. */
 const CACHE_SHUTDOWN_VERSION = 3;
 const FILE_HOLDS_OPERATION = FILE_SERVICE.operations['file.holds'].number;
 /** Maximum time that an admin request waits for this node to apply the entries committed before the request. */

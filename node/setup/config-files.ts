@@ -40,7 +40,6 @@ export function isMachineSetUp(): boolean {
   return existsSync(NODE_CONFIG_FILE);
 }
 
-/** False if the settings file was written by hand. */
 export function isWrittenBySetup(): boolean {
   return readFileSync(NODE_CONFIG_FILE, 'utf8').startsWith(SETUP_HEADER);
 }

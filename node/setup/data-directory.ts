@@ -9,9 +9,9 @@ import { restoreMarkerPath } from '../startup/restore-marker.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
 import type { FileOwner } from './config-files.js';
 
-/** Matches the directories that hold a node's state, including quarantined ones. */
+/** Matches the names of the directories that hold a node's state, including quarantined ones. */
 const STATE_DIRECTORY_NAME = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;
-/** Matches all other names that a node creates in its data directory. */
+/** Matches the names of the files that a node creates in its data directory, other than its state directories. */
 const OTHER_NODE_FILE_NAME =
   /^(identity\.json(\.tmp|\.deleted)?|node\.log(\.old)?|node\.\w+\.(lock|draft|lock\.draft)|room|second-cluster|\.backup-\w+)$/;
 const LOST_AND_FOUND = 'lost+found';
@@ -41,7 +41,6 @@ export function checkDirectoryUnused(data: string): void {
     throw usageError(`${data} already contains ${conflict}: name a new or empty directory with --data`);
 }
 
-/** Makes `owner` the owner of the data directory and of the node's files in it. */
 export function chownNodeFiles(data: string, { uid, gid }: FileOwner): void {
   const chownAll = (path: string, isDirectory: boolean) => {
     lchownSync(path, uid, gid);
@@ -83,7 +82,7 @@ function deletedIdentityPath(data: string): string {
   return `${identityPath(data)}.deleted`;
 }
 
-/** Also true for an identity file that is corrupt or from another release, but not for another program's file. */
+/** True if the file is a node's identity file, even a corrupt one or one from another release. */
 function isIdentityFile(path: string): boolean {
   return existsSync(path) && /"incarnation":.*"founders":/s.test(readFileSync(path, 'latin1'));
 }

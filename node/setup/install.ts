@@ -60,7 +60,7 @@ function isSoleMember({ node, cluster, members, firstMembers }: Identity, config
   return isSame && Object.keys(members).length === 0 && firstMembers.every((id) => id === node);
 }
 
-/** The settings forbid a start with an empty directory, so only this identity file allows the node to bootstrap. */
+/** Writes the first node's identity file, without which its settings (`bootstrap: false`) forbid it to start. */
 async function createIdentity(config: NodeConfig): Promise<void> {
   const env = createRealEnvironment();
   const identity = await fromCallback<LoadedIdentity | null>((done) => loadIdentity(env, config, done));

@@ -22,7 +22,7 @@ export function invokingUser(): SystemUser {
   return requireUser(process.env['SUDO_USER'] || 'root');
 }
 
-/** @throws ConcordError USAGE if there is no such user */
+/** Looks up an operating system user by name. @throws ConcordError USAGE if there is no such user */
 export function requireUser(name: string): SystemUser {
   const user = findUser(name);
   if (user === null) throw usageError(`\`getent passwd ${name}\` finds no such user on this machine`);

@@ -34,7 +34,7 @@ export interface SetupPlan {
   readonly certificate: PemFiles;
 }
 
-/** @throws ConcordError */
+/** Plans the first node of a new cluster, with a self-signed certificate. @throws ConcordError */
 export async function planFirstNode(options: SetupOptions): Promise<SetupPlan> {
   const { cluster } = validateOptions(options);
   if (options.from !== undefined && options.replicas !== undefined)
@@ -171,7 +171,6 @@ function listenWithTls(network: TlsNetwork, address: string): Promise<() => void
   });
 }
 
-/** Returns the local address from which this machine connects to `address`. */
 async function findSourceAddress(address: string): Promise<string> {
   const socket = net.connect(parseAddress(address));
   await once(socket, 'connect');

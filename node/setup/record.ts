@@ -31,7 +31,7 @@ export function writeSetupRecord(record: SetupRecord): void {
   replaceFile(RECORD_FILE, `${JSON.stringify(record, null, 2)}\n`);
 }
 
-/** Removes the node from this machine. It can be repeated after an interruption, as the record is deleted last. */
+/** Removes the node from this machine. Safe to repeat after an interruption: the setup record is deleted last. */
 export async function undoSetup({ data, directories, createsUser }: Omit<SetupRecord, 'isFinished'>): Promise<void> {
   removeService();
   if (data !== null) {
@@ -41,7 +41,7 @@ export async function undoSetup({ data, directories, createsUser }: Omit<SetupRe
   const addresses = [MEMBER_ADDRESSES_FILE, `${MEMBER_ADDRESSES_FILE}.draft`];
   for (const path of [...Object.values(pemPathsIn(CERTIFICATE_DIRECTORY)), ...addresses]) rmSync(path, { force: true });
   for (const directory of directories) removeIfEmpty(directory);
-  // Keep the user while its files remain, because the next user with the same uid would own them.
+  // Keep the service user while its files remain, because the next user with the same uid would own them.
   if (createsUser && data !== null && !existsSync(data)) removeServiceUser();
   for (const path of [NODE_CONFIG_FILE, RECORD_FILE])
     for (const file of [`${path}.tmp`, path]) rmSync(file, { force: true });

@@ -21,7 +21,7 @@ import { hasSystemd } from './systemd-service.js';
 
 const MEMBERSHIP_TIMEOUT_MS = 5000;
 
-/** @throws ConcordError */
+/** Runs `concord-node reset` with these command-line arguments. @throws ConcordError */
 export async function resetMachine(args: readonly string[]): Promise<void> {
   const command = new Command('concord-node reset')
     .description("Undo setup: delete the node's service, settings, certificate and data from this machine.")
@@ -59,7 +59,7 @@ export async function resetMachine(args: readonly string[]): Promise<void> {
   if (keptNotice !== '') process.stdout.write(`  ${keptNotice}If it holds a node's files, delete them yourself\n`);
 }
 
-/** Release 0.2.0 could write invalid settings, which must not prevent a reset. */
+/** Reads the node's settings leniently, because release 0.2.0 could write invalid ones that must not block a reset. */
 function readSettings(): NodeConfig {
   try {
     return readConfig(['--config', NODE_CONFIG_FILE], '', { ...readHostEnvironment(), variables: {} });
@@ -70,7 +70,7 @@ function readSettings(): NodeConfig {
   }
 }
 
-/** Returns a warning for the confirmation prompt, or ''. @throws ConcordError USAGE if the cluster may need the data */
+/** Returns a warning to show before a reset, or ''. @throws ConcordError USAGE if the cluster may need the data */
 async function checkRemoved(config: NodeConfig): Promise<string> {
   const { id, data } = config;
   const identity = await readStoredIdentity(data).catch((error: Error) => {

@@ -87,7 +87,7 @@ function readSettings() {
   }
 }
 
-/** Release 0.2.0 kept no setup record, and wrote the systemd unit after the settings. */
+/** True if setup was interrupted. Release 0.2.0 kept no setup record, so a missing systemd unit is its sign. */
 function isUnfinished(record: SetupRecord | null): boolean {
   return record === null ? hasSystemd() && !existsSync(UNIT_FILE) && isWrittenBySetup() : !record.isFinished;
 }
@@ -119,7 +119,7 @@ async function handleExistingSetup(options: SetupOptions, run: RunNode): Promise
   if (isInvited || options.from !== undefined)
     printLine(`the ${isInvited ? 'invitation' : 'backup'} was ignored. To use it, first ${RESET_ADVICE}`);
   if (hasSystemd()) return;
-  // If this check fails, starting the node reports the reason.
+  // Ignore an error from `isNodeRunning`, because starting the node reports the same error.
   if (await isNodeRunning().catch(() => false)) printLine('its node is already running');
   else run(NODE_ARGS);
 }

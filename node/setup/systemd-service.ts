@@ -89,7 +89,7 @@ export function startService(): void {
 
 export function removeService(): void {
   if (!existsSync(UNIT_FILE)) return;
-  // If this fails, the lock on the data directory still shows whether the node is running.
+  // A failure to stop the service is ignored: the data directory's lock still shows whether the node is running.
   if (hasSystemd())
     spawnSync('systemctl', ['disable', '--now', SERVICE_NAME], { stdio: ['ignore', 'inherit', 'inherit'] });
   rmSync(UNIT_FILE);

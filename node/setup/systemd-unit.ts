@@ -6,9 +6,7 @@ export interface UnitOptions {
   /** The absolute paths of Node.js and of Concord's main module. */
   readonly program: readonly string[];
   readonly user: string;
-  /** The directories that the node writes to. */
   readonly writableDirectories: readonly string[];
-  /** Files outside `writable` that the node reads. */
   readonly readableFiles?: readonly string[];
   readonly hasPrivilegedPort?: boolean;
 }

@@ -5,13 +5,13 @@
  */
 import { domainSizes, spreadEvenly, type ZoneLookup } from '../../protocol/schema/primitives/replication.js';
 
-/** A failure domain can hold `replicas_max` replicas of a shard, and `fullDomains_max` domains can hold that many. */
+/** A shard can have `replicas_max` replicas per failure domain, in at most `fullDomains_max` domains. */
 export interface ZoneLimit {
   readonly replicas_max: number;
   readonly fullDomains_max: number;
 }
 
-/** Returns the limit that only the most even distributions of `replicas` over the zones of `nodes` satisfy. */
+/** Returns the zone limit that forces a shard's `replicas` to be spread as evenly as possible over the zones. */
 export function zoneLimitOf(nodes: readonly string[], zoneOf: ZoneLookup, replicas: number): ZoneLimit {
   const counts = spreadEvenly(domainSizes(nodes, zoneOf), replicas);
   const [replicas_max = 0] = counts;
@@ -26,7 +26,7 @@ export function hasZoneChoice(nodes: readonly string[], zoneOf: ZoneLookup): boo
 
 export interface CandidateNode {
   readonly node: string;
-  /** Must be finite, and can be negative. */
+  /** The cost of placing the shard on this node. Must be finite, and can be negative. */
   readonly cost: number;
   /** The node's failure domain. Used only if the shard has a `ZoneLimit`. */
   readonly domain?: string;

@@ -28,7 +28,7 @@ export interface PlacementExplanation {
   readonly leader: readonly NodeVerdict[];
 }
 
-/** `placements` are the current or planned placements of all shards, and `nodes` those they were planned for. */
+/** Explains where `name` is placed. `placements` covers all shards, and `nodes` are the members it was planned for. */
 export function explainPlacement(
   name: string,
   placements: readonly ShardPlacement[],
@@ -68,7 +68,7 @@ function explainChoices(
   });
 }
 
-/** For example: `its hash selects shard s7, which the hash ring places on n3 n4 n2, skipping n1 (...)`. */
+/** Formats a placement, as in `its hash selects shard s7, which the hash ring places on n3 n4 n2`. */
 export function describePlacement(name: string, { hashed, group, replicas, leader }: PlacementExplanation): string {
   const hash = hashed === name ? 'its hash' : `the hash of ${hashed}`;
   const placementText = `${hash} selects shard ${group}, which the hash ring places on ${listNodesWith(replicas, 'chosen')}`;

@@ -9,7 +9,6 @@ const POINTS_PER_NODE = 256;
 
 /** A hash ring does not depend on the order in which its nodes were listed. */
 export interface HashRing {
-  /** Node IDs, sorted. */
   readonly sortedNodes: readonly string[];
   /** All points in ring order, each encoded as position * `nodes.length` + the node's index in `nodes`. */
   readonly points: Float64Array;

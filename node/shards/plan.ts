@@ -18,15 +18,15 @@ export interface ShardPlacement {
 /** A node can have at most this multiple of the mean number of replicas, and of leaderships, rounded up. */
 const LOAD_FACTOR_MAX = 1.25;
 
-/** The cost of each position further along the hash ring. Smaller amounts are hashes that break ties. */
+/** Placement cost per position that a node is further along the hash ring. Costs below this only break ties. */
 const RING_STEP_COST = 2 ** 24;
-/** Exceeds the ring costs that any one change of a plan can save: 64 nodes, each moved 64 positions both ways. */
+/** The unit of move and load costs. It outweighs all hash ring costs: 64 nodes, each moved 64 positions both ways. */
 const COST_UNIT = 2 ** 38;
 /** The cost of placing a shard's replica or leadership on a node that does not have it now. */
 const MOVE_COST = 3 * COST_UNIT;
 /** The extra cost of a new replica on a node that is down. It exceeds the cost of any alternative. */
 const DOWN_NODE_COST = 512 * COST_UNIT;
-/** With zones, the extra cost of a shard above `LOAD_FACTOR_MAX`. Finite, because a small zone must take more. */
+/** With zones, the cost of each replica above a node's load limit. Finite, because a small zone must take more. */
 const OVERLOAD_COST = 64 * COST_UNIT;
 
 /**

@@ -5,13 +5,11 @@ import { findOperation } from '../../protocol/schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../protocol/schema/routing.js';
 import { hasFollowUps, QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 
-/** Operations that add messages to a queue. */
 const ENQUEUE_OPERATIONS: ReadonlySet<number> = new Set([
   QUEUE_SERVICE.operations['queue.enqueue'].number,
   QUEUE_SERVICE.operations['queue.produce'].number,
   QUEUE_SERVICE.operations['queue.batch'].number,
 ]);
-/** Operations that cover all queues of a shard, and so name no particular queue. */
 const QUEUE_LIST_OPERATIONS: ReadonlySet<number> = new Set([
   QUEUE_SERVICE.operations['queue.list'].number,
   QUEUE_SERVICE.operations['queue.list_scoped'].number,

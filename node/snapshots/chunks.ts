@@ -9,7 +9,7 @@ const CHUNK_BYTES = 128 << 10;
 export class SnapshotChunker {
   readonly #reader: RowReader;
   readonly #packer = new RowPacker(CHUNK_BYTES);
-  /** Packed rows, of which the bytes before `#offset` have been returned. */
+  /** The buffer of packed rows. `next` has already returned the bytes before `#offset`. */
   #packed: Buffer = Buffer.alloc(0);
   #offset = 0;
 
@@ -36,7 +36,6 @@ export class SnapshotChunker {
 }
 
 export class RowAssembler {
-  /** The received bytes of an incomplete row. */
   #partialRow: Buffer[] = [];
   #bufferedBytes = 0;
   #nextRowBytes = 0;

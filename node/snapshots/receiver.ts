@@ -26,13 +26,13 @@ export interface SnapshotReceiverHost {
   acceptLeader(group: GroupId, from: NodeId, term: number): boolean;
   /** Returns true if the Raft group's replica could use a snapshot at `index`. */
   wantsSnapshot(group: GroupId, index: number): boolean;
-  /** Returns true if the Raft group's replica is stopped and has requested a snapshot at `index` from that member. */
+  /** Returns true if the Raft group's replica is stopped and has requested a snapshot at `index` from `from`. */
   wantsRebuild(group: GroupId, from: NodeId, index: number): boolean;
   /** Returns true if a fully received snapshot from the leader of `leaderTerm` can replace the replica's state. */
   canInstall(group: GroupId, index: number, leaderTerm: number): boolean;
   /** Returns the number of an empty key space in the state store. */
   newSpace(): number;
-  /** Calls `start` once the group is writing no checkpoint. If it returns true, checkpoints wait for the install. */
+  /** Calls `start` once the group is writing no checkpoint. If `start` returns true, checkpoints await the install. */
   whenCheckpointIdle(group: GroupId, start: () => boolean): void;
   /** Called once a snapshot is stored. `bytes` is the size of its rows, and `startedAt` is in monotonic ms. */
   onInstalled(group: GroupId, metadata: CheckpointMetadata, leaderTerm: number, bytes: number, startedAt: number): void;
@@ -85,7 +85,7 @@ export class SnapshotReceiver {
     const isRebuild = term === REBUILD_TERM;
     if (!isRebuild && !this.#host.acceptLeader(group, from, term)) return;
     const existing = this.#incoming.get(group);
-    // Compare the term too, because transfer IDs start again at 1 after a restart, but then in a new term.
+    // Compare the term too: a restarted sender reuses transfer IDs, but only in a new term.
     if (existing?.from === from && existing.term === term && existing.transferId === transferId) {
       // A withheld ack will also serve as the response to this repeated offer.
       if (!existing.isAckDeferred) this.#acknowledge(existing, true);

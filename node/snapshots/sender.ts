@@ -12,7 +12,6 @@ import { SnapshotChunker } from './chunks.js';
 /** The term in a snapshot offer that responds to a `rebuild_request`. The sender need not be the leader. */
 export const REBUILD_TERM = 0;
 
-/** Maximum number of unacknowledged snapshot chunks per transfer. */
 export const UNACKED_CHUNKS_MAX = 8;
 export const CONCURRENT_SNAPSHOTS_MAX = 2;
 /** Limits the rate at which a node sends snapshots, so that they do not slow down commands. */
@@ -22,9 +21,9 @@ const BURST_MS = 20;
 /** If a receiver stops responding, a message may be lost, so the sender probes it with exponential backoff. */
 const PROBE_MS_MIN = 1000;
 const PROBE_MS_MAX = 8000;
-/** A transfer to an unresponsive receiver is aborted after this, because it holds a slot and blocks log compaction. */
+/** Timeout for an unresponsive receiver, whose snapshot transfer holds a slot and blocks log compaction. */
 const RECEIVER_TIMEOUT_MS = 30_000;
-/** Limits a transfer's duration and the state store's growth during it, because its reader retains overwritten rows. */
+/** Limits on a snapshot transfer's duration and on state store growth, as its reader retains overwritten rows. */
 const TRANSFER_MS_MAX = 600_000;
 const STORE_GROWTH_BYTES_MAX = 1 << 30;
 
@@ -70,10 +69,8 @@ export class SnapshotSender {
   sentBytes = 0;
   readonly #store: StateStore;
   readonly #host: SnapshotSenderHost;
-  /** The active transfers, keyed by Raft group and member. */
   readonly #transfersByKey = new Map<string, OutgoingSnapshot>();
   #lastTransferId = 0;
-  /** The rate limiter's token bucket: the number of bytes that can be sent now. */
   #rateLimitAllowanceBytes = 0;
   #refilledAt = 0;
 

@@ -12,13 +12,12 @@ import { describeSystemError } from '../../protocol/platform/system-error.js';
 const READ_BUFFER_BYTES = 1 << 20;
 
 export class BackupSource {
-  /** The archive's name in error messages. */
   readonly displayName: string;
-  /** The size of the archive, valid once a pass has ended. */
+  /** The size of the backup in bytes, valid once it has been read to the end. */
   bytes = 0;
   readonly #path: string;
   readonly #spoolDirectory: string;
-  /** The archive itself if it is a regular file, and otherwise its copy. Null before the first pass. */
+  /** The backup itself if it is a regular file, and otherwise its temporary copy. Null until it is first read. */
   #seekableFile: FileHandle | null = null;
 
   constructor(path: string, spoolDirectory: string) {
@@ -27,7 +26,7 @@ export class BackupSource {
     this.#spoolDirectory = spoolDirectory;
   }
 
-  /** Reads the archive in one pass. Passes must not overlap. @throws ConcordError LOCAL_FILE */
+  /** Reads the backup from its start. Calls must not overlap. @throws ConcordError LOCAL_FILE */
   async *records(): AsyncGenerator<BackupRecord, void, undefined> {
     const buffers = this.#readBuffers();
     try {

@@ -22,15 +22,15 @@ export interface BootOptions extends Omit<NodeOptions, 'identity' | 'initialMemb
   /** The number of shards, used only for a new cluster. */
   readonly shards: number;
   readonly segment_bytes: number;
-  /** Corruption that an earlier instance of the node found in this process. */
+  /** Corruption that this process found before it restarted the node. */
   readonly damaged?: readonly Damage[];
 }
 
 /** Callbacks for the code that boots a node. `bootNode` persists the identity itself. */
 export interface BootHandlers extends Pick<NodeHandlers, 'event'> {
   /**
-   * The node cannot continue. If `isCorruption(error)`, its files are closed and `damaged` names any data that was
-   * quarantined. Booting again then repairs the node, provided it has peers to resync from.
+   * The node cannot continue. If `isCorruptOrRolledBack(error)`, its files are closed and `damaged` names any
+   * quarantined data. Booting again then repairs the node, provided it has peers to resync from.
    */
   fatal(error: Error, damaged: Damage | null): void;
 }
@@ -106,7 +106,6 @@ function openNode(
   });
 }
 
-/** True if the node's data is corrupt or is an older copy. */
 export function isCorruptOrRolledBack(error: Error): boolean {
   return error instanceof OlderCopyError || (error as FileError).code === 'ROT';
 }
@@ -156,7 +155,7 @@ function checkInitialMembers(
     return configured === ''
       ? startError(`${data} is empty: list the initial members with --peers, or an existing member with --join`)
       : null;
-  // The configured members must match, because a majority of a shorter list could be too small.
+  // The configured initial members must match the stored ones, because a majority of a shorter list is too small.
   if (configured === '' || firstMembers === configured) return null;
   return new ConcordError(
     'BAD_CONFIG',

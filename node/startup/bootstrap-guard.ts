@@ -53,7 +53,7 @@ export function explainLostData(error: Error, location: NodeIdAndDirectory): Err
   return isLost ? lostDataError(location, `the cluster rejects it (${error.message})`) : error;
 }
 
-/** Records the restore next to the backup, in case `from` stays configured. Returns false if it cannot write. */
+/** Records next to the backup that it was restored, so a restart cannot restore it again. False if that fails. */
 export function recordRestore(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): boolean {
   try {
     // A pipe cannot be restored twice by accident, and a deleted backup cannot be restored at all.

@@ -24,9 +24,9 @@ import { isInvitation, type User } from '../services/users/users.js';
 
 const RELOAD_INTERVAL_MS = 60_000;
 const CLOCK_MARGIN_MS = 100;
-/** Time for the response to a certificate replacement to be sent, before untrusted connections are closed. */
+/** Delay after a certificate replacement before untrusted connections are closed, so that the response is sent. */
 const DISCONNECT_DELAY_MS = 1000;
-/** Replacing the files in this order keeps the three consistent with each other at every moment. */
+/** The certificate files, in the replacement order that keeps them consistent with each other at every moment. */
 const PEM_FILE_NAMES = ['ca', 'cert', 'key'] as const;
 
 export interface CertificateHandlers {
@@ -35,7 +35,7 @@ export interface CertificateHandlers {
   onInvalid(error: Error): void;
 }
 
-/** Reads and validates the files. Returns null if the paths are ''. @throws ConcordError BAD_CONFIG */
+/** Reads and validates the certificate files. Returns null if none are configured. @throws ConcordError BAD_CONFIG */
 export async function readCertificates(paths: CertificatePaths): Promise<Credentials | null> {
   if (paths.cert === '') return null;
   try {
@@ -70,7 +70,7 @@ export class CertificateReloader implements ActiveCertificate {
   #revalidate_at: number;
   readonly #previousRoots = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
-  /** Checks and replacements run one at a time, so that an older result never overwrites a newer one. */
+  /** Serializes certificate reloads and replacements, so that an older result never overwrites a newer one. */
   #taskQueue: Promise<unknown> = Promise.resolve();
 
   /** Starts checking the files periodically, for the lifetime of the process. */
@@ -137,7 +137,6 @@ export class CertificateReloader implements ActiveCertificate {
     this.#scheduleReload(next_at > now ? next_at : Number.POSITIVE_INFINITY);
   }
 
-  /** Schedules the next check in a minute, or at `time` if that is sooner. */
   #scheduleReload(time: number): void {
     clearTimeout(this.#timer);
     // OpenSSL's clock has a resolution of one second, and can lag behind `Date.now`.
@@ -196,7 +195,6 @@ export class CertificateReloader implements ActiveCertificate {
   }
 }
 
-/** Replaces a file atomically and keeps its permissions. */
 async function replaceFileAtomically(path: string, text: string): Promise<void> {
   const { mode } = await stat(path);
   const temporary = `${path}.${randomBytes(4).toString('hex')}`;
@@ -215,13 +213,12 @@ async function replaceFileAtomically(path: string, text: string): Promise<void> 
   }
 }
 
-/** Makes renames in the directory survive a power failure. */
 async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, 'r');
   await directory.sync().finally(() => directory.close());
 }
 
-/** Lists the users that a CA change locks out, or null. A secret with no recorded CA counts as the previous CA's. */
+/** Describes the users that a CA change locks out, or returns null. Secrets with no recorded CA use the previous CA. */
 export function describeLockout(
   current: Credentials,
   previous: Credentials,

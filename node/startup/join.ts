@@ -13,9 +13,9 @@ import { isComplete } from '../network/bootstrap.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
 import { type IdentityOptions, type LoadedIdentity, loadIdentity, persistIdentity } from './load-identity.js';
 
-/** The cluster may be busy with an election or another membership change, so the timeout is long. */
+/** Timeout of the join command. It is long because the cluster may be busy with an election or membership change. */
 const JOIN_TIMEOUT_MS = 60_000;
-/** The members may be starting at the same time as the joining node, so the timeout is long. */
+/** Timeout for reaching a member. It is long because the members may be starting together with the joining node. */
 const CONNECT_TIMEOUT_MS = 20_000;
 
 export interface JoinOptions extends IdentityOptions {

@@ -18,7 +18,7 @@ export interface IdentityOptions {
 
 /** A node's identity for the current start, before it is persisted. */
 export interface LoadedIdentity {
-  /** Includes the boot ID of the current start. */
+  /** The identity to use, including the boot ID of the current start. */
   readonly identity: Identity;
   /** The identity that was on disk, or null if the data directory is empty. */
   readonly stored: Identity | null;
@@ -56,7 +56,7 @@ export function generateIncarnation(random: Environment['random']): string {
   return randomHex32() + randomHex32();
 }
 
-/** Call this before any peer learns the identity. `done` receives the identity that the node must use. */
+/** Makes the identity durable, which must happen before any peer learns it. `done` receives the identity to use. */
 export function persistIdentity(
   files: FileSystem,
   data: string,

@@ -5,7 +5,7 @@ import { MEMBER_ADDRESSES_FILE } from '../../protocol/config/member-addresses.js
 
 /** The log events after which the members or their addresses may have changed. */
 const MEMBERSHIP_EVENTS: ReadonlySet<string> = new Set(['member', 'peer up', 'peer down']);
-/** Writes are delayed because events come in bursts, and some precede the change that they announce. */
+/** Delay before the address file is written: events come in bursts, and some precede the change they announce. */
 const WRITE_DELAY_MS = 200;
 
 export class MemberAddressWriter {
@@ -31,7 +31,7 @@ export class MemberAddressWriter {
     }, WRITE_DELAY_MS).unref();
   }
 
-  /** Never rejects, because the node does not need the file and the next event retries the write. */
+  /** Writes the address file. Never rejects, because the node does not need it and the next event retries. */
   async write(): Promise<void> {
     try {
       const addresses = this.#addresses();

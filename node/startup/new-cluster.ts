@@ -18,7 +18,7 @@ import { LOCK_ROW } from '../services/locks/row-formats.js';
 import { SESSION_ROW } from '../services/sessions/sessions.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 
-/** How far log indexes and counters jump. At 50,000 per second, the old cluster would need about 250 days. */
+/** A restore adds this to log indexes and counters. At 50,000 per second, the old cluster would need about 250 days. */
 export const RESTORE_JUMP = 2 ** 40;
 
 export interface RestoredCluster {
@@ -27,7 +27,7 @@ export interface RestoredCluster {
   readonly node: string;
   readonly address: string;
   readonly incarnation: string;
-  /** The index of the new checkpoint of `c`. Fencing tokens are indexes of `c`, so all old tokens are lower. */
+  /** The lowest valid fencing token: the new checkpoint index of group `c`, which exceeds every old token. */
   readonly lowestToken: number;
 }
 
@@ -45,7 +45,7 @@ export function newCheckpointMetadata(
     space,
     index: metadata.index + RESTORE_JUMP,
     configuration: { voters: [node], outgoing: [], learners: [] },
-    // The `floor` row that a restore writes requires the newest row version.
+    // A restore writes a `floor` row (the minimum for new IDs and versions), which needs the newest row version.
     rows: ROWS_VERSION.newest,
   };
 }
@@ -74,7 +74,7 @@ export function* emptyShardRows({ lowestToken }: RestoredCluster): IterableItera
   yield tableRow('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 
-/** Returns a function that transforms each row, or drops it with null. `index` is that of the new checkpoint. */
+/** Returns a function that adapts a backup's row to the new cluster, or drops it. `index` is the checkpoint index. */
 export function createRowTransform(
   cluster: RestoredCluster,
   index: number,

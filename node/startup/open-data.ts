@@ -19,7 +19,6 @@ import { type LoadedIdentity, persistIdentity } from './load-identity.js';
 import { undoQuarantine } from './undo-quarantine.js';
 
 export interface OpenDataOptions {
-  /** The node's data directory. */
   readonly data: string;
   readonly segment_bytes: number;
   readonly event: (event: string, fields: Readonly<Record<string, unknown>>) => void;
@@ -29,7 +28,7 @@ export interface OpenDataOptions {
 /** The opened data, and the node's identity, whose `repairing` list reflects any quarantine. */
 export interface OpenedData extends RecoveredStorage {
   readonly identity: Identity;
-  /** Must be finished once the state store's rows have been loaded. */
+  /** The crash guard's attempt to open the state store. The caller must finish it once the rows are loaded. */
   readonly openAttempt: StoreOpenAttempt;
 }
 
@@ -50,7 +49,7 @@ export function openData(
   });
 }
 
-/** Maximum number of quarantines in one start. After the state store and the log, nothing old is left. */
+/** Maximum number of quarantines in one start: one for the state store and one for the log. */
 const QUARANTINES_MAX = 2;
 
 class DataOpener {
@@ -62,7 +61,6 @@ class DataOpener {
   /** Result of persisting the identity and creating a new log while the store opens. Undefined until complete. */
   #persistError: FileError | null | undefined;
   #onPersisted: (() => void) | null = null;
-  /** The log that was created for an empty data directory. */
   #newlyCreatedLog: OpenedLog<RecoveredEntryBatch> | null = null;
 
   constructor(env: Environment, loaded: LoadedIdentity, options: OpenDataOptions, done: Callback<OpenedData | null>) {
@@ -86,7 +84,7 @@ class DataOpener {
     });
   }
 
-  /** Waits until the identity is durable, because all further steps depend on it. */
+  /** Calls `next` once the node's identity is durable, because all further steps depend on it. */
   #afterPersisted(next: () => void, fail: (error: FileError) => void): void {
     if (this.#persistError === undefined) this.#onPersisted = () => this.#afterPersisted(next, fail);
     else if (this.#persistError === null) next();
@@ -99,7 +97,7 @@ class DataOpener {
     beginOpenAttempt(files, directory, (guardError, openAttempt) => {
       if (guardError !== null || openAttempt === null) return this.#fail(guardError);
       if (!openAttempt.needsInspection) return this.#openStore(directory, openAttempt);
-      // Inspect the store before blaming it, because kills or power failures may have ended the earlier attempts.
+      // Verify the state store before treating it as corrupt: kills or power failures may have ended earlier attempts.
       stores.verify(directory, (error, isIntact) => {
         if (error !== null) return openAttempt.finish(() => this.#fail(error));
         if (isIntact) return this.#openStore(directory, openAttempt);

@@ -17,7 +17,7 @@ import { fromCallback } from './join.js';
 
 /** Timeout for each step of querying the members. It delays the very first start, when no cluster exists yet. */
 const FIRST_QUERY_TIMEOUT_MS = 3000;
-/** The longer timeout if an earlier start left an incomplete identity, possibly because the cluster was slow. */
+/** Timeout for querying the members if an earlier start left an incomplete identity, perhaps due to a slow cluster. */
 const RETRY_QUERY_TIMEOUT_MS = 15_000;
 const ID_LENGTH_MAX = 32;
 
@@ -53,7 +53,7 @@ export async function resolveRejoin(env: Environment, config: NodeConfig): Promi
   };
 }
 
-/** `incarnation` is from an earlier join attempt. @throws ConcordError BAD_CONFIG if the predecessor is a member */
+/** Returns the ID under which the node joins. @throws ConcordError BAD_CONFIG if its predecessor is still a member */
 export function chooseRejoinId(
   location: Pick<NodeConfig, 'id' | 'data'>,
   members: MemberRows,
@@ -77,7 +77,7 @@ export function chooseRejoinId(
 function idForGeneration(configured: string, generation: number): string {
   if (generation === 1) return configured;
   const suffix = `-r${generation}`;
-  // Pod names differ at their end, so a name that is too long loses the characters after its first.
+  // Truncate a long ID after its first character, because pod names differ at their end.
   const excess = Math.max(0, configured.length + suffix.length - ID_LENGTH_MAX);
   return configured.slice(0, 1) + configured.slice(1 + excess) + suffix;
 }
@@ -89,7 +89,7 @@ function generationOf(id: string, configured: string): number {
   return generation > 1 && idForGeneration(configured, generation) === id ? generation : 0;
 }
 
-/** Returns null if no cluster responds. The peer handshake then still rejects a member that lost its data. */
+/** Lists the members, or returns null if none responds. Peers then still reject a member that lost its data. */
 async function queryMembers(
   env: Environment,
   nodes: string[],

@@ -50,9 +50,7 @@ const GROUP_RECORD_SCHEMA = tuple(text(LIMITS.group_length_max), bytes(LIMITS.fr
 
 export interface RestoreOptions {
   readonly id: string;
-  /** Name of the new cluster. */
   readonly cluster: string;
-  /** The address at which peers will reach the node. */
   readonly advertisedAddress: string;
   /** Absolute path of the data directory. */
   readonly data: string;

@@ -34,7 +34,7 @@ export async function markRestoring(files: FileSystem, data: string): Promise<vo
   await fromCallback<void>((done) => files.syncFolder(`${data}/log`, done));
 }
 
-/** Call this only once the log has a segment, which keeps a node from starting until the identity is written. */
+/** Removes the restore marker. The log must have a segment, which then blocks a start until the identity exists. */
 export async function unmarkRestoring(files: FileSystem, data: string): Promise<void> {
   await fromCallback<void>((done) => files.remove(restoreMarkerPath(data), done));
   await fromCallback<void>((done) => files.syncFolder(`${data}/log`, done));

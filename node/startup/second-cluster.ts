@@ -14,7 +14,7 @@ import { clusterName } from '../network/bootstrap.js';
 import type { Identity } from '../storage/identity.js';
 import { lostDataError } from './bootstrap-guard.js';
 
-/** After this time the new cluster may hold important data, so the node only rejects its former peers. */
+/** How long after startup a second cluster is stopped. Later it may hold data, so former peers are only rejected. */
 const DETECTION_WINDOW_MS = 60_000;
 const FRAME_LENGTH_BYTES = 4;
 export const SECOND_CLUSTER_FILE = 'second-cluster';
@@ -88,7 +88,7 @@ function onFirstChunk(handlers: SocketHandlers, inspect: (chunk: Buffer) => void
   };
 }
 
-/** Returns null for a `hello` that arrives in several pieces, which is acceptable because its sender retries. */
+/** Decodes a peer's `hello`. Returns null if it arrives in several pieces, which is fine because the peer retries. */
 function tryDecodeHello(chunk: Buffer): Hello | null {
   try {
     const hello = parseHello(decode(chunk.subarray(FRAME_LENGTH_BYTES)));

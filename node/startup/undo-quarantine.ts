@@ -22,7 +22,7 @@ import { type LogRecovery, recoverLog } from '../storage/log-recovery.js';
 import { fromCallback, fromCallbackNonNull } from './join.js';
 import type { LoadedIdentity } from './load-identity.js';
 
-/** The newest entry version of the releases that quarantined undecodable rows. */
+/** The newest log entry version of the releases that wrongly quarantined undecodable rows. */
 const FAULTY_RELEASE_ENTRY_VERSION = 3;
 const QUARANTINED_LOG = 'log.damaged-1';
 
@@ -58,7 +58,7 @@ class QuarantineUndo {
     this.#unusedSuffix = `.unused-${lastBootId}`;
   }
 
-  /** The first rename records the decision. After a crash, the next start finds that name and resumes. */
+  /** Swaps the directories back. The first rename records the decision, so that a start after a crash resumes. */
   async run(): Promise<boolean> {
     const listed = await fromCallback<string[]>((done) => this.#env.files.list(this.#dataDirectory, done));
     const names = new Set(listed);

@@ -65,7 +65,7 @@ export function createCoordinationMachine(
   const semaphores = new SemaphoreService(tables, clientOf, limits.semaphores);
   semaphores.onPermitsRevoked = (session, owner, name, effects) =>
     locks.notifyPermitsRevoked(session, owner, name, effects);
-  // The minimum token is read after `advance` has run for the entry, so locks that have expired are already gone.
+  // The lowest held token is read after the entry has advanced time, so locks that have expired are already gone.
   const fences = new FencingTokens(tables, limits.fence_marks_max, (index) => locks.lowestHeldToken(index - 1));
   const cluster = new ClusterMap(tables, limits.members);
   const files = new FileService(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);

@@ -74,9 +74,7 @@ export class StateDigest {
     this.#pendingPage = { table, backlog, base, row: new BodiesRow(value) };
   }
 
-  /**
-   * Hashes each message of the pending page. If `states` is undefined, all its messages are in the state `NEW_BITS`.
-   */
+  /** Hashes each message of the pending page. Without `states`, all its messages are new (`NEW_BITS`). */
   #hashPage(states?: Buffer): void {
     if (this.#pendingPage === undefined) return;
     const { table, backlog, base, row } = this.#pendingPage;

@@ -53,7 +53,7 @@ export interface SettledCommand {
 }
 
 export interface ApplyResult {
-  /** The session that sent the command; `lane` is its sequence number. Both are 0 if the entry was not a command. */
+  /** The session that sent the command, and in `lane` the command's sequence number. Both 0 for other entries. */
   readonly session: number;
   readonly lane: number;
   readonly outcome: Outcome | undefined;
@@ -97,7 +97,7 @@ export class GroupMachine {
   readonly #effects: Effects;
   readonly #laneOperations: OperationProvider<typeof LANE_SERVICE> = {
     declaration: LANE_SERVICE,
-    // A cancellation must never be rejected because of its argument.
+    // `lane.void` cancels a command, and must never be rejected because of its argument.
     readers: { 'lane.void': () => [] },
     handlers: {
       'lane.void': () => VOIDED,
@@ -106,7 +106,7 @@ export class GroupMachine {
   };
   /** Cluster time of the last applied entry, in ms. */
   time = 0;
-  /** This field and the next two collect the effects of the entry that is being applied. */
+  /** `#settled`, `#ended` and `#notices` collect the effects of the log entry that is being applied. */
   #settled: SettledCommand[] = [];
   #ended: number[] = [];
   #notices: CacheNotice[] = [];
@@ -190,7 +190,7 @@ export class GroupMachine {
       lastJump,
       rules,
     };
-    // End forbidden waits before time advances, so that they cannot receive a message or a lock that is now due.
+    // End waits whose permission was revoked before time advances, so that they get no message or lock that is due.
     if (entry?.kind === 'revoke' && rules >= RULES_V4)
       this.#endForbiddenWaits(new RevocationCheck(entry.revocations), at);
     const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
@@ -267,7 +267,7 @@ export class GroupMachine {
     return this.#reservations?.reservedResult(session, lane) ?? this.#lanes.cachedResponse(session, lane);
   }
 
-  /** If false, the session's next command in this Raft group must be logged as a `firstCommand` entry. */
+  /** True if the session has sequence numbers here. If not, its next command must be a `firstCommand` entry. */
   hasLane(session: number): boolean {
     return this.#sessionTable?.isOpen(session) ?? this.#lanes.find(session) !== undefined;
   }
@@ -277,13 +277,13 @@ export class GroupMachine {
     return this.#lanes.find(session)?.pendingCount ?? 0;
   }
 
-  /** Yields the sessions that have a lane or that a service watches. A shard must sweep them after they end. */
+  /** Yields the sessions that have state in this Raft group. A shard must remove that state after they end. */
   *sessions(): IterableIterator<number> {
     yield* this.#lanes.sessions();
     for (const session of this.#watchedSessions()) if (this.#lanes.find(session) === undefined) yield session;
   }
 
-  /** Returns the revocations that would end a waiting command or a hold in this Raft group. */
+  /** Returns the permission revocations that would end a waiting command or a hold in this Raft group. */
   effectiveRevocations(revocations: readonly Revocation[]): Revocation[] {
     const check = new RevocationCheck(revocations);
     const claims = [...this.#findForbiddenWaits(check), ...this.#findForbiddenHolds(check)];
@@ -381,12 +381,12 @@ export class GroupMachine {
     return this.#tables.fingerprint();
   }
 
-  /** The caller must add the stored rows of one of this group's checkpoints to the returned digest. */
+  /** Creates an empty digest, to which the caller must add the stored rows of one of this group's checkpoints. */
   createDigest(): StateDigest {
     return new StateDigest(this.#tables);
   }
 
-  /** Returns false if the entry does not apply to this Raft group. */
+  /** Applies a log entry that is not a client's command. Returns false if it is not valid in this Raft group. */
   #applyInternalEntry(entry: InternalEntry, at: Position): boolean {
     switch (entry.kind) {
       case 'tick':
@@ -487,7 +487,6 @@ export class GroupMachine {
     return outcome;
   }
 
-  /** Records that the session has received the outcomes of these commands. */
   #confirmOutcomesReceived(session: number, sequences: readonly number[], at: Position): Outcome {
     const lane = this.#lanes.find(session);
     if (lane !== undefined) {
@@ -498,7 +497,7 @@ export class GroupMachine {
     return result(NULL_VALUE);
   }
 
-  /** Records a command's token and rejects waits with older tokens. Returns the fence, if any, or a rejection. */
+  /** Records a command's fencing token and rejects waits with older ones. Returns the fence, if any, or a rejection. */
   #applyFence({ fence: text }: Envelope, at: Position): Fence | Outcome | undefined {
     if (text === '') return undefined;
     const fence = parseFence(text);
@@ -512,7 +511,7 @@ export class GroupMachine {
     return fence;
   }
 
-  /** The outcome `VOID` is cached until the client confirms it, because the `lane.void` can be retried too. */
+  /** Cancels a waiting command. Its outcome is cached until confirmed, because the cancellation can be retried too. */
   #cancelWait(session: number, sequence: number, at: Position): Outcome {
     this.#removeWaiters([{ session, lane: sequence }], at);
     this.#fencedWaits.remove(session, sequence);
@@ -544,7 +543,7 @@ export class GroupMachine {
   #sweepEndedSessions(horizon: number, sessions: readonly number[]): void {
     const watched = new Set(this.#watchedSessions());
     for (const session of sessions) {
-      // A session's ID is the index that opened it, so a session that had ended by `horizon` has a lower ID.
+      // A session's ID is the log index that opened it, so a session that had ended by index `horizon` has a lower ID.
       if (session >= horizon || (this.#lanes.find(session) === undefined && !watched.delete(session))) continue;
       watched.delete(session);
       this.#endSession(session);

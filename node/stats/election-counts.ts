@@ -4,7 +4,7 @@ import type { NodeId } from '../raft/types.js';
 export interface ElectionState {
   readonly isLeader: boolean;
   readonly term: number;
-  /** '' while the replica knows of no leader. */
+  /** The leader's ID, or '' while the replica knows of no leader. */
   readonly leader: NodeId;
   /** The candidate that the replica voted for in `term`. */
   readonly vote: NodeId;

@@ -11,7 +11,6 @@ export class ReplicaCounts {
   readonly commandLatency = new DurationHistogram();
   /** Time from the arrival of a read to its response. */
   readonly readLatency = new DurationHistogram();
-  /** The number of entries in each proposed batch. */
   readonly entriesPerProposal = new Histogram();
   proposedBytes = 0;
   rejectedProposals = 0;

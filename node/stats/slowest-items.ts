@@ -11,7 +11,6 @@ interface TimedItem<T> {
 }
 
 export class SlowestItems<T> {
-  /** Newest time bucket first. */
   #bucketsNewestFirst: TimedItem<T>[][] = [[]];
   #bucketEndsAt = 0;
   /** An item must be slower than this to enter the current time bucket. */

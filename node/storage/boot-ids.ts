@@ -11,7 +11,7 @@ export const BOOT_IDS_MAX = 32;
 /** Every release that generates boot IDs supports log entries of this version. */
 const FIRST_BOOT_ID_VERSION = 2;
 
-/** Exceeds the number of times that a node can have started since a copy of its data directory was made. */
+/** An upper bound on the number of times that a node can have started since its data directory was copied. */
 const LOST_BOOTS_MAX = 1_000_000;
 
 /**
@@ -27,7 +27,7 @@ export function withNewBootId(bootIds: readonly string[], random: { uint32(): nu
   return [...bootIds.slice(1 - BOOT_IDS_MAX), parts.join('-')];
 }
 
-/** Returns the newest entry version that a node supports. Boot IDs of the first release with them omit it. */
+/** Returns the newest log entry version that the node with this boot ID supports. The oldest boot IDs omit it. */
 export function versionOfBootId(bootId: string): number {
   return Number(bootId.split('-')[2]) || FIRST_BOOT_ID_VERSION;
 }

@@ -21,7 +21,7 @@ export interface StoreOpenAttempt {
   finish(done: Callback): void;
 }
 
-/** Call this before opening the state store in `directory`, which is created if it is missing. */
+/** Records an attempt to open the state store in `directory`, which is created if missing. Call before opening. */
 export function beginOpenAttempt(files: FileSystem, directory: string, done: Callback<StoreOpenAttempt | null>): void {
   makeDurableDirectory(files, directory, (directoryError) => {
     if (directoryError) return done(directoryError, null);

@@ -24,7 +24,7 @@ export class StorageError extends Error implements FileError {
   }
 }
 
-/** `subject` names the data, such as "log" or "identity". */
+/** Creates the error for an unknown format version. `subject` names the data, such as "log" or "identity". */
 export function unsupportedFormatError(
   path: string,
   offset: number,

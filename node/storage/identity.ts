@@ -59,7 +59,7 @@ type StoredIdentity = Omit<Identity, 'bootstrapped' | 'firstMembers'> & {
   readonly founders: readonly string[];
 };
 
-/** An unvalidated identity file. Release b0681a1 reads the fields that `crc` covers, and drops the boot IDs. */
+/** An identity file before validation. Release b0681a1 reads only the fields that `crc` covers, not the boot IDs. */
 type RawIdentity = Partial<Record<keyof StoredIdentity | 'version' | 'crc' | 'starts_crc' | 'skipped_crc', unknown>>;
 
 export function newIdentity(cluster: string, node: string, incarnation: string): Identity {
@@ -71,7 +71,7 @@ export function identityPath(directory: string): string {
   return `${directory}/${IDENTITY_FILE}`;
 }
 
-/** Returns null if there is no identity file. Fails with StorageError if it is corrupt or of an unknown format. */
+/** Reads the identity file, or returns null if missing. Fails with StorageError if corrupt or of unknown format. */
 export function readIdentity(files: FileSystem, directory: string, done: Callback<Identity | null>): void {
   const path = identityPath(directory);
   files.open(path, {}, (openError, file) => {

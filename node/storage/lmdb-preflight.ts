@@ -72,7 +72,6 @@ function checkMetaPages(metaPages: Buffer, path: string): StorageError | null {
   return null;
 }
 
-/** Creates the lock file and allocates all its disk space. */
 function preallocateLockFile(files: FileSystem, directory: string, done: Callback): void {
   files.open(`${directory}/${LOCK_FILE}`, { create: true }, (openError, file) => {
     if (openError) return done(openError);

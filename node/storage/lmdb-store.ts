@@ -104,7 +104,7 @@ class LmdbStore implements StateStore {
   readonly #directory: string;
   readonly #writer: StoreWriter;
   #db: Lmdb;
-  /** Null unless the file system is copy-on-write. */
+  /** The read transaction that all reads share on a copy-on-write file system. Null on other file systems. */
   #pinnedTransaction: SharedReadTransaction | null = null;
   #hasPanicked = false;
   /** Callbacks of completed writes whose rows cannot be read until the database is reopened. */
@@ -221,7 +221,7 @@ class LmdbStore implements StateStore {
     });
   }
 
-  /** Returns false if a later write has made LMDB panic. The writer then reports the panic or that write's error. */
+  /** Replaces the pinned read transaction. Returns false if LMDB has panicked, which the writer thread then reports. */
   #renewPinnedTransaction(): boolean {
     const pinned = this.#pinnedTransaction;
     if (pinned === null) return true;
@@ -240,7 +240,7 @@ class LmdbStore implements StateStore {
     this.#pinnedTransaction = null;
   }
 
-  /** Synchronous, so that no read finds the database closed. */
+  /** Reopens the database after a panic, once no reader is open. Synchronous, so that no read finds it closed. */
   #reopenIfUnused(): void {
     if (!this.#hasPanicked || this.#isClosed || this.#readers.size > 0) return;
     this.#hasPanicked = false;
@@ -260,7 +260,7 @@ class LmdbStore implements StateStore {
     for (const report of this.#deferredCallbacks.splice(0)) report(error);
   }
 
-  /** @throws StorageError, or a FileError that names the directory */
+  /** Runs `read` and converts LMDB errors. @throws StorageError, or a FileError that names the directory */
   #withErrorMapping<T>(read: () => T): T {
     try {
       return read();

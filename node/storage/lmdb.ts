@@ -22,18 +22,17 @@ export type Lmdb = RootDatabase<Buffer, Buffer>;
 /** A consistent snapshot of the database. While it is open, its pages are not reused. */
 export type ReadTransaction = ReturnType<Lmdb['useReadTransaction']>;
 
-/** The caller must call `done` on the transaction exactly once. */
+/** Begins a read transaction. The caller must call `done` on it exactly once. */
 export function beginRead(db: Lmdb): ReadTransaction {
   // With dot notation, the linter would mistake this call for a React hook.
   return db['useReadTransaction']();
 }
 
-/** A reference-counted read transaction. It ends when its last user releases it. */
+/** A reference-counted read transaction. Its creator holds the first reference, and the last `release` ends it. */
 export class SharedReadTransaction {
   readonly transaction: ReadTransaction;
   #refCount = 1;
 
-  /** The caller holds the first reference. */
   constructor(db: Lmdb) {
     this.transaction = beginRead(db);
   }
@@ -105,7 +104,7 @@ function copyBytes(source: Buffer, start: number, end: number): Buffer {
   return copy;
 }
 
-/** All threads share the database. If it is first opened read-only, it stays read-only. @throws an LMDB error */
+/** Opens the database, which all threads share. If first opened read-only, it stays so. @throws an LMDB error */
 export function openLmdb(directory: string, { readOnly }: { readonly readOnly: boolean }): Lmdb {
   const options = {
     path: directory,
@@ -169,7 +168,7 @@ function errnoName(code: number): string | undefined {
 
 const SPACE_PROBE_BYTES = 1 << 20;
 
-/** Writes a test file, because a quota can run out on a disk with space. Blocks, so not for the main thread. */
+/** Tests for free space by writing a file, because a quota can run out first. Blocks, so not for the main thread. */
 export function hasFreeSpace(directory: string): boolean {
   const path = `${directory}/room`;
   try {

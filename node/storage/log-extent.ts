@@ -14,7 +14,7 @@ export class LogExtent {
   last = 0;
   /** Entries up to this index are no longer needed and can be deleted. */
   released = 0;
-  /** In ascending order. The terms of entries before the first range are unknown. */
+  /** Sorted by first index. The terms of entries before the first range are unknown. */
   #termRanges: TermRange[] = [];
 
   /** Returns the term of an entry or of the checkpoint that replaces it, or undefined if the term is unknown. */

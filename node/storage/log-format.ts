@@ -27,7 +27,7 @@ export const RECORD_KIND = { hardState: 1, entryBatch: 2, endMarker: 3, start: 4
 /** A Raft group's term and vote. They must be durable before the node sends a vote or an entry of that term. */
 export interface GroupHardState {
   readonly group: string;
-  /** From 0 to 2^48 - 1. */
+  /** The Raft term, from 0 to 2^48 - 1. */
   readonly term: number;
   /** The candidate that this node voted for in `term`, or ''. */
   readonly vote: string;
@@ -51,7 +51,7 @@ export interface StartRecord {
 /** Records that are appended atomically. They take effect in the order of these fields. */
 export interface WriteBatch {
   readonly hardStates: readonly GroupHardState[];
-  /** Each removes entries up to `index`, or all if that entry has another term. Its snapshot must be durable. */
+  /** Start records of durable snapshots. Each removes the entries up to its `index`, or all if the terms differ. */
   readonly starts: readonly StartRecord[];
   /** Each entry batch continues its group's log, or replaces the log from the batch's first index on. */
   readonly entryBatches: readonly (EntryBatchHeader & { readonly bytes: Buffer })[];
@@ -63,15 +63,14 @@ export interface EndMarker {
   readonly index: number;
 }
 
-/** A start record together with its effect on the existing log. */
+/** A start record (which restarts a group's log after a snapshot), and whether it keeps the later entries. */
 export interface ResolvedStartRecord extends StartRecord {
-  /** True if the entries after `index` stay in the log. */
   readonly keepsSuffix: boolean;
 }
 
 /** A write batch with the records that the write-ahead log itself adds. */
 export interface ResolvedWriteBatch extends WriteBatch {
-  /** One per Raft group with entries in the first batch of a segment, and empty in all other batches. */
+  /** In the first write batch of a segment, one end marker per Raft group that has entries. Otherwise empty. */
   readonly endMarkers: readonly EndMarker[];
   readonly starts: readonly ResolvedStartRecord[];
 }

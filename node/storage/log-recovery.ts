@@ -24,13 +24,12 @@ export interface LogRecovery<Header extends EntryBatchHeader> {
   readonly recovered: RecoveredGroups<Header>;
   /** The segment to append to, or null if there is no log yet. */
   readonly current: Segment | null;
-  /** Offset of the next write batch in `current`. */
   readonly nextBatchOffset: number;
   readonly nextBatchNumber: number;
   /** The preallocated segment that follows `current`, if any. */
   readonly preallocated: Segment | null;
   readonly inventory: SegmentInventory;
-  /** Start records for checkpoints that the log does not continue. They must precede their groups' next records. */
+  /** Start records for checkpoints that the log does not continue. Write them before their groups' next records. */
   readonly starts: readonly StartRecord[];
 }
 
@@ -50,7 +49,7 @@ export interface LogRecoveryOptions<Header extends EntryBatchHeader> {
   readonly onWaitForSpace?: () => void;
 }
 
-/** Fails with StorageError if the log is corrupt or has an unknown format. */
+/** Recovers the write-ahead log. Fails with StorageError if it is corrupt or has an unknown format. */
 export function recoverLog<Header extends EntryBatchHeader>(
   options: LogRecoveryOptions<Header>,
   done: Callback<LogRecovery<Header> | null>,
@@ -125,7 +124,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     });
   }
 
-  /** Registers a segment with the replay: at its first write batch, or without one if it is the first segment. */
+  /** Registers a segment with `LogReplay`. Called at its first write batch, or for an empty first segment. */
   #beginSegment(segment: Segment): void {
     this.#replay.beginSegment(segment.id, this.#current?.scan.end ?? 0);
   }
@@ -139,7 +138,6 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     };
   }
 
-  /** Classifies a scanned segment as the new current segment or as empty. */
   #classifyAsCurrentOrEmpty(segment: Segment, scan: SegmentScan, next: () => void): void {
     const current = this.#current;
     const reject = (path: string, offset: number, problem: string) =>

@@ -41,7 +41,7 @@ const NO_CHECKPOINT: CheckpointEntry = { index: 0, term: 0 };
 export class LogReplay<Header extends EntryBatchHeader> {
   readonly recovered: RecoveredGroups<Header> = new Map();
   readonly inventory = new SegmentInventory();
-  /** Start records for the checkpoints that the log does not continue. */
+  /** Start records for the Raft groups whose log conflicts with their checkpoint or ends before it. */
   readonly starts: StartRecord[] = [];
   readonly #checkpoints: ReadonlyMap<string, CheckpointEntry>;
   readonly #decodeHeader: (bytes: Buffer) => Header;

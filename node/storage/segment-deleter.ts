@@ -5,7 +5,6 @@ import { removeSegment } from './segment.js';
 import type { SegmentFiles } from './segment-files.js';
 import type { SegmentInventory } from './segment-inventory.js';
 
-/** Delay before a deletion that failed for lack of space is retried. */
 const DISK_FULL_RETRY_MS = 1000;
 
 interface SegmentDeleterOptions {

@@ -19,7 +19,7 @@ interface SegmentContents {
 
 export interface SegmentPin {
   readonly group: string;
-  /** The group no longer pins the segment once its entries up to this index are released. */
+  /** The Raft group stops blocking the segment's deletion once its entries up to this index are released. */
   readonly index: number;
   /** Size of the log from the pinned segment on. */
   readonly bytes: number;
@@ -59,7 +59,7 @@ export class SegmentInventory {
     return markers.filter(({ index }) => index > 0);
   }
 
-  /** Adds to a start record whether the entries after its index stay in the log. */
+  /** Determines whether a start record keeps the log entries after its index, which it does if the terms match. */
   resolveStart(start: StartRecord): ResolvedStartRecord {
     return { ...start, keepsSuffix: this.extentOf(start.group).termAt(start.index) === start.term };
   }
@@ -92,7 +92,7 @@ export class SegmentInventory {
     this.sealed_bytes -= this.#segments.shift()?.bytes ?? 0;
   }
 
-  /** Returns the pin on the oldest sealed segment that is still needed, or null if none is needed. */
+  /** Returns the Raft group and entry that keep the oldest needed full segment from deletion, or null. */
   findPin(bytes: number): SegmentPin | null {
     let remaining_bytes = this.sealed_bytes + bytes;
     for (const contents of this.#segments.slice(0, -1)) {

@@ -23,7 +23,6 @@ export interface SegmentScan {
   readonly tornEnd: number;
 }
 
-/** Size of each read, unless a write batch is larger. */
 const READ_WINDOW_BYTES = 1 << 20;
 
 export interface ScanContext {
@@ -55,7 +54,7 @@ export function scanSegment(
     done(error, { batchCount, nextBatchNumber, lastBatchAt, end: position, tornEnd: position });
   const failCorrupt = (offset: number, problem: string) => fail(new StorageError('ROT', path, offset, problem));
 
-  /** Scans until it needs bytes that are not in the read window. */
+  /** Scans write batches until the next one is not in the read window, and then loads more of the segment. */
   const scanWindow = (): void => {
     while (position < size) {
       const sector = window.view(position, SECTOR_BYTES);

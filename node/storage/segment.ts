@@ -42,12 +42,11 @@ export interface ZeroFillPacing {
   readonly isUrgent?: () => boolean;
 }
 
-/** The extension is 'tmp' while the segment is being created. */
+/** Returns the path of a log segment. The extension is 'tmp' while the segment is being created. */
 export function segmentPath(directory: string, id: number, extension: 'log' | 'tmp' = 'log'): string {
   return `${directory}/${String(id).padStart(10, '0')}.${extension}`;
 }
 
-/** Returns null if the file name is not that of a log segment. */
 export function parseSegmentName(name: string): { id: number; isComplete: boolean } | null {
   const match = /^(\d{10,})\.(log|tmp)$/.exec(name);
   return match === null ? null : { id: Number(match[1]), isComplete: match[2] === 'log' };

@@ -15,7 +15,7 @@ const CRC_BYTES = 4;
 
 export const FORMAT_KEY = Buffer.from([KEY_KIND.format]);
 
-/** `start` is inclusive and `end` is exclusive. */
+/** A range of stored keys. `start` is inclusive and `end` is exclusive. */
 export interface KeyRange {
   readonly start: Buffer;
   readonly end: Buffer;
@@ -35,7 +35,7 @@ export function groupOfMetadataKey(storedKey: Buffer): string {
   return storedKey.toString('utf8', 1);
 }
 
-/** @throws RangeError if `space` is not an integer from 0 to `KEY_SPACE_MAX` */
+/** Builds a row's stored key. @throws RangeError if `space` is not an integer from 0 to `KEY_SPACE_MAX` */
 export function rowKey(space: number, key: Buffer): Buffer {
   const storedKey = Buffer.allocUnsafe(ROW_PREFIX_BYTES + key.length);
   storedKey[0] = KEY_KIND.row;
@@ -48,7 +48,6 @@ export function spaceOfRowKey(storedKey: Buffer): number {
   return storedKey.readUIntBE(1, SPACE_BYTES);
 }
 
-/** Returns a view of a stored row key without its prefix. */
 export function stripRowPrefix(storedKey: Buffer): Buffer {
   return storedKey.subarray(ROW_PREFIX_BYTES);
 }
@@ -78,7 +77,7 @@ export function checksummedLength(value: Buffer): number {
   return CRC_BYTES + value.length;
 }
 
-/** Returns a view of the value. @throws StorageError ROT if it is corrupt or belongs to another key */
+/** Returns a stored value without its checksum. @throws StorageError ROT if it is corrupt or has another key */
 export function verifyChecksum(storedKey: Buffer, checksummed: Buffer, path: string): Buffer {
   const value = checksummed.subarray(CRC_BYTES);
   if (checksummed.length < CRC_BYTES || checksummed.readUInt32BE(0) !== crc32(value, crc32(storedKey)))

@@ -29,7 +29,7 @@ const DROP_BATCH_ROWS = 4_096;
 
 const DISK_FULL_RETRY_MS = 250;
 
-/** On a copy-on-write file system, a transaction starts only if this much is free in addition to its rows. */
+/** On a copy-on-write file system, a transaction starts only if these bytes are free in addition to its rows. */
 const HEADROOM_BYTES = 256 << 10;
 const NO_SPACE: StoreFailure = { code: 'ENOSPC', message: 'no space left on device' };
 
@@ -48,7 +48,7 @@ class StoreWorker {
   readonly #directory: string;
   readonly #sharedState: Int32Array;
   readonly #port: MessagePort;
-  /** Commits run in order. Drops are interleaved with them, because no other request depends on a drop. */
+  /** Commits run in order. Key space deletions (drops) are interleaved, because no request depends on them. */
   readonly #commitJobs: WriteJob[] = [];
   readonly #dropJobs: WriteJob[] = [];
   #isWorking = false;
@@ -217,7 +217,7 @@ class StoreWorker {
   }
 }
 
-/** LMDB reports a partial write to a full disk as EIO, so that code requires a test of the free space. */
+/** True if the failure was caused by a full disk. LMDB reports a partial write as EIO, so that needs a test. */
 function isDiskFullFailure(failure: StoreFailure, directory: string): boolean {
   return failure.code === 'EIO' ? !hasFreeSpace(directory) : isOutOfSpace(failure);
 }

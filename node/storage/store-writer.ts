@@ -35,7 +35,7 @@ export class StoreWriter {
   isDiskFull = false;
   bytes: number;
 
-  /** `onPanic` is called when the thread starts waiting for `reopen`, which happens only if `isCopyOnWrite`. */
+  /** `onPanic` is called when LMDB has panicked and the writer thread awaits `reopen`. Only if `isCopyOnWrite`. */
   constructor(directory: string, isCopyOnWrite: boolean, onPanic: () => void) {
     this.#directory = directory;
     this.#isCopyOnWrite = isCopyOnWrite;

@@ -47,12 +47,10 @@ export type { SegmentPin } from './segment-inventory.js';
 const DEFAULT_SEGMENT_BYTES = 64 << 20;
 /** A new node's first segment is small, so that creating it does not delay startup. */
 const FIRST_SEGMENT_BYTES = 1 << 20;
-/** `spaceStatus` is 'full' if no next segment can be created and the current one has less than this free. */
+/** `spaceStatus` is 'full' if no next segment can be created and the current one has fewer free bytes than this. */
 const RESERVE_BYTES = 256 << 10;
 const WRITE_BATCH_BYTES_MAX = 1 << 30;
-/** An encoding buffer that has grown beyond this size is not reused. */
 const REUSED_BUFFER_BYTES_MAX = 4 << 20;
-/** Delay before a write that failed for lack of space is retried. */
 const DISK_FULL_RETRY_MS = 100;
 /** `spaceStatus` is 'full' after this many failures of one write. Until then, deleting the next segment may help. */
 const WRITE_FAILURES_UNTIL_FULL = 4;
@@ -105,7 +103,6 @@ export class WriteAheadLog {
   readonly #segmentFiles: SegmentFiles;
   readonly #hardStates = new Map<string, GroupHardState>();
   #segment: Segment;
-  /** Offset of the next write batch in the current segment. */
   #writeOffset: number;
   #nextBatchNumber: number;
   readonly #inventory: SegmentInventory;
@@ -313,7 +310,7 @@ export class WriteAheadLog {
     return this.#reusedBuffer.subarray(0, length);
   }
 
-  /** Does nothing while the current segment is empty, because the newest hard states are then in the previous one. */
+  /** Deletes nothing while the current segment is empty, because the newest hard states are in the previous one. */
   #deleteUnneededSegments(): void {
     if (this.#hasFailed || this.#isClosed || this.#onClosed !== null || this.#writeOffset === SEGMENT_HEADER_BYTES)
       return;

@@ -55,7 +55,7 @@ export type WriterReport =
 
 const WRITER_NICENESS = 10;
 
-/** Client commands are more urgent than checkpoints. Keeps an even lower priority, as only root can raise it. */
+/** Lowers this thread's priority, so that commands run before checkpoints. Never raises it, which needs root. */
 export function lowerThreadPriority({
   getPriority,
   setPriority,

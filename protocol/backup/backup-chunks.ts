@@ -15,7 +15,7 @@ export async function* readChunks(
   const seenIndexes = new Set<string>();
   for (const [root, bytes] of files) {
     if (bytes === 0) continue;
-    // An index chunk can also be the content of another file, so a seen chunk may not have been followed as an index.
+    // Track index chunks separately, because one may already have been read as the content of another file.
     const isNewIndex = bytes > CHUNK_BYTES && addIfAbsent(seenIndexes, root);
     const isNewChunk = addIfAbsent(seenChunks, root);
     if (!isNewIndex && !isNewChunk) continue;
@@ -27,7 +27,6 @@ export async function* readChunks(
   }
 }
 
-/** Adds a hash to a set. Returns false if the set already had it. */
 function addIfAbsent(hashes: Set<string>, hash: Buffer): boolean {
   return hashes.size < hashes.add(hash.toString('latin1')).size;
 }

@@ -70,7 +70,7 @@ export interface BackupContents {
 
 export const ARCHIVE_ERROR_PREFIX = 'the backup ';
 
-/** An invalid or incomplete backup. It replaces the usual LOCAL_FILE hint about paths and permissions. */
+/** The error for an invalid or incomplete backup. Its hint replaces the usual LOCAL_FILE hint about paths. */
 export class ArchiveError extends ConcordError {
   readonly #hint: string;
 
@@ -154,7 +154,6 @@ export function decodeClusterRecord({ kind, body }: BackupRecord): {
   return { cluster, shards };
 }
 
-/** Returns the time in a `date` record, in Unix ms. */
 export function decodeStartTimeMs({ body }: BackupRecord): number {
   return DATE_RECORD_SCHEMA.check(decode(body))[0];
 }

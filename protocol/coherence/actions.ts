@@ -15,7 +15,7 @@ export interface CacheControllerSettings {
 
 export type EvictionPolicyName = 'lru' | 'sieve';
 
-/** `S`: a shared copy. `E`: ownership if no other cache has the key, otherwise a shared copy. `X`: ownership. */
+/** What a cache requests. `S`: a shared copy. `X`: ownership. `E`: ownership if no other cache has the key, or `S`. */
 export type TakeMode = 'S' | 'E' | 'X';
 
 /** Work that a cache controller passes to its host. `R` is the host's request type, returned with each result. */
@@ -45,7 +45,7 @@ export interface GiveAction {
 
 /** A shard's response to a cache's request for a key (`line.take`). */
 export interface LineGrant {
-  /** The grant ID. 0 if the key has too many copies: waiting reads can use the value, but it is not cached. */
+  /** The grant ID, or 0 if too many caches have the key: waiting reads can use the value, but it is not cached. */
   readonly grant: number;
   readonly state: 'S' | 'E';
   readonly value: Buffer | null;

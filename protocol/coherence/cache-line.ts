@@ -9,17 +9,11 @@ export interface LineRecord {
   readonly version: number;
   /** The monotonic time until which the value can be served, or Infinity if it never expires. */
   readonly until_ms: number;
-  /**
-   * Set if the expiry came with the shard's grant. Only the shard has the exact expiry; this cache knows that the value
-   * expires between `until_ms` and this monotonic time.
-   */
+  /** Set if the shard supplied the expiry: the value then expires between `until_ms` and this monotonic time. */
   readonly latest_ms?: number;
 }
 
-/**
- * A write that is not yet in the shard or the backup replica, or a conflict that such a write caused. `request` is
- * undefined if no caller is waiting.
- */
+/** A write not yet in the shard or backup replica, or a conflict with one. `request` is unset if no caller waits. */
 export interface UnconfirmedWrite<R> {
   readonly record: LineRecord;
   readonly request: R | undefined;
@@ -40,12 +34,9 @@ export class CacheLine<R = unknown> {
   /** The newest versions that the shard and the backup replica are known to have. */
   flushedVersion = 0;
   backupVersion = 0;
-  /** The session of the backup replica that the shard has recorded, or 0. Only that replica's acks are valid. */
+  /** The session of the backup replica that the shard has recorded for this key, or 0. Only its acks are valid. */
   backup = 0;
-  /**
-   * The monotonic time until which a shared copy of the shard's value can be served after this cache relinquishes
-   * ownership. Infinity after a local write.
-   */
+  /** The monotonic time until which a shared copy stays valid once ownership ends. Infinity after a local write. */
   copyUntil_ms = Number.POSITIVE_INFINITY;
   /** The version whose flush to the shard is in flight, or 0 for none. */
   flushingVersion = 0;
@@ -56,7 +47,6 @@ export class CacheLine<R = unknown> {
   takeSent_ms = 0;
   readsBeforeTake = 0;
   writesBeforeTake = 0;
-  /** The highest grant ID that the shard has recalled. */
   highestRecalledGrant = 0;
   recalledTo: 'S' | 'I' = 'S';
   /** True if the cache line will be evicted as soon as the shard or the backup replica has all its writes. */

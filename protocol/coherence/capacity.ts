@@ -24,7 +24,6 @@ export class CacheCapacity<R> {
     return this.#policyName;
   }
 
-  /** Approximate total size of the cached keys and values. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -60,7 +59,6 @@ export class CacheCapacity<R> {
     if (line.isListed) this.#bytes += bytesOf(value) - bytesOf(line.newest.value);
   }
 
-  /** Returns the cache line to evict next, or undefined if the cache is within its limits. */
   nextToEvict(): CacheLine<R> | undefined {
     const isOverLimit = this.#policy.size > this.lines_max || this.#bytes > this.bytes_max;
     return isOverLimit ? this.#policy.nextToEvict() : undefined;

@@ -12,7 +12,7 @@ import { CacheCapacity } from './capacity.js';
 import { CacheHistory } from './history.js';
 import { TRANSITIONS } from './transitions.js';
 
-/** Evicted clean cache lines are relinquished in a batch, after this delay or at `GIVE_BATCH_MAX` cache lines. */
+/** Evicted clean cache lines are relinquished in a batch, after this delay or when the batch is full. */
 const RELINQUISH_DELAY_MS = 1000;
 const RELINQUISH_BATCH_MAX = 1000;
 const EXPIRY_SCAN_INTERVAL_MS = 1000;
@@ -73,7 +73,7 @@ export class CacheController<R> {
     this.#evictExcess(now_ms);
   }
 
-  /** Returns false if this cache does not hold the key. */
+  /** Evicts `key`. Returns false if this cache does not hold the key. */
   evict(key: string, now_ms: number): boolean {
     const line = this.#lines.get(key);
     if (line === undefined || line.state === 'I') return false;
@@ -157,7 +157,7 @@ export class CacheController<R> {
     this.#evictExcess(now_ms);
   }
 
-  /** Returns the requests that were waiting for the key, which the host must fail. */
+  /** Handles a shard's refusal to grant `key`. Returns the waiting requests, which the caller must fail. */
   onGrantRejected(key: string): R[] {
     const line = this.#lines.get(key);
     if (line === undefined) return [];
@@ -178,7 +178,7 @@ export class CacheController<R> {
     return [...this.#lines.values()].flatMap((line) => this.#abandonRequestsOf(line));
   }
 
-  /** Another cache wants to read (`to` is S) or write (I) the key. A recall can repeat, or precede its grant. */
+  /** Handles a recall: another cache wants to read (S) or write (I) the key. It can repeat, or precede its grant. */
   onRecall(key: string, grant: number, to: 'S' | 'I', now_ms: number): void {
     if (this.#evictedGrantByKey.get(key) === grant) {
       this.#relinquishEvicted(key, grant);
@@ -211,7 +211,7 @@ export class CacheController<R> {
     this.#advanceLine(line, now_ms);
   }
 
-  /** A backup replica has `version`. Ignored unless it is the replica that the shard has recorded for the key. */
+  /** Records that a backup replica has `version`. Ignored unless the shard has recorded that replica for the key. */
   onBackupAck(key: string, backup: number, version: number, now_ms: number): void {
     const line = this.#lines.get(key);
     if (line === undefined || !line.isOwned || line.backup !== backup || version > line.newest.version) return;
@@ -281,7 +281,7 @@ export class CacheController<R> {
     if (now_ms < this.#expiryScanDue_ms) return;
     for (const line of [...this.#expiringLines])
       if (line.isOwned && line.newest.latest_ms === undefined) this.#deleteIfExpired(line, now_ms);
-      // Evict an expired value: it is never served, and the next cache that writes the key then needs no recall.
+      // Evict an expired value, which is never served, so that the next cache to write the key needs no recall.
       else if (line.takeMode === '' && now_ms >= line.newest.until_ms) this.#evictLine(line, now_ms);
     this.#expiryScanDue_ms = this.#expiringLines.size > 0 ? now_ms + EXPIRY_SCAN_INTERVAL_MS : Number.POSITIVE_INFINITY;
   }
@@ -480,7 +480,7 @@ export class CacheController<R> {
     // Until the shard responds, it may have recorded the old or the new backup replica, so ignore acks from both.
     if (!hasBackup) line.backup = 0;
     line.flushingVersion = line.newest.version;
-    // After this flush, the shard measures the time until the value expires, with a different clock.
+    // After this flush, the shard times the value's expiry with its own clock, so allow for clock drift.
     line.copyUntil_ms = now_ms + discountClockDrift(line.newest.until_ms - now_ms);
     this.#dirtyLines.delete(line);
     this.#emitGive(line, 'E', this.#backupSession);

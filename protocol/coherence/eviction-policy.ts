@@ -7,7 +7,6 @@ export interface EvictionPolicy<R> {
   /** Records a use of the cache line. This is on the hot path of every cache hit. */
   touch(line: CacheLine<R>): void;
   remove(line: CacheLine<R>): void;
-  /** Returns the cache line to evict next. */
   nextToEvict(): CacheLine<R> | undefined;
 }
 

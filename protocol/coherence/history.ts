@@ -20,13 +20,12 @@ export const STATE_CHANGES: readonly (readonly [from: LineState, to: LineState, 
   ...(['M', 'E', 'S'] as const).map((from) => [from, 'I', 'end'] as const),
 ];
 
-/** The latest state change of one cache line. */
 export interface LineChange {
   readonly key: string;
   readonly state: LineState;
   readonly version: number;
   readonly cause: LineChangeCause;
-  /** Monotonic time. */
+  /** The monotonic time of the state change. */
   readonly at_ms: number;
 }
 

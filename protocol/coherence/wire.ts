@@ -65,7 +65,7 @@ export function decodeGrant(response: unknown): LineGrant {
   };
 }
 
-/** Returns whether the shard accepted each cache line. @throws ConcordError INTERNAL */
+/** Decodes a `line.give` response: whether the shard accepted each cache line. @throws ConcordError INTERNAL */
 export function decodeGiveResponse(response: unknown): readonly boolean[] {
   return checkResponse('line.give', response);
 }
@@ -93,12 +93,12 @@ export function decodeBackupRecord(encoded: Buffer, now_ms: number): LineRecord 
 
 type KeyedRecords = readonly (readonly [key: string, record: LineRecord])[];
 
-/** Encodes the argument of `line.recover`: a backup replica's records of an owner whose session has ended. */
+/** Encodes `line.recover`: the writes that a backup replica holds for an owning cache whose session has ended. */
 export function encodeRecover(owner: number, isLast: boolean, records: KeyedRecords, now_ms: number): Buffer {
   return encode([owner, isLast, toWireRows(records, now_ms)]);
 }
 
-/** Encodes the argument of `line.save`: a backup replica's records of an owner that may still be running. */
+/** Encodes `line.save`: the writes that a backup replica holds for an owning cache that may still be running. */
 export function encodeSave(owner: number, records: KeyedRecords, now_ms: number): Buffer {
   return encode([owner, toWireRows(records, now_ms)]);
 }

@@ -9,7 +9,7 @@ import { LIMITS } from '../limits.js';
 import { isAddress } from '../platform/address.js';
 import { NODE_CONFIG_FILE } from './settings.js';
 
-/** Apart from its data directory, the system service can write only to the `certificates` directory. */
+/** The file is in `certificates`, the only directory besides the data directory that the system service can write. */
 export const MEMBER_ADDRESSES_FILE = join(dirname(NODE_CONFIG_FILE), 'certificates', 'members.txt');
 
 /** Returns no addresses if the file is missing or unreadable. */

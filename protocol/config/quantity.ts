@@ -1,11 +1,11 @@
 /** Parses and formats sizes and durations with units, for settings and for the CLI. */
 
-/** The unit of a number that is written without one. */
+/** The unit that applies to a duration or size that is written as a plain number. */
 export type BaseUnit = 'ms' | 'bytes';
 
 type Units = readonly (readonly [name: string, factor: number])[];
 
-/** Each list of units has the largest unit first. */
+/** Duration units, largest first. The lists of size units have the same order. */
 const DURATION_UNITS: Units = [
   ['d', 86_400_000],
   ['h', 3_600_000],
@@ -16,7 +16,7 @@ const DURATION_UNITS: Units = [
 const BINARY_SIZES: Units = ['TiB', 'GiB', 'MiB', 'KiB'].map((name, i) => [name, 1024 ** (4 - i)]);
 const DECIMAL_SIZES: Units = ['TB', 'GB', 'MB', 'kB', 'B'].map((name, i) => [name, 1000 ** (4 - i)]);
 
-/** `512M` is missing on purpose: Kubernetes reads it as decimal, Docker and systemd as binary. */
+/** Unit multipliers. `M` as in `512M` is omitted: Kubernetes reads it as decimal, Docker and systemd as binary. */
 const UNIT_FACTORS: Readonly<Record<BaseUnit, ReadonlyMap<string, number>>> = {
   ms: new Map(DURATION_UNITS),
   bytes: new Map(

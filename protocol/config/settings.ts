@@ -8,7 +8,7 @@ interface SettingTypes {
   readonly text: string;
   readonly path: string;
   readonly address: string;
-  /** Comma-separated on the command line. */
+  /** A list of addresses, comma-separated on the command line. */
   readonly addresses: readonly string[];
   /** Addresses by node ID. On the command line: `n1=host:port,n2=host:port`. */
   readonly peers: ReadonlyMap<string, string>;
@@ -19,7 +19,7 @@ interface SettingTypes {
 
 export interface SettingDeclaration<K extends keyof SettingTypes = keyof SettingTypes> {
   readonly kind: K;
-  /** If absent, the setting is required. '' means unset, or an empty list. */
+  /** The default value. If absent, the setting is required. '' means unset, or an empty list. */
   readonly default?: K extends 'number' ? number : K extends 'yes' ? boolean : string;
   readonly min?: number;
   readonly max?: number;

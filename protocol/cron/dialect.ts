@@ -76,7 +76,7 @@ export function usesNewCronSyntax(expression: string): boolean {
 }
 
 function findFieldAmbiguity(fields: readonly string[]): string | undefined {
-  // AWS requires a `?` as the day or the weekday. With seconds first, that field would be the hour or the month.
+  // AWS requires `?` as the day or weekday. Concord, which starts with seconds, would read it as the hour or month.
   if (fields.length === 6 && (fields[2] === '?' || fields[4] === '?'))
     return `is in the AWS format, which starts with the minute, but Concord reads the first of six fields as seconds: use \`${translateAws(fields)}\``;
   if (fields.length < 5 || fields.length > 7) return undefined;

@@ -13,7 +13,7 @@ export function isSingleDate(expression: string): boolean {
   return expression.indexOf(':') > 0 && !expression.includes('=');
 }
 
-/** Croner's `sloppyRanges` only adds support for steps such as `0/15`. @throws Error if `expression` is invalid */
+/** Parses a cron expression. `sloppyRanges` allows steps such as `0/15`. @throws Error if `expression` is invalid */
 export function parsePattern(expression: string, sloppyRanges = true): CronPattern {
   return new CronPattern(expression, undefined, { sloppyRanges });
 }
@@ -49,6 +49,6 @@ function selectDistinctYears(listed: readonly number[], startYear: number): numb
     if (calendars.has(calendar)) years[year] = 0;
     calendars.add(calendar);
   }
-  // Croner only indexes the list, and a plain array would take eight times the memory.
+  // Return a typed array, because Croner only indexes it and a plain array would take eight times the memory.
   return years.fill(0, year) as unknown as number[];
 }

@@ -35,7 +35,7 @@ export function nextCronTime(expression: string, timezone: string, wall_ms: numb
  * local clock. Assumes that the offset changes at most once in 24 hours.
  */
 function findNextRun(pattern: CronPattern, zone: TimeZone, start: number): number | null {
-  // Starting a second early finds a transition at `start`.
+  // Start a second early, to find a UTC offset change that happens exactly at `start`.
   let offset = zone.offsetAt(start - SECOND_MS);
   for (let from = start; ; ) {
     const local = findLocalTime(pattern, from + offset);

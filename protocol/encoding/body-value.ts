@@ -39,7 +39,7 @@ function hasBigIntOrMap(value: unknown): boolean {
   return Object.values(value).some(hasBigIntOrMap);
 }
 
-/** The codec decodes invalid UTF-8 as the replacement character U+FFFD. */
+/** True if `value` contains U+FFFD, which `decode` substitutes for invalid UTF-8. */
 function hasReplacementChar(value: unknown): boolean {
   if (typeof value === 'string') return value.includes('\ufffd');
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return false;

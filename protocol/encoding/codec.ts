@@ -5,7 +5,7 @@
  */
 import { types } from 'node:util';
 import type { EncoderOptions, Codec as TypedCodec } from 'msgpack-lite';
-// The browser build has no streams, which use `require` and so fail in an application bundled as an ES module.
+// msgpack-lite's browser build omits streams, which use `require` and so fail in an app bundled as an ES module.
 // @ts-expect-error: its typings know only the whole.
 import msgpack from 'msgpack-lite/lib/browser.js';
 import { ConcordError } from '../errors.js';
@@ -34,7 +34,7 @@ const { Encoder, createCodec } = msgpack as {
 const RETAINED_BUFFER_BYTES_MAX = 65_536;
 
 const codec = createCodec();
-// Packers are looked up by constructor name, so with a prototype {constructor: {name: 'toString'}} would match.
+// msgpack-lite finds packers by constructor name. With a prototype, {constructor: {name: 'toString'}} would match.
 codec.extPackers = Object.create(null);
 // This hook also sees nested values. Without it, a Uint8Array that is not a Buffer would be encoded as a map.
 const libraryEncode = codec.encode;
@@ -167,7 +167,7 @@ function checkObject(value: object, priorItems: number): number {
   return items;
 }
 
-/** Also accepts objects of other realms (a vm context, a Jest test), which have their own Object.prototype. */
+/** True for a plain object of any realm. A vm context or a Jest test has its own Object.prototype. */
 export function isPlainObject(value: object): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Object.prototype || prototype === null) return true;
@@ -183,7 +183,6 @@ function className(value: object): string {
   return typeof name === 'string' && name !== '' ? name : 'class instance';
 }
 
-/** As JSON does, omits undefined from objects and replaces it with null in arrays. */
 function stripUndefined(value: unknown): unknown {
   if (value === undefined) return null;
   if (typeof value !== 'object' || value === null || types.isUint8Array(value)) return value;

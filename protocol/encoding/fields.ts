@@ -6,7 +6,7 @@ import type { ErrorCode } from '../errors.js';
 export interface Field<T> {
   /** Describes the type in the reference and in errors, such as "u32" or "text up to 64". */
   readonly typeName: string;
-  /** Absent on a field with a hand-written check. An operation's argument or result must not use such a field. */
+  /** The field's structure. Absent if the check is hand-written, which operation arguments and results must avoid. */
   readonly shape?: FieldShape;
   /** True if `check` rejects some values that `shape` allows. */
   readonly hasExtraRules?: true;
@@ -116,7 +116,6 @@ export function withMaxLength<T extends string | Buffer>(inner: Field<T>, max: n
   };
 }
 
-/** Any value that the decoder accepts. */
 export const any = field<unknown>('any', { kind: 'any' }, () => true);
 
 export const orNull = <T>(inner: Field<T>): Field<T | null> => ({
@@ -125,7 +124,7 @@ export const orNull = <T>(inner: Field<T>): Field<T | null> => ({
   check: (value) => (value === null ? null : inner.check(value)),
 });
 
-/** The specific code, such as TOO_BIG, for a new request that failed a field's check. Must not be used in apply. */
+/** The error code, such as TOO_BIG, for a request that failed a field check. State machines must not use this. */
 export function requestCodeOf(error: unknown): ErrorCode | undefined {
   return error instanceof FieldError ? (error.code ?? requestCodeOf(error.cause)) : undefined;
 }
@@ -141,7 +140,7 @@ export function either<A, B>(a: Field<A>, b: Field<B>): Field<A | B> {
         try {
           return candidate.check(value);
         } catch (error) {
-          // The value may still match the other field.
+          // Keep going, because the value may still match the other field type.
           if (requestCodeOf(error) !== undefined) cause = error;
         }
       }

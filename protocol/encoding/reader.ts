@@ -290,7 +290,7 @@ export class MsgpackReader {
     return tag >= 0xcc && tag < UINT64_TAG ? this.#readUnsigned(1 << (tag - 0xcc)) : this.#readRareNumber(tag);
   }
 
-  /** Separate from `#readNumber`, which must stay small enough to be inlined. */
+  /** Reads the less common number formats, so that `#readNumber` stays small enough to be inlined. */
   #readRareNumber(tag: number): number {
     const width = TAG_WIDTHS[tag] as number;
     if (TAG_KINDS[tag] !== 'number') return Number.NaN;
@@ -325,7 +325,7 @@ export class MsgpackReader {
   }
 }
 
-/** For the `catch` of a fast path that leaves malformed input to `decode`. Rethrows any other error. */
+/** Ignores a FieldError from a fast path, so that `decode` can report the malformed input. Rethrows other errors. */
 export function ignoreFieldError(error: unknown): undefined {
   if (!(error instanceof FieldError)) throw error;
 }
@@ -335,12 +335,12 @@ function hasLostPrecision(tag: number, value: number): boolean {
 }
 
 const INTERNED_BYTES_MAX = 32;
-/** Must be a power of 2. */
+/** The number of slots for interned strings, which must be a power of 2. */
 const INTERNED_MAX = 4096;
 /** A hash table of recent strings. A collision replaces the older string. */
 const internedStrings = new Array<string>(INTERNED_MAX).fill('');
 
-/** Reuses strings, because names repeat and a reused string has its hash cached. Undefined if long or not ASCII. */
+/** Returns a short ASCII string from the intern table, because names repeat. Returns undefined for other strings. */
 function internAscii(bytes: Buffer, start: number, end: number): string | undefined {
   const length = end - start;
   if (length > INTERNED_BYTES_MAX) return undefined;

@@ -18,10 +18,10 @@ const ADVICE_BY_TYPE: Readonly<Record<string, string>> = {
   ArrayBuffer: 'use Buffer.from(arrayBuffer)',
 };
 
-/** Undefined while the encoder is in use, because a getter or `toJSON` can encode another value reentrantly. */
+/** The reusable encoder. Undefined while in use, because a getter or `toJSON` can call `encodeValue` reentrantly. */
 let idleEncoder: ValueEncoder | undefined;
 
-/** Returns a new Buffer. @throws ConcordError INVALID with the unsupported part's path; TOO_BIG above 65,536 items */
+/** Encodes a user value. @throws ConcordError INVALID with the unsupported part's path; TOO_BIG above 65,536 items */
 export function encodeValue(value: unknown): Buffer {
   const encoder = idleEncoder ?? new ValueEncoder();
   idleEncoder = undefined;

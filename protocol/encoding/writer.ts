@@ -10,12 +10,10 @@ const HEADROOM_BYTES = 256;
 const FIXSTR_MAX = 31;
 const TIMESTAMP_TYPE = 0xff;
 
-/** Allocates a buffer that successive writers can reuse. */
 export function createScratchBuffer(): Buffer {
   return Buffer.allocUnsafeSlow(65_536);
 }
 
-/** The encoded size of an unsigned integer, in bytes. */
 export function encodedUintSize(value: number): number {
   return value < 0x80 ? 1 : value < 0x100 ? 2 : value < 0x1_0000 ? 3 : value <= 0xffff_ffff ? 5 : 9;
 }
@@ -43,7 +41,7 @@ export class MsgpackWriter {
 
   /** Returns the written bytes without copying them. */
   view(): Buffer {
-    // Creating a view costs as much as writing a short value, so an exactly sized buffer is returned itself.
+    // Creating a view costs as much as writing a short value, so return the buffer itself if it is exactly full.
     return this.#offset === this.#buffer.length ? this.#buffer : this.#buffer.subarray(0, this.#offset);
   }
 
@@ -153,7 +151,7 @@ export class MsgpackWriter {
 
   #tryArray(items: readonly unknown[], depth: number): boolean {
     this.#itemCount += items.length;
-    // The outermost array is an item too.
+    // Compare with `>=`, because the outermost array also counts as an item.
     if (depth === LIMITS.depth_max || this.#itemCount >= LIMITS.items_max) return false;
     this.array(items.length);
     for (let i = 0; i < items.length; i++) if (!this.tryValue(items[i], depth + 1)) return false;
@@ -209,7 +207,6 @@ export class MsgpackWriter {
     return value < 0x1_0000 ? this.#tag16(tag16, value) : this.#writeTag(tag16 + 1).#writeLow32(value);
   }
 
-  /** Writes the low 32 bits of an integer. */
   #writeLow32(value: number): this {
     this.#offset = this.#reserve(4).writeInt32BE(value | 0, this.#offset);
     return this;

@@ -5,7 +5,7 @@
  * change.
  */
 import os from 'node:os';
-// Imported because every access to the global `performance` calls a getter.
+// `performance` is imported because every access to the global calls a getter.
 import { performance } from 'node:perf_hooks';
 
 /** A wall-clock jump of this size triggers a suspend check. It exceeds rounding errors, but is still harmless. */
@@ -26,7 +26,7 @@ export interface SystemClocks {
 export function createSuspendAwareClock({ monotonic, wall, uptime }: SystemClocks): () => number {
   let suspended_ms = 0;
   let wall_offset_ms = wall() - monotonic();
-  // Time can pass between the two readings. This order makes the suspension an underestimate, never an overestimate.
+  // Time can pass between the two clock readings. In this order, the time spent suspended is never overestimated.
   const uptime_offset_ms = -monotonic() + uptime() + UPTIME_RESOLUTION_MS;
   return () => {
     const now_ms = monotonic();

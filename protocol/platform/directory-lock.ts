@@ -78,7 +78,7 @@ async function acquireNextLock(directory: string, name: string): Promise<boolean
   const server = await tryListen(tempPath);
   if (server === null || server === 'taken') return null;
   try {
-    // The loop repeats only if another process has concurrently created a newer lock.
+    // Try to create the next lock file. The loop repeats only if another process has concurrently created a newer lock.
     for (;;) {
       const newest = newestLockNumber(directory, name);
       if (await isListening(lockFilePath(directory, name, newest))) {
@@ -87,7 +87,7 @@ async function acquireNextLock(directory: string, name: string): Promise<boolean
       }
       const lockPath = lockFilePath(directory, name, newest + 1);
       if (!tryLink(tempPath, lockPath)) continue;
-      // Other owners may have come and gone since the newest number was read. Then this lock file is stale.
+      // Other processes may have locked the directory since `newest` was read. The new lock file is then stale.
       if (newestLockNumber(directory, name) === newest + 1) break;
       rmSync(lockPath, { force: true });
     }
@@ -111,7 +111,7 @@ function replaceSocketOnExit(path: string): void {
       writeFileSync(tempPath, '');
       renameSync(tempPath, path);
     } catch {
-      // On a full disk the dead socket stays, which also means unlocked.
+      // If the disk is full, the socket file stays. With no listener, it also means that the directory is unlocked.
       rmSync(tempPath, { force: true });
     }
   });
@@ -180,7 +180,7 @@ async function withShortPath<T>(directory: string, task: (path: string) => Promi
   }
 }
 
-/** Derived from the device and inode, so that every path to the directory gives the same name. */
+/** Derives a socket name from the directory's device and inode, so that every path to it gives the same name. */
 function abstractSocketName(directory: string, name: string): string {
   const { dev, ino } = statSync(directory, { bigint: true });
   return `\0concord-${name}-${dev}-${ino}`;
@@ -201,7 +201,6 @@ function newestLockNumber(directory: string, name: string): number {
   return listLockNumbers(directory, name).at(-1) ?? 0;
 }
 
-/** The numbers of the lock files in a directory, in ascending order. */
 function listLockNumbers(directory: string, name: string): number[] {
   const parsed = readdirSync(directory).map((file) => {
     const [prefix, number = '', suffix, ...rest] = file.split('.');

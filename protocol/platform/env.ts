@@ -23,7 +23,7 @@ export interface Scheduler {
 
 /** The callbacks of a socket's owner. `close` is called exactly once and last, even if connecting failed. */
 export interface SocketHandlers {
-  /** An outgoing (never an accepted) connection is open. `secret`: the network's choice for this node, if any. */
+  /** Called when an outgoing connection opens. `secret` is the credential that the network chose for it, if any. */
   open(secret?: Buffer): void;
   /** The DNS lookup for an outgoing connection has started (true) or ended (false). */
   resolving?(isResolving: boolean): void;
@@ -48,7 +48,7 @@ export interface Socket {
   buffered(): number;
   /** True if writes are no longer sent and `close` is imminent. Absent if the socket cannot know that early. */
   ended?(): boolean;
-  /** Queues bytes. False means: wait for `drain`. The caller must not modify `data` until `buffered` is 0. */
+  /** Queues bytes. If it returns false, wait for `drain`. The caller must not modify `data` until `buffered` is 0. */
   write(data: Buffer): boolean;
   /** Stops `data` events until `resume`, which applies backpressure to the other end. */
   pause(): void;
@@ -102,7 +102,7 @@ export interface TlsConnectOptions {
 
 /** TCP networking with "host:port" addresses. */
 export interface Network {
-  /** Absent if no authentication is needed. */
+  /** The client's credentials. Absent if no authentication is needed. */
   readonly identity?: ClientIdentity;
   connect(address: string, handlers: SocketHandlers, options?: TlsConnectOptions): Socket;
   /**

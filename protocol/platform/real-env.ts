@@ -8,7 +8,7 @@ import { createMachineClock } from './clock.js';
 import type { Env, Network, Random, Scheduler, Socket, SocketHandlers, Timer } from './env.js';
 import { createResolver, type ResolvingConnectOptions } from './resolver.js';
 
-// Captured at load time, because an application's tests may install fake timers, which would stall the client.
+// Capture the timer functions now, because fake timers in an application's tests would stall the client.
 const { setTimeout, clearTimeout, setImmediate } = timers;
 
 /** Node.js timers stop while the machine is suspended. Rearming them at this interval limits how late they fire. */
@@ -55,7 +55,7 @@ function realScheduler(): Scheduler {
     after(delay_ms, task) {
       const due_ms = now() + delay_ms;
       let handle: NodeJS.Timeout;
-      // Node.js timers can fire a millisecond early.
+      // Rearm the timer until it is due, because Node.js timers can fire a millisecond early.
       const arm = () => {
         handle = setTimeout(fire, Math.min(Math.max(Math.ceil(due_ms - now()), 0), TIMER_MS_MAX));
       };

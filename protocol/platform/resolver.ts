@@ -34,10 +34,10 @@ export interface Resolver {
 }
 
 export function createResolver({ lookup, after, random }: ResolverDependencies): Resolver {
-  /** Half of the default thread pool. */
+  /** Limits DNS lookups to half of libuv's default thread pool. */
   const CONCURRENT_LOOKUPS_MAX = 2;
   const CACHED_NAMES_MAX = 256;
-  /** After this wait, an attempt uses the cached addresses, because the outage that broke a link can delay DNS too. */
+  /** After this wait for DNS, a connection attempt uses the cached addresses, because an outage can delay DNS too. */
   const FRESH_LOOKUP_WAIT_MS = 250;
 
   type LookupCallback = Parameters<ResolverDependencies['lookup']>[1];

@@ -5,7 +5,7 @@
 import { gracePeriodMs } from './deadline.js';
 import type { Scheduler, Timer } from './env.js';
 
-/** A one-shot timer. Only `TimerHeap` changes its fields. */
+/** A one-shot timer in a `TimerHeap`, which alone changes its fields. */
 export interface HeapTimer {
   /** The deadline, in ms on the scheduler's clock. */
   at_ms: number;
@@ -59,7 +59,7 @@ export class TimerHeap {
     if (timer.at_ms < this.#wakeup_at_ms) this.#scheduleWakeup(timer.at_ms);
   }
 
-  /** Fires `timer` at a multiple of `interval_ms`, 0.5 to 1.5 intervals away, so an idle process wakes less. */
+  /** Sets `timer` to a multiple of `interval_ms`, 0.5 to 1.5 intervals away, so that timers share wakeups. */
   setAligned(timer: HeapTimer, interval_ms: number): void {
     const now_ms = this.#scheduler.now();
     this.set(timer, (Math.round(now_ms / interval_ms) + 1) * interval_ms - now_ms);
@@ -96,7 +96,7 @@ export class TimerHeap {
     this.#wakeupTimer = undefined;
   }
 
-  /** The earliest timer is due. No new scheduler timer is needed until all due timers have fired. */
+  /** Defers firing the due timers. No new scheduler timer is set until they have all fired. */
   #onWakeup(): void {
     this.#wakeupTimer = undefined;
     this.#wakeup_at_ms = Number.NEGATIVE_INFINITY;

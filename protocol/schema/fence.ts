@@ -1,7 +1,7 @@
 /** Parses and formats fences. A fence is a lock name with a fencing token, written as "lock:token". */
 import { LIMITS } from '../limits.js';
 
-/** A lock holder sends its fence with each request that the lock protects. */
+/** A lock name and its fencing token. The holder sends them with each request that the lock protects. */
 export interface Fence {
   readonly lock: string;
   /** The fencing token, 1 to 2^53 - 1. A later holder has a higher token. */

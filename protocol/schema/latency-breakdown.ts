@@ -31,7 +31,7 @@ export interface WaitInterval {
 /** The name that represents the client in the `where` and `who` of an interval. */
 export const TRACE_CLIENT = 'client';
 
-/** Returns the ms from an entry's arrival at a member until it was on that member's disk; undefined if unknown. */
+/** Returns the ms from a log entry's arrival at `member` until it was on disk there, or undefined if unknown. */
 export type DiskTimeLookup = (member: string) => number | undefined;
 
 /**
@@ -65,7 +65,7 @@ export function breakDownLatency(
   ];
 }
 
-/** Splits replication to a member into send, disk and return time. Clocks differ, so both trips count as equal. */
+/** Splits replication time into send, disk and return. The two trips are assumed equal, because clocks differ. */
 export function breakDownReplication(
   leader: string,
   member: string,

@@ -303,7 +303,6 @@ export const METRICS = {
     'Corrupt directories quarantined since the process started, by part: log (write-ahead log) or base (state store).',
   ),
 
-  // The metrics that the services declare.
   ...mergeDeclarations('metrics'),
 
   // Network metrics.

@@ -22,10 +22,7 @@ export interface GroupState {
   readonly last: number;
   /** The log index of the latest flushed checkpoint, or 0 if there is none. */
   readonly checkpoint: number;
-  /**
-   * True while the replica recovers from corrupt data. It does not vote until it has recovered every entry that it may
-   * have acknowledged.
-   */
+  /** True while the replica recovers from corruption. It does not vote until it has all entries it may have acked. */
   readonly repairing: boolean;
   /** True while the replica receives a snapshot in place of compacted log entries. It serves no reads until then. */
   readonly installing: boolean;

@@ -23,7 +23,7 @@ export function routeOperation(operation: OperationName, name: string, shardCoun
   return service?.home === 'shard' ? routeQueue(name, shardCount) : COORDINATION_DESTINATION;
 }
 
-/** As in an envelope, the name '' means the default queue. */
+/** Returns the shard that stores a queue. The name '' means the default queue. */
 export function routeQueue(queue: string, shardCount: number): RequestDestination {
   const name = queue || DEFAULT_QUEUE;
   return { group: shardGroupName(shardOf(name, shardCount)), name };

@@ -25,7 +25,7 @@ export interface TraceHop {
 export interface RequestTimings {
   readonly arrived: number;
   readonly answered: number;
-  /** The member that first had to confirm a read, hold a cache write or store a file chunk, or '' if none. */
+  /** The member that the node waited for to confirm a read, hold a cache write or store a chunk, or '' if none. */
   readonly by: string;
   /** True if the member in `by` wrote to its disk for the request. */
   readonly stored: boolean;
@@ -33,7 +33,7 @@ export interface RequestTimings {
   readonly hops: readonly TraceHop[];
 }
 
-/** The timings of a log entry on one node, in ms on its clock. Null: not yet, not on this node, or forgotten. */
+/** When a log entry reached each stage on one node, in ms on its clock. Null if a time is not known. */
 export interface EntryTimings {
   /** When the entry was appended to the log. `saved` is when it was durable on disk. */
   readonly appended: number | null;

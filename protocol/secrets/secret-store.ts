@@ -37,7 +37,7 @@ export class SecretStore {
   /** The timeout of the async call in flight, which all waiters share. */
   #readTimer: NodeJS.Timeout | null = null;
   readonly #waiters = new Set<RefreshCallback>();
-  /** Numbers the calls of the source, so that a late result never replaces a newer one. */
+  /** Numbers the calls of the secret source, so that a late result never replaces a newer one. */
   #callCount = 0;
   #lastAcceptedCall = 0;
   /** True if `open` called the source in this event loop iteration, so the first connections need not call it. */
@@ -125,7 +125,7 @@ export class SecretStore {
     );
   }
 
-  /** Accepts a valid result even after its timeout, because a consistently slow source would never succeed. */
+  /** Accepts valid secrets even after their timeout; otherwise a consistently slow source would never succeed. */
   #acceptSecrets(call: number, value: unknown): void {
     if (call < this.#lastAcceptedCall) return;
     try {

@@ -5,7 +5,7 @@ import { parseSecret, parseSecretList, type Secret } from './secret.js';
 /** The secrets of one user. There are two while the cluster changes its CA. */
 export type Secrets = readonly [Secret, ...Secret[]];
 
-/** Far more than any list of secrets needs. The limit makes a wrong path such as /dev/zero harmless. */
+/** The maximum size of a secret file. It makes a wrong path such as /dev/zero harmless. */
 export const SECRET_BYTES_MAX = 65_536;
 
 const SECRET_FORMAT_HINT = 'user@cluster/ followed by 43 characters';

@@ -25,7 +25,7 @@ export class AcceptedSocket extends DeferredSocket {
     });
   }
 
-  /** Must be called before any data can arrive. */
+  /** The server must set the handlers before any data can arrive. */
   setHandlers(handlers: SocketHandlers): void {
     this.#handlers = handlers;
   }

@@ -37,7 +37,7 @@ export function describeAuthorities(
 ): NodeAuthorities {
   const idOf = (certificate: X509Certificate) => keyIdOf(certificate).toString('hex');
   const trusted = new Map<string, AuthorityInfo>();
-  // A renewed certificate does not make its CA newer, so the earliest copy counts.
+  // Of several certificates for one CA key, the earliest counts, because renewal does not make a CA newer.
   for (const anchor of findAnchors(extractCertificates(credentials.ca)).sort((a, b) => validFromMs(b) - validFromMs(a)))
     if (now < validToMs(anchor))
       trusted.set(idOf(anchor), { id: idOf(anchor), subject: subjectOf(anchor), begins_at: validFromMs(anchor) });
@@ -68,7 +68,7 @@ export function findNextAuthority(node: NodeAuthorities, users: readonly UserAut
     : null;
 }
 
-/** Scripts can create both CAs in the same second. Then the CA that users already have secrets for is the old one. */
+/** True if `other` is the next CA despite an equal start time: unless users were just given secrets for `current`. */
 function isNextDespiteTie(
   other: AuthorityInfo,
   current: AuthorityInfo | undefined,

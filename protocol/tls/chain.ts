@@ -12,7 +12,7 @@ import { extractCertificates } from './pem.js';
 
 const KEY_ID_BYTES = 16;
 export const CHAIN_LENGTH_MAX = 10;
-/** Limits the path search, which is exponential in the number of cross-signed copies. */
+/** Limits the search for certification paths, which is exponential in the number of cross-signed copies. */
 const CERT_PATHS_MAX = 500;
 
 /** The ID by which secrets identify a CA: the first 16 bytes of the SHA-256 of its public key. */
@@ -28,7 +28,7 @@ export function isValidAt(certificate: X509Certificate, now: number): boolean {
   return validFromMs(certificate) <= now && now < validToMs(certificate);
 }
 
-/** The subject on one line, or the alternative names if it is empty, which is the default of cert-manager. */
+/** The certificate's subject on one line, or its alternative names if the subject is empty (as from cert-manager). */
 export function subjectOf({ subject, subjectAltName }: X509Certificate): string {
   return toSingleLine(subject || subjectAltName);
 }
@@ -120,7 +120,6 @@ function sumOfExpiries(path: readonly X509Certificate[]): number {
   return path.reduce((sum, cert) => sum + validToMs(cert), 0);
 }
 
-/** Removes duplicates, and sorts the certificates with the latest expiry first. */
 function uniqueLatestFirst(certificates: readonly X509Certificate[]): X509Certificate[] {
   const unique = new Map(certificates.map((cert) => [cert.fingerprint256, cert]));
   return [...unique.values()].sort((a, b) => validToMs(b) - validToMs(a) || a.raw.compare(b.raw));
@@ -158,10 +157,7 @@ export function buildTrustOptions(pem: string, now = Date.now()): TrustOptions {
   };
 }
 
-/**
- * Returns the certificates that the peer sent: its own first, then each issuer. The chain ends before an issuer whose
- * signature does not verify, because a peer can send any certificate.
- */
+/** The peer's certificates, leaf first. Stops at a signature that does not verify, as a peer can send anything. */
 export function readPeerChain(socket: TLSSocket): X509Certificate[] {
   const chain: X509Certificate[] = [];
   for (

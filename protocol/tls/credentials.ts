@@ -35,11 +35,11 @@ const CLIENT_AUTH_OID = '1.3.6.1.5.5.7.3.2';
 
 /** Finds a certificate's private key in PEM text, if it is there. @throws Error if a key is invalid */
 export function findPrivateKey(certificate: X509Certificate, pem: string): string | undefined {
-  // Without a matching block, OpenSSL gets the whole text: it may know the format, or else reports the problem.
+  // If no PEM key block is found, OpenSSL gets the whole text, and either parses it or reports the problem.
   return (pem.match(KEY_PEM) ?? [pem]).find((block) => matchesKey(certificate, createPrivateKey(block)));
 }
 
-/** True if the certificate has exactly this name. Wildcards fail, since other services may have one from that CA. */
+/** True if the certificate has exactly this name. Wildcards do not match, as other services may hold them. */
 export function isIssuedFor(certificate: X509Certificate, name: string): boolean {
   return certificate.checkHost(name, { wildcards: false, subject: 'never' }) !== undefined;
 }
@@ -102,7 +102,7 @@ function matchesKey(certificate: X509Certificate, key: KeyObject): boolean {
   try {
     return certificate.checkPrivateKey(key);
   } catch {
-    // The key's type differs from that of the certificate's key.
+    // `checkPrivateKey` throws if the key's type differs from that of the certificate's key.
     return false;
   }
 }

@@ -18,7 +18,7 @@ import type { TrustSettings } from '../platform/env.js';
  * because only then does OpenSSL check the dates of such an anchor.
  */
 export function anchorPem({ raw, keyUsage }: Certificate): string {
-  // Explicit trust overrides the certificate's extended key usage, so it must not list more purposes.
+  // Explicit trust overrides extended key usage, so list only the purposes that the certificate already has.
   const purposes = [1, 2].filter((purpose) => keyUsage?.includes(`1.3.6.1.5.5.7.3.${purpose}`) ?? true);
   const ids = purposes.flatMap((purpose) => [6, 8, 0x2b, 6, 1, 5, 5, 7, 3, purpose]);
   const der = Buffer.concat([raw, Buffer.from([0x30, ids.length + 2, 0x30, ids.length, ...ids])]);
@@ -50,7 +50,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
   const CHAIN_LENGTH_MAX = 10;
   const CACHE_ENTRIES_MAX = 256;
   const minVersion = 'TLSv1.3';
-  /** The trust anchors by key ID. `lastIds` has the key ID that each address presented last. */
+  /** TLS contexts by the key ID of their trust anchor. `lastKeyIds` has each address's most recent anchor. */
   const contextsByKeyId = new Map<string, tlsModule.SecureContext>();
   const lastKeyIds = new Map<string, string>();
   const contextsByCa = new Map<string, tlsModule.SecureContext>();
@@ -61,7 +61,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
     return value;
   }
 
-  /** A copy of `rootOf` that returns hexadecimal, because `createDialer` cannot use imports. */
+  /** Duplicates the exported `keyIdOf`, in hexadecimal, because `createDialer` cannot use imports. */
   function keyIdOf({ publicKey }: Certificate): string {
     const key = publicKey.export({ type: 'spki', format: 'der' });
     return createHash('sha256').update(key).digest('hex').slice(0, 32);

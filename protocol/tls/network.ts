@@ -48,13 +48,12 @@ export class TlsNetwork implements Network {
     return this.#credentials.expires_at;
   }
 
-  /** The files that a new node needs to join the cluster. */
+  /** The PEM files that a new node needs to join the cluster. */
   get files(): PemFiles {
     const { cert, key, ca } = this.#credentials;
     return { cert, key, ca };
   }
 
-  /** Uses these credentials for all new connections. */
   setCredentials(credentials: Credentials): void {
     this.#nodeContext = createTlsContext(credentials);
     this.#anonymousContext = createTlsContext({ ca: credentials.ca });
@@ -101,8 +100,7 @@ export class TlsNetwork implements Network {
         if (acceptedByRemote.get(remote) === socket) acceptedByRemote.delete(remote);
       });
       socket.setHandlers(accept(socket));
-      // The handshake begins when data arrives. If the first byte shows that the other end does not use TLS, it gets an
-      // unencrypted error that it can read.
+      // The handshake starts when data arrives. A non-TLS client instead gets a readable, unencrypted error.
       tcpSocket.once('readable', () => {
         const firstBytes: Buffer | null = tcpSocket.read();
         if (firstBytes === null) return;
@@ -157,7 +155,7 @@ export function tlsClientOptions(name: string, secureContext: tls.SecureContext)
   return {
     servername: name,
     secureContext,
-    // Overrides NODE_TLS_REJECT_UNAUTHORIZED=0.
+    // Set explicitly, so that NODE_TLS_REJECT_UNAUTHORIZED=0 cannot disable verification.
     rejectUnauthorized: true,
     checkServerIdentity: (_, { raw: der }) =>
       isIssuedFor(new X509Certificate(der), name)

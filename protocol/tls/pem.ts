@@ -49,7 +49,7 @@ export function parseCertificates(name: PemSettingName, pem: string): [X509Certi
   // A partially written `ca` file would otherwise drop a CA silently.
   if (name === 'ca' && pem.split('-----BEGIN CERTIFICATE-----').length - 1 > certificates.length)
     throw new Error('ca is truncated: a certificate in it has no END line; copy it again');
-  // OpenSSL stops reading at such a line, so the file would also fail in other tools and in older clients.
+  // OpenSSL stops reading where END and BEGIN share a line, so the file would fail in other tools and older clients.
   if (name === 'ca' && pem.includes('----------BEGIN '))
     throw new Error('ca has PEM blocks that are joined without a newline: put each BEGIN line on a line of its own');
   const [first, ...others] = certificates;

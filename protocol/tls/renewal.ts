@@ -34,7 +34,7 @@ export function isStepApplied(step: RenewalStep, files: PemFiles, newest: Certif
   return isSamePem(cert, files.cert) && isSamePem(key, files.key) && isSamePem(ca, files.ca);
 }
 
-/** The rotation's target: the last certificate that any node trusts. Null if an external CA handles renewal. */
+/** The certificate to rotate to: the last in the longest `ca` file. Null if an external CA handles renewal. */
 export function findNewestCertificate(nodes: readonly PemFiles[]): CertificateWithKey | null {
   const trusted = nodes.map(({ ca }) => extractCertificates(ca));
   const newest = trusted.reduce((longest, list) => (list.length > longest.length ? list : longest), []).at(-1);

@@ -7,7 +7,6 @@ import type { Credentials } from './credentials.js';
 import { createTlsContext, tlsClientOptions, tlsServerOptions } from './network.js';
 import { extractCertificates } from './pem.js';
 
-/** Only a bug can stall an in-memory handshake. */
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 
 /** The DER encoding of the key usage extension, up to its first byte of bits. The first bit is digitalSignature. */

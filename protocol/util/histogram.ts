@@ -1,6 +1,5 @@
 /** Counts values in fixed buckets that widen with the value. Recording a value allocates no memory. */
 
-/** Larger values are clamped to this maximum. */
 const CLAMPED_VALUE_MAX = 2 ** 32 - 1;
 /** The upper bounds of the buckets that metrics export. */
 const EXPORTED_BOUNDS = Array.from({ length: 16 }, (_, i) => 4 ** i);

@@ -1,6 +1,5 @@
 /** Helpers for maps and sets. */
 
-/** Returns the value of `key`. If there is none, stores and returns the result of `create`. */
 export function getOrInsert<K, V>(map: Map<K, V>, key: K, create: () => NoInfer<V>): V {
   let value = map.get(key);
   if (value === undefined) {

@@ -34,7 +34,6 @@ export function decodeUtf8Strictly(bytes: Buffer, line = 1): string {
   throw new TextDecodingError(problem, line + lines.length - 1, (lines.at(-1) ?? '').length + 1);
 }
 
-/** The offset of the first byte that is zero or is invalid UTF-8. */
 function findNulOrInvalidByte(bytes: Buffer): number {
   let offset = 0;
   for (const part of bytes.toString().split(/[\0\uFFFD]/)) {
@@ -56,7 +55,7 @@ const BYTE_ORDER_MARKS = {
 type Encoding = keyof typeof BYTE_ORDER_MARKS;
 const ENCODINGS = Object.keys(BYTE_ORDER_MARKS) as Encoding[];
 
-/** Never valid in UTF-8. It replaces an incomplete UTF-16 character, so that the error has the right position. */
+/** Replaces an incomplete UTF-16 character, so that UTF-8 validation later fails at the right position. */
 const INVALID_BYTE = Buffer.from([0xff]);
 const EMPTY_BUFFER = Buffer.alloc(0);
 

@@ -15,12 +15,9 @@ import { errorFromRefused, isAllowedAfterHello, parseHello, parseWelcome } from 
 import { addMessage, decodeInPlace, decodeMessage } from './message-codec.js';
 import type { MessageName, MessageOf, SenderRole, WireMessage } from './messages.js';
 
-/**
- * A ping can wait behind a large frame on a slow link, or behind requests that this side has stopped reading. In both
- * cases this side sends an unsolicited *progress pong* at this interval, so that the link does not look dead.
- */
+/** Interval of unsolicited pongs, which show liveness while a ping is stuck behind a large frame or paused reads. */
 const PROGRESS_PONG_INTERVAL_MS = 500;
-/** The correlation ID of an unsolicited progress pong. No ping uses it. */
+/** The correlation ID of an unsolicited progress pong. No ping uses this ID. */
 const PROGRESS_PONG_ID = 0xffff_ffff;
 /** How long a connection counts as slow after a progress pong. */
 const SLOW_PERIOD_MS = 5000;
@@ -39,7 +36,7 @@ export interface CloseReason {
 /** The callbacks of a connection's owner. `G` is the other side's first message: hello or welcome. */
 export interface ConnectionHandlers<G extends WireMessage = WireMessage> {
   onReady(connection: Connection, greeting: G): void;
-  /** Receives messages and pongs, not pings. Buffers stay valid, but see `decodeMessage` before retaining them. */
+  /** Receives every message except pings. See `decodeMessage` before retaining a message's Buffers. */
   onMessage(connection: Connection, message: WireMessage): void;
   /** Called exactly once, as the last callback, even if the handshake never completed. */
   onClose(connection: Connection, reason: CloseReason): void;
@@ -95,11 +92,11 @@ export class Connection {
   #isCongested = false;
   #isReading = true;
   #failureCause: FailureCause | undefined;
-  /** The sent-frame count when a partial frame last arrived, and the monotonic ms since which it is unchanged. */
+  /** The sent-frame count when a partial frame last arrived. `#quietSince`: when that count changed, in ms. */
   #sentFramesSeen = -1;
   #quietSince = 0;
   #slowUntil = Number.NEGATIVE_INFINITY;
-  /** Runs while the owner has paused reading. */
+  /** Sends progress pongs while the connection's owner has paused reading. */
   #progressPongTimer: Timer | null = null;
 
   private constructor(scheduler: Scheduler, owner: Omit<ConnectionHandlers, 'onReady'>) {
@@ -168,7 +165,6 @@ export class Connection {
     return connection.#createSocketHandlers(() => {});
   }
 
-  /** The "host:port" of the other end. */
   get remote(): string {
     return this.#socket?.remote ?? '';
   }
@@ -276,7 +272,7 @@ export class Connection {
     this.#close({ by: 'us', error, message: `refused: ${error.message}` });
   }
 
-  /** Sends the queued messages, then closes the connection. */
+  /** Sends the queued messages, then closes the connection gracefully. */
   end(): void {
     this.#close({ by: 'us', error: null, message: 'closed by this side' });
   }
@@ -385,7 +381,7 @@ export class Connection {
     this.#traffic.receivedFrames++;
     if (this.#state === 'closing' || this.#state === 'closed') return;
     const message = this.#state === 'greeting' ? tryDecode(decode, body) : tryDecode(decodeMessage, body);
-    // Exceptions from the calls below are not caught, because they come from the owner's handlers.
+    // Exceptions from the calls below are not caught, because they come from the connection owner's handlers.
     if (message instanceof ConcordError) this.refuse('BAD_MESSAGE', message.message);
     else if (this.#state === 'greeting') this.#onFirstMessage(message);
     else this.#dispatch(message as WireMessage);
@@ -421,7 +417,7 @@ export class Connection {
       this.#owner.onDirty(this);
       return;
     }
-    // After an explicit flush, newer messages wait for the deferred flush that they have scheduled themselves.
+    // Skip this deferred flush if an explicit flush came first: newer messages have scheduled their own.
     const flushCount = this.#flushCount;
     this.#scheduler.defer(() => {
       if (flushCount === this.#flushCount) this.flush();
@@ -469,7 +465,6 @@ export class Connection {
 
 export const { dial, accept } = Connection;
 
-/** Returns the result of `read`, or a BAD_MESSAGE error if `read` throws. */
 function tryDecode(read: (body: Buffer) => unknown, body: Buffer): unknown {
   try {
     return read(body);

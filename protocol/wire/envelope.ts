@@ -26,7 +26,7 @@ export interface Envelope {
   readonly fence: string;
   /** The principal on whose behalf the command is sent, or ''. */
   readonly principal: string;
-  /** The number of an operation in `OPERATIONS`. */
+  /** The operation's number, as declared in `OPERATIONS`. */
   readonly operation: number;
   /** The operation's argument, as MessagePack. */
   readonly body: Buffer;
@@ -70,11 +70,7 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
   return writer.view();
 }
 
-/**
- * Decodes the envelope at offset `from`, accepting any MessagePack encoding of a number or length. The body shares
- * memory with `bytes`.
- * @throws FieldError for any other input
- */
+/** Accepts non-minimal MessagePack numbers and lengths. The body shares memory with `bytes`. @throws FieldError */
 export function decodeEnvelope(bytes: Buffer, from = 0): Envelope {
   reader.openArray(bytes, from, ITEM_COUNT);
   if (reader.u32() !== ENVELOPE_VERSION)

@@ -6,10 +6,10 @@ import { LIMITS } from '../limits.js';
 
 export const FRAME_HEADER_BYTES = 4;
 
-/** The first allocation for a fragmented body, so that a length that is only declared costs little memory. */
+/** The initial buffer size for a fragmented frame body, so that a large declared length costs little memory. */
 const INITIAL_BODY_BYTES = 65_536;
 
-/** For shorter data, a copy is faster than a separate socket write. */
+/** Shorter payloads are copied, because that is faster than a separate socket write. */
 const ZERO_COPY_BYTES_MIN = 32_768;
 
 /** The minimum and maximum initial capacity of a writer's buffer for one flush. */
@@ -20,19 +20,13 @@ const FLUSH_BYTES_MAX = 65_536;
 const POOLED_BYTES_MIN = 4096;
 const POOLED_BUFFERS_MAX = 8;
 
-/**
- * Buffers of completed large flushes, for reuse by any writer. Allocating takes several times as long as the copy, and
- * with one buffer per connection, idle connections would hold memory too.
- */
+/** Large flush buffers, reused because allocation is slow, and shared so that idle connections hold no memory. */
 const bufferPool: Buffer[] = [];
 
 /** Reads a frame body in `chunk` without retaining that memory. Returns false if it needs a copy of the body. */
 export type InPlaceReader = (chunk: Buffer, start: number, end: number) => boolean;
 
-/**
- * Extracts frames from a byte stream that is split at arbitrary points, in time linear in the number of bytes. It
- * allocates at most 64 KiB for a body until more than that has arrived.
- */
+/** Extracts frames from a byte stream in linear time. A body gets at most 64 KiB until more has arrived. */
 export class FrameDecoder {
   /** The maximum body size in bytes. A change, even from within `onBody`, applies from the next frame header. */
   limit: number;
@@ -105,7 +99,7 @@ export class FrameDecoder {
   #appendToBody(chunk: Buffer, start: number, end: number): void {
     const filled = this.#bodyBytes + end - start;
     if (this.#body === null || filled > this.#body.length) {
-      // After this much data, trust the declared length: growing in steps would copy a large body repeatedly.
+      // Past 64 KiB, allocate the full declared length, because growing in steps would copy the body repeatedly.
       const capacity = filled > INITIAL_BODY_BYTES ? this.#bodyLength : INITIAL_BODY_BYTES;
       const larger = Buffer.allocUnsafe(Math.min(this.#bodyLength, capacity));
       this.#body?.copy(larger, 0, 0, this.#bodyBytes);
@@ -137,7 +131,6 @@ export class FrameWriter {
   /** The buffer of the last flush, if it qualifies for the buffer pool. */
   #poolCandidate: Buffer | null = null;
 
-  /** The number of bytes added since the last `take`. */
   get bytes(): number {
     return this.#partBytes + this.#usedBytes;
   }
@@ -149,7 +142,7 @@ export class FrameWriter {
     this.end(this.position + body.copy(buffer, this.position));
   }
 
-  /** Begins a frame. The caller writes up to `bytes_max` into the result at `position`, then calls `end`. */
+  /** Begins a frame. The caller writes up to `bytes_max` into the returned buffer at `position`, then calls `end`. */
   begin(bytes_max: number): Buffer {
     return this.#reserve(FRAME_HEADER_BYTES + bytes_max);
   }
@@ -167,7 +160,7 @@ export class FrameWriter {
     this.#usedBytes = end;
   }
 
-  /** Like `add`, for a body in three parts. A long `middle` is not copied, so the caller must not modify it. */
+  /** Adds a three-part frame. A long `middle` is not copied: do not modify it. @throws ConcordError FRAME_TOO_BIG */
   addZeroCopy(before: Buffer, middle: Buffer, after: Buffer): void {
     const length = before.length + middle.length + after.length;
     checkLength(length);

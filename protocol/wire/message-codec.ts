@@ -24,7 +24,7 @@ import {
 const OVERHEAD_BYTES_MAX = 64;
 const EMPTY_BUFFER = Buffer.alloc(0);
 
-/** A message is an array of `items` elements, the first of which is the message `number`. */
+/** The start of a message's MessagePack array: its length (`items`) and its first element (`number`). */
 interface MessageHeader {
   readonly items: number;
   readonly number: number;
@@ -117,7 +117,7 @@ function beginPrefix({ items, number }: MessageHeader, payload_max: number): Msg
   return new MsgpackWriter(Buffer.allocUnsafe(OVERHEAD_BYTES_MAX + payload_max)).array(items).uint(number);
 }
 
-/** The next call of any encoder overwrites the result, so copy it immediately. @throws ConcordError INVALID */
+/** The result is valid only until the next call of any encoder, so copy it immediately. @throws ConcordError INVALID */
 export function encodeMessage(message: WireMessage): Buffer {
   const fields = messageToArray(message);
   if (MESSAGES_WITH_ANY.has(message.kind)) checkEncodable(fields);
@@ -147,10 +147,7 @@ export function decodeMessage(body: Buffer): WireMessage {
   return decodeFast(body) ?? messageFromArray(decode(body));
 }
 
-/**
- * The fast path of `decodeMessage`. Returns undefined for other messages and for malformed ones, whose errors the
- * general path reports. A `read` waits for its confirmation, so its argument is copied.
- */
+/** Returns undefined for malformed or infrequent messages. Copies a `read`'s argument, because reads have to wait. */
 export function decodeFast(body: Buffer): WireMessage | undefined {
   try {
     switch (body[1]) {

@@ -39,7 +39,6 @@ function message<const F extends Record<string, Field<unknown>>>(
   return { number, sender, fields };
 }
 
-/** The maximum number of skipped log entries that a node remembers. */
 export const SKIPPED_ENTRIES_MAX = 512;
 export const OVERDUE_SESSIONS_MAX = 10_000;
 
@@ -145,10 +144,7 @@ export const MESSAGES = {
     data: bytes(FILE_SERVICE.limits.chunk_bytes_max.value),
     spread: flag,
   }),
-  /**
-   * Returns a verified chunk. If `fetch` is true, a node whose copy is missing or corrupt first fetches it from another
-   * node. Fails with NO_COPY if no queried node has the chunk.
-   */
+  /** Returns a verified chunk, or NO_COPY. `fetch`: if the local copy is missing or corrupt, query other nodes. */
   chunk_read: message(19, 'client', { correlation, deadline_ms: u32, hash: HASH_FIELD, fetch: flag }),
   /**
    * Replicates the file with this root and size until enough nodes store it durably. The response has the arguments for
@@ -175,7 +171,7 @@ export const MESSAGES = {
     least: u53,
     wanted: oneOf(...FILE_DURABILITY_LEVELS),
   }),
-  /** Like `chunk_write`, for the first `kept` bytes of chunk `before` plus `data`. NO_COPY if `before` is missing. */
+  /** Stores a chunk made of the first `kept` bytes of chunk `before` plus `data`. NO_COPY if `before` is missing. */
   chunk_grow: message(30, 'client', {
     correlation,
     hash: HASH_FIELD,
@@ -270,7 +266,7 @@ export const MESSAGES = {
   }),
   /** One heartbeat for all Raft groups that the sender leads, with [group, term, commit, cluster time] for each. */
   heartbeat: message(44, 'peer', { round: u53, groups: list(tuple(group, u53, u53, u53), LIMITS.groups_max) }),
-  /** Echoes the round. `strays` has [group, own term] where the sender is not a follower in the heartbeat's term. */
+  /** `strays` has [group, own term] for each Raft group in which the sender is not a follower in that term. */
   heartbeat_reply: message(45, 'peer', { round: u53, strays: list(tuple(group, u53), LIMITS.groups_max) }),
   timeout_now: message(46, 'peer', { group, term: u53 }),
   read_index: message(47, 'peer', { group, term: u53, context: u53 }),
@@ -306,7 +302,7 @@ export const MESSAGES = {
     removed: list(id, LIMITS.member_names_max),
   }),
 
-  /** To the leader of `c`: shards that the sender leads have reached their placement of the given map epoch. */
+  /** To the leader of `c`: [shard, placement epoch] for each shard of the sender that has reached its placement. */
   settled: message(55, 'peer', { shards: list(tuple(group, u53), LIMITS.shards_max) }),
 
   /** Whether the sender's disk is nearly full, so that other nodes should lead. Sent on change and on connect. */
@@ -331,9 +327,9 @@ export const MESSAGES = {
   }),
   /** The backup replica acknowledges that it holds this version of the key. */
   kept: message(61, 'peer', { owner: u53, backup: u53, key, version: u53 }),
-  /** Asks whether an acknowledged, unflushed cache write depends on the stopping sender. Repeated until none does. */
+  /** Asks whether an acknowledged, unflushed cache write needs the stopping sender. Repeated until none does. */
   stopping: message(62, 'peer', {}),
-  /** The response to `stopping`. */
+  /** The response to `stopping`: whether an unflushed cache write still depends on the stopping node. */
   needed: message(63, 'peer', { needed: flag }),
 
   // Stopped replicas and comparisons (node/integrity). Sent only to members that support entries of version 4.
@@ -355,10 +351,7 @@ export const MESSAGES = {
    * line to a shard that the sender leads. Replaces the sender's previous list, and is repeated while it is not empty.
    */
   overdue: message(70, 'peer', { sessions: list(u53, OVERDUE_SESSIONS_MAX) }),
-  /**
-   * The members that the sender is connected to, with the addresses that they announced. Sent when a link comes up, so
-   * that members that have moved find each other without a quorum.
-   */
+  /** The addresses of the sender's peers. Sent on connect, so moved members find each other without a quorum. */
   addresses: message(71, 'peer', { members }),
 } as const;
 

@@ -20,7 +20,7 @@ import { type ActiveAlerts, Prometheus } from './prometheus.js';
 const NODE_IDS = ['n1', 'n2', 'n3', 'n4'];
 /** How long each fault lasts: enough for an alert with a one-minute delay, plus two scrapes and a rule evaluation. */
 const FAULT_DURATION_MS = 120_000;
-/** Alerts that no fault here causes: they depend on this machine's disk, or on backups. */
+/** Alerts that no injected fault causes, because they depend on this machine's disk or on backups. */
 const IGNORED_ALERTS = ['ConcordDiskSlow', 'ConcordDiskLow', 'ConcordBackupMissing'];
 const ALERTS_CLEAR_TIMEOUT_MS = 180_000;
 const READY_TIMEOUT_MS = 120_000;

@@ -68,7 +68,7 @@ async function receiveFiles(socket: Socket, directory: string, ports: readonly n
       if (remaining > 0) continue;
       const written = file;
       const digest = hash.digest();
-      // The data after this file may already have been forwarded.
+      // The next file's data may already have been forwarded to the followers.
       await Promise.all([
         written.datasync().then(() => written.close()),
         ...followers.map(({ responses }) => responses.next()),

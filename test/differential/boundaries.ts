@@ -11,7 +11,10 @@ import type { DifferentialWorkload } from './workload.js';
 /** The indexes that lead to a number in a nested argument. In a list, the path uses the first item. */
 type FieldPath = readonly number[];
 
-/** Maximum number of searches for an accepted request per boundary value. A random step precedes each search. */
+/**
+ * Maximum number of searches, per boundary value, for a request that the state machine accepts. A random step precedes
+ * each search.
+ */
 const REQUEST_SEARCHES_MAX = 5;
 /** A clock advance longer than all ordinary durations, so that anything a command has scheduled takes effect. */
 const SETTLE_MS = 7_200_000;

@@ -24,8 +24,8 @@ interface ArgumentVariation {
 type VariationPlan = ReadonlyMap<string, ArgumentVariation>;
 
 /**
- * Repetitions needed to exceed each limit. Most responses have at most 1,000 rows; rows of four values exceed the item
- * limit.
+ * Repetitions of a command needed to exceed each limit. Most responses have at most 1,000 rows; rows of four values
+ * exceed the item limit.
  */
 const REPEATS_BY_LIMIT: Readonly<Record<TargetLimit, number>> = {
   rows: 1100,
@@ -35,7 +35,10 @@ const REPEATS_BY_LIMIT: Readonly<Record<TargetLimit, number>> = {
 const STATE_BYTES_MAX = 1.25 * LIMITS.frame_bytes_max;
 const BODY_BYTES = 3000;
 const FILLED_LIST_LENGTH = 64;
-/** Attempts to find a request that grows the state, for commands that are declared to use storage and for others. */
+/**
+ * Attempts to find a request that grows the state: `grows` for commands that are declared to use storage, `other` for
+ * the rest.
+ */
 const SEARCH_ROUNDS = { grows: 120, other: 4 };
 const TRIAL_REPEATS = 8;
 const PROBES_PER_OPERATION = 20;
@@ -74,7 +77,8 @@ export class BulkLoader {
   }
 
   /**
-   * Sends extreme requests to all operations that return lists. Reads go first, because commands can shrink the state.
+   * Requests as much as possible from every operation that returns a list. Reads go first, because commands can shrink
+   * the state.
    */
   probeListOperations(operations: readonly DeclaredOperation[], filled: ClientRequest): void {
     const { clients, valueGenerator } = this.#workload;

@@ -1,4 +1,7 @@
-/** The client sessions of a run. They number their commands, check each response, and report successful requests. */
+/**
+ * Simulated client sessions for the differential test. They number their commands, check each response, and report
+ * successful requests.
+ */
 import { encodeCommandEntry, encodeFirstCommandEntry } from '../../node/engine/log-entries.js';
 import { RULES_V4 } from '../../node/engine/rules.js';
 import type { Outcome } from '../../node/engine/service.js';
@@ -48,7 +51,10 @@ export function declarationOf(name: OperationName): DeclaredOperation {
 export class SimulatedClients {
   /** The open sessions. */
   readonly sessions: ClientSession[] = [];
-  /** The last session to get an unconfirmed delivery. Ending that session is likely to affect other sessions. */
+  /**
+   * The last session that got a queue message and has not confirmed receiving it. Ending that session is likely to
+   * affect other sessions.
+   */
   lastRecipient = 0;
   readonly #pair: ReplicaPair;
   readonly #onSuccess: (exchange: Exchange) => void;

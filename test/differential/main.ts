@@ -2,7 +2,10 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { DifferentialFailure, runBoundaries, runBulk, runSequence } from './run.js';
 
-/** The test modes. If no mode is chosen, each runs once per `every` seeds, because a bulk run is much slower. */
+/**
+ * The test modes. If no mode is chosen, each mode runs once per `every` seeds, because bulk mode is much slower than
+ * the others.
+ */
 const MODES = {
   sequence: { run: runSequence, every: 1 },
   boundaries: { run: runBoundaries, every: 2 },

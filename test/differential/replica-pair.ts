@@ -27,7 +27,7 @@ export class ReplicaPair {
   #replayedReplica: TestReplica;
   /** The replica that restarts from its stored rows. Undefined during `withoutComparing`. */
   #rebuiltReplica: TestReplica | undefined;
-  /** The most recent events, as functions, so that they are formatted only if a check fails. */
+  /** The most recent trace lines, as functions, so that they are formatted only if a check fails. */
   readonly #trace: (() => string)[] = [];
 
   constructor(group: string, limits: MachineLimits) {
@@ -46,7 +46,7 @@ export class ReplicaPair {
     return this.#trace.slice(-TRACE_LINES).map((line) => line());
   }
 
-  /** Total size of the rows, in bytes. */
+  /** Total size of the state machine's rows, in bytes. */
   get bytes(): number {
     return this.#replayedReplica.rows().reduce((sum, [key, value]) => sum + key.length + value.length, 0);
   }
@@ -102,7 +102,10 @@ export class ReplicaPair {
       throw new Error(`rows of version ${machine.rowsVersion} were written before the rules version was upgraded`);
   }
 
-  /** Digests must match although the stores have different histories, or a cluster would rebuild a healthy replica. */
+  /**
+   * Checks that both replicas have the same digest although their stores have different histories. Otherwise a cluster
+   * would rebuild a healthy replica.
+   */
   compareDigests(): void {
     checkEqual('digests', this.#replayedReplica.digest(), this.#rebuiltReplica?.digest());
   }

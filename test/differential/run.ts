@@ -16,7 +16,9 @@ export const ALL_OPERATIONS: readonly DeclaredOperation[] = Object.keys(OPERATIO
   declarationOf(name as OperationName),
 );
 
-/** The commands that consecutive seeds focus on. Lane commands are excluded because every run sends them. */
+/**
+ * The commands that seeds focus on, one per seed in rotation. Lane commands are excluded because every run sends them.
+ */
 export const FOCUS_COMMANDS = ALL_OPERATIONS.filter(
   ({ operation, service }) => operation.form === 'command' && service.home !== 'any',
 );
@@ -67,7 +69,7 @@ export function runSequence(seed: number): Iterable<string> {
     pair.version = upgradeStep === 0 ? ENTRIES_VERSION : RULES_V3;
     if (random.chance(0.9)) workload.proposeHousekeeping('found');
     if (random.chance(0.8)) workload.proposeHousekeeping('date');
-    // Send some commands first, because a settings change is only exercised if it comes early.
+    // Send some commands before the random steps, because a settings change is only exercised if it comes early.
     for (const declared of random.subset(sameServiceCommands(focus), 0.5)) workload.findAcceptedRequest(declared, 3);
     pair.restartRebuilt(true);
     for (let step = 0; step < STEPS_PER_RUN; step++) {
@@ -133,7 +135,10 @@ function groupOf({ service }: DeclaredOperation): string {
   return service.home === 'c' ? COORDINATION_GROUP : SHARD;
 }
 
-/** Generates a mix that mostly has operations of the same service as `focus`, a few of them with a high weight. */
+/**
+ * Generates a random workload mix. Most of its operations belong to the same service as `focus`, and a few have a high
+ * weight.
+ */
 function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix {
   const groupOperations = ALL_OPERATIONS.filter(({ service }) => service.home === focus.service.home);
   const serviceOperations = groupOperations.filter(({ service }) => service === focus.service);
@@ -165,7 +170,9 @@ function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix
   };
 }
 
-/** Returns a mix with only commands of the same service as `focus`, typical arguments and one resource name. */
+/**
+ * Returns a workload mix with only commands of the same service as `focus`, typical arguments and one resource name.
+ */
 function typicalMix(focus: DeclaredOperation): WorkloadMix {
   return {
     operations: [...sameServiceCommands(focus), ...sameServiceCommands(focus).filter(canGrowState)],

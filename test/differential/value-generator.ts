@@ -62,7 +62,10 @@ const MESSAGE_BODIES = [[1], [2], [50], [0xc0], [0xa1, 0x61], [], [0xc1], [0xd4,
 );
 const HINTS_PER_LIST_MAX = 4;
 
-/** @throws Error if the field has a hand-written check, because no values can be generated for it */
+/**
+ * Returns a field's shape.
+ * @throws Error if the field has a hand-written check, because no values can be generated for it
+ */
 export function shapeOf(field: Field<unknown>): FieldShape {
   if (field.shape !== undefined) return field.shape;
   throw new Error(`the field "${field.typeName}" has no shape: build it from protocol/encoding/fields.ts`);
@@ -225,7 +228,8 @@ export class ValueGenerator {
   }
 
   /**
-   * Picks an integer at an end of the declared range or the wire type. Committed entries can predate a declared range.
+   * Picks an integer at an end of the declared range, or of the wire type, because committed entries can be older than
+   * a declared range.
    */
   #pickBoundaryInteger({ bound }: Field<unknown>, wireRange: IntegerRange): number {
     const random = this.#random;

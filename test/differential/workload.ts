@@ -25,7 +25,9 @@ export interface WorkloadMix {
   readonly operations: readonly DeclaredOperation[];
   readonly names: readonly string[];
   readonly sessions: number;
-  /** This field and the following numbers are probabilities per value or per step. */
+  /**
+   * `boundary` and the following fields, up to `restart`, are probabilities per generated value or per workload step.
+   */
   readonly boundary: number;
   readonly variety: number;
   readonly fence: number;
@@ -54,7 +56,10 @@ export class DifferentialWorkload {
   readonly #lastSuccessByOperation = new Map<DeclaredOperation, Exchange>();
   /** Maps each operation to the operation that it last followed successfully, for example an ack to a consume. */
   readonly #predecessorByOperation = new Map<DeclaredOperation, DeclaredOperation>();
-  /** Requests that blocked or got an unconfirmed delivery. Repeating them from other sessions creates contention. */
+  /**
+   * Requests that blocked, or got a message whose receipt is unconfirmed. Repeating them from other sessions creates
+   * contention.
+   */
   readonly #contendedRequests: ClientRequest[] = [];
 
   constructor(random: RandomChoices, pair: ReplicaPair, mix: WorkloadMix) {
@@ -133,7 +138,9 @@ export class DifferentialWorkload {
       this.clients.forgetSessions(decoded.sessions);
   }
 
-  /** Picks an earlier exchange to follow up on. The new request usually reuses its session, name and values. */
+  /**
+   * Picks an earlier successful request to follow up on. The new request usually reuses its session, name and values.
+   */
   #pickRelatedExchange(declared: DeclaredOperation): Exchange | undefined {
     const random = this.#random;
     const predecessor = this.#predecessorByOperation.get(declared);
@@ -205,7 +212,6 @@ export class DifferentialWorkload {
     return `${random.pick(['a', 'b'])}:${Math.max(1, this.#pair.index - random.pick([0, 0, 0, 5, 50]))}`;
   }
 
-  /** Retries, cancels or confirms a recent command. */
   #retryCancelOrConfirm(session: ClientSession): void {
     const random = this.#random;
     const lane = Math.max(1, session.lastSequence + random.pick([0, 0, 0, -1, -1, -2, -3, -6, 1, 2]));

@@ -36,7 +36,7 @@ describe('a backup through a pipe @long', function () {
 
   before(async () => {
     await shared().client.queue('jobs').enqueue('precious');
-    // Larger than the buffer of a pipe.
+    // The file is larger than the buffer of a pipe.
     await shared().client.files.put('large', Buffer.alloc(400_000, 'large'));
   });
 

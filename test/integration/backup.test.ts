@@ -75,7 +75,7 @@ describe('backup and restore', function () {
     });
     await restored.start({ flags: [...plan.flags, '--from', file] });
     try {
-      // The digest after the cluster name differs, so nodes of the old cluster are rejected.
+      // The restored cluster has the same name but a different digest suffix, so it rejects nodes of the old cluster.
       expect(identityOf('m1').cluster)
         .to.match(/^test#/)
         .and.not.equal(identityOf('n1').cluster);

@@ -33,7 +33,7 @@ function firstSegmentPath(node: RealNode): string {
   return join(directory, first ?? '');
 }
 
-/** Resolves when these nodes have all of the leader's log entries. */
+/** Resolves when the nodes in `ids` have all log entries of the leader of shard `s0`. */
 async function waitForCatchUp(cluster: TestCluster, ...ids: string[]): Promise<void> {
   await until(`${ids} have caught up`, async () => {
     const leader = await cluster.replica('s0', await cluster.leader('s0'));
@@ -161,7 +161,7 @@ describe('cluster bootstrap and membership', () => {
           .some(({ msg, peer }) => msg === 'peer refused' && peer === 'n3');
       for (const id of ['n1', 'n2']) await until(`${id} has logged the rejection`, () => hasRejectedN3(id));
       await cluster.kill('n2');
-      // If the foreign n3 counted, there would be a majority.
+      // If the other cluster's n3 counted as a member, n1 would still have a majority.
       await expectRejection(client.queue().size({ timeout_ms: 1000 }), 'DEADLINE', 'NO_LEADER', 'TIMEOUT');
       await cluster.start('n2');
       expect(await client.queue().dequeue()).to.deep.equal({ id: 1, body: 'first' });
@@ -206,7 +206,7 @@ describe('cluster bootstrap and membership', () => {
   });
 });
 
-/** These tests share one running cluster, and none of them harms it permanently. */
+/** The tests in this suite share one running cluster, and none of them harms it permanently. */
 describe('startup of a node in a three-node cluster', () => {
   const shared = useSharedCluster();
 

@@ -1,6 +1,6 @@
 /**
- * Tests `concord drill` when it does not run the drill. example.test.ts runs two drills, and `npm run drills` runs all
- * bundled ones.
+ * Tests the cases in which `concord drill` exits before running a drill. example.test.ts runs two drills, and
+ * `npm run drills` runs all bundled drills.
  */
 import { spawn } from 'node:child_process';
 import { tmpdir } from 'node:os';

@@ -75,8 +75,8 @@ describe('fault injection', function () {
     };
     try {
       await executeLine('enqueue 1', handle.context, new AbortController().signal);
-      // A connection that the CLI opened before a node listened may be proxied by the other node. The partition then
-      // breaks it, so retry.
+      // A connection that the CLI opened before its node was listening may be proxied by the other node. The partition
+      // then breaks that connection, so retry the command.
       const partition = () => executeLine('partition n1 | n2', handle.context, new AbortController().signal);
       await until('n1 and n2 are partitioned', async () => (await partition()).ok);
       const lines = ['slow n1 5ms', 'slow n2 1ms --disk', 'lose n3 1%', 'fill n3'];

@@ -8,7 +8,7 @@ import { PeakUsage } from '../soak/peak-usage.js';
 import { TestCluster } from '../support/processes/cluster.js';
 
 const BUDGET_BYTES = 16 * MIB;
-/** A node needs about 100 MB in addition to its budget, and 100 MB more while it writes or replays its log. */
+/** A node needs about 100 MB in addition to its memory budget, and 100 MB more while it writes or replays its log. */
 const OVERHEAD_BYTES = 220 * MIB;
 const QUEUE_NAMES = Array.from({ length: 32 }, (_, i) => `q${i}`);
 const JOB_RESULT = encode(Buffer.alloc(60_000, 1));

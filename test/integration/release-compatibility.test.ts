@@ -137,7 +137,10 @@ describe('the recording of release 0.2.0', () => {
   });
 });
 
-/** The archive and the backup come from one cluster, so both must pass the same tests. */
+/**
+ * Registers the tests of release 0.2.0's data. Its archive and its backup come from one cluster, so both must pass the
+ * same tests.
+ */
 function testContentsOfRelease020(released: { readonly cluster: Cluster }): void {
   it('preserves waiting messages and a paused queue', async () => {
     const { cluster } = released;

@@ -14,7 +14,7 @@ import { until } from '../support/until.js';
 /** Flags for small log and memory budgets, so that checkpoints and log compaction happen early. */
 const SMALL_BUDGET_FLAGS = ['--segment-bytes', '262144', '--log-budget', '1048576', '--memory-budget', '1048576'];
 const MESSAGE_BODY = 'x'.repeat(10_000);
-/** Enough messages to exceed the log budget. */
+/** Enough messages to exceed the node's log budget. */
 const MESSAGE_COUNT = 200;
 
 interface LogListingRow {
@@ -73,7 +73,8 @@ describe('repair of a real node with corrupt data', () => {
   }
 
   /**
-   * Starts the stopped node while n2 is down, asserts that it reports the corruption and waits for n2, then starts n2.
+   * Starts the stopped node `id` while n2 is down, asserts that it reports the corruption and waits for n2, then starts
+   * n2.
    */
   async function expectWaitingForRepair(id: string, ...corruptions: readonly Damage[]): Promise<void> {
     await cluster.kill('n2');
@@ -134,7 +135,7 @@ describe('repair of a real node with corrupt data', () => {
     const path = join(node.plan.data, 'base', 'data.mdb');
     for (let at = 0.02; at < 1; at += 0.02) flipBitAt(path, at);
     let starts = 0;
-    // A node joins before it has read its rows, so it may detect the corruption only after starting.
+    // A node rejoins its cluster before it has read its rows, so it may detect the corruption only after starting.
     await until('n3 has quarantined its state store', async () => {
       if (node.pid === 0) {
         expect(++starts, 'starts').to.be.at.most(10);

@@ -45,7 +45,7 @@ describe('a real cluster with a software fault', () => {
     expect(await runCli(cluster, 'skip', group, `${index}`, '--yes')).to.match(/^0 .*resumed n1,n2,n3$/);
     expect(await outcome).to.include({ code: 'INTERNAL', definite: true });
 
-    // After a restart the entry no longer throws, so only the durable record keeps it skipped.
+    // After a restart the log entry no longer throws, so it stays skipped only if the skip was recorded durably.
     await cluster.kill();
     await cluster.start();
     expect((await jobs.peek({ n: 5 })).map(({ body }) => body)).to.deep.equal(['before']);

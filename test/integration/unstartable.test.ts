@@ -93,8 +93,8 @@ describe('data on which release 0.2.0 could not start', () => {
   }
 
   /**
-   * Waits until a queue's shard has switched to the new apply rules. It switches with its next command, and rejects
-   * `queue.peek` until then.
+   * Waits until a queue's shard has switched to the new apply rules. The shard switches with its next command, and
+   * rejects `queue.peek` until then.
    */
   async function waitForRulesSwitch(cluster: Cluster, name: string): Promise<void> {
     for (;;)

@@ -25,7 +25,7 @@ function createHello(secret: string): MessageOf<'hello'> {
   return { kind: 'hello', protocol, cluster: '', role: 'client', id: 'raw', auth: Buffer.from(secret), ...rest };
 }
 
-/** Sends a hello and resolves to 'welcome', or to the reason for the rejection. */
+/** Sends a hello message and resolves to 'welcome', or to the reason for the rejection. */
 function sendHello(env: Env, address: string, hello: MessageOf<'hello'>): Promise<string> {
   return new Promise((resolve) => {
     dial(env, address, hello, {
@@ -162,7 +162,7 @@ describe('user authentication and permissions', () => {
   it('keeps admitting users during a flood of idle connections', async () => {
     const client = await cluster.client({ secret: await createUser('late', 'write all') });
     const address = cluster.addresses[0] ?? '';
-    // Connect from an address that no member uses, because member addresses are exempt from the limit.
+    // Connect from an address that no member uses, because member addresses are exempt from the connection limit.
     const idleSockets = Array.from({ length: 100 }, () =>
       net.connect({ ...parseAddress(address), localAddress: '127.0.0.9' }).on('error', () => {}),
     );

@@ -18,7 +18,7 @@ function childrenOf(pid: number): string[] {
   return readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ');
 }
 
-/** Returns true if any of these processes is stopped. */
+/** Returns true if any process in `pids` is stopped by a signal. */
 function isStopped(pids: readonly string[]): boolean {
   return pids.some((pid) => / T /.test(readFileSync(`/proc/${pid}/stat`, 'utf8')));
 }

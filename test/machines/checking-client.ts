@@ -18,7 +18,7 @@ export interface AuditResult {
   readonly duplicated: number;
   /** The number of lock grants whose fencing token was not higher than all earlier tokens. */
   readonly reusedTokens: number;
-  /** True if the key and the file have the last acknowledged values. */
+  /** True if the key and the file that the checking client writes have their last acknowledged values. */
   readonly isCurrent: boolean;
   /** The longest time that one call took, including its retries. */
   readonly longestStall_ms: number;
@@ -34,7 +34,10 @@ export class CheckingClient {
     this.#process.stderr?.pipe(process.stderr, { end: false });
   }
 
-  /** Starts the load, or moves it to another cluster. Resolves once every kind of call has succeeded. */
+  /**
+   * Starts the checking client's load, or moves the load to another cluster. Resolves once every kind of call has
+   * succeeded.
+   */
   connect(nodes: readonly string[], secret: string): Promise<number> {
     return this.#sendRequest({ kind: 'connect', nodes, secret });
   }

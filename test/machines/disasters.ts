@@ -123,7 +123,10 @@ async function changeAllAddresses(site: SimulatedSite): Promise<string> {
   return runLosslessAudit(client);
 }
 
-/** This scenario can lose acknowledged messages, because the surviving node may lag behind the majority. */
+/**
+ * Destroys two of three nodes and recovers from the third. Acknowledged messages can be lost, because the surviving
+ * node may lag behind the majority.
+ */
 async function loseTwoOfThreeNodes(site: SimulatedSite): Promise<string> {
   const [m1, m2, m3] = await setUpThreeNodes(site);
   const client = await startClient(site, [m1, m2, m3]);

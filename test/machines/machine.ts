@@ -102,7 +102,7 @@ export class SimulatedMachine {
   }
 
   /**
-   * Starts a long-running process, and resolves with its output once that matches.
+   * Starts a long-running process, and resolves with its output once the output matches `expected`.
    * @throws Error if the process exits first
    */
   startAndAwaitOutput(args: readonly string[], expected: RegExp, input: string | null = null): Promise<string> {

@@ -55,7 +55,10 @@ function selectByName(only: readonly string[] | undefined): readonly Mutation[] 
   return only === undefined ? MUTATIONS : MUTATIONS.filter(({ name }) => only.includes(name));
 }
 
-/** Orders by a hash of seed and name, so that adding a mutation replaces at most one member of a sample. */
+/**
+ * Picks a sample of mutations. Orders them by a hash of seed and name, so that adding a mutation replaces at most one
+ * member of a sample.
+ */
 function selectSample(mutations: readonly Mutation[], { sample, sampleSeed }: MutationOptions): readonly Mutation[] {
   if (sample === undefined) return mutations;
   const rank = ({ name }: Mutation) => createHash('sha256').update(`${sampleSeed} ${name}`).digest().readUInt32BE();

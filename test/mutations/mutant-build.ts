@@ -11,7 +11,7 @@ import { simulatorFiles } from './project-files.js';
 const BUILDS_DIRECTORY = join('.build', 'mutations');
 const COMPILER_OUTPUT_LENGTH_MAX = 2000;
 
-/** A compiled copy of the source on disk. */
+/** A compiled copy of the project's source on disk, usually with a mutation applied. */
 export interface MutantBuild {
   /** The path of the simulator's compiled entry point. */
   readonly main: string;

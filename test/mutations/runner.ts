@@ -5,11 +5,14 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import type { DirectedTest, Mutation } from './mutation.js';
 
-/** Seeds in the first child process, and the maximum in later ones. Small batches let a hang be detected early. */
+/**
+ * Number of seeds for the first child process, and the maximum for later child processes. Small batches let a hang be
+ * detected early.
+ */
 const SEEDS_PER_CHILD = { first: 10, max: 50 };
-/** A child counts as hung after this multiple of the unmutated run time, plus `HANG_MARGIN_MS`. */
+/** A child process counts as hung after this multiple of the unmutated run time, plus `HANG_MARGIN_MS`. */
 const HANG_FACTOR = 10;
-/** Added to every child's timeout, to tolerate a busy machine. */
+/** Added to every child process's timeout, to tolerate a busy machine. */
 const HANG_MARGIN_MS = 60_000;
 /**
  * Timeout for the unmutated run. It is generous because the time per seed is not known yet and the machine may be busy.

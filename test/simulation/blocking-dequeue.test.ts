@@ -30,7 +30,7 @@ describe('a blocking dequeue', () => {
 
   const hasWaitingDequeue = () => {
     const leader = cluster.leaders('s0')[0];
-    // In these tests, only a waiting command gives the state machine a deadline.
+    // In these tests, the state machine has a deadline only while a dequeue is waiting.
     return leader !== undefined && Number.isFinite(cluster.replica(leader, 's0')?.machine.deadline() ?? Infinity);
   };
 

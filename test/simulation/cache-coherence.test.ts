@@ -201,7 +201,8 @@ describe('coherent cache', () => {
     const pendingWrite = cache.set('city', 'fourth', { node: 'n1' }).catch(() => {});
     await cluster.advance(1750);
     cluster.stop('n1');
-    // By n1's clock its session may have expired. n1 gets one response that the session is open, then nothing more.
+    // By n1's clock, its cache session may have expired. n1 gets one keepalive response that the session is open, then
+    // nothing more.
     await cluster.advance(1010);
     cluster.network.unblock(other, 'n1');
     cluster.network.block(other, 'n1');
@@ -607,7 +608,7 @@ describe('coherent cache', () => {
       expect(older).to.deep.equal([]);
     });
 
-    // An unresponsive leader is replaced within two seconds.
+    // The gap between the two failures allows for an election: an unresponsive leader is replaced within two seconds.
     for (const [failureKind, crash, gap_ms] of [
       ['dies', (id: string) => cluster.kill(id), 1000],
       ['loses power', (id: string) => cluster.cutPower(id), 2500],
@@ -685,7 +686,7 @@ describe('coherent cache', () => {
 
     it("acknowledges no further write after the owner's session has expired and the backup replica has reported its copies", async () => {
       partition('n1', other);
-      // These writes trickle to the backup replica for longer than n1's session lasts.
+      // These writes reach the backup replica so slowly that n1's session expires before the last of them arrives.
       cluster.network.frameFaults = { lose: 0, duplicate: 0, reorder: 0 };
       cluster.network.throttle('n1', backup, 0.5);
       for (let i = 0; i < 100; i++) write(`${i}`);

@@ -19,7 +19,8 @@ describe('cache expiry', () => {
   });
 
   /**
-   * One function per cache API call. Each returns true if it finds the key, written at n1 with value 1 and `version`.
+   * One function per cache API call. Each returns true if it finds the key, which was written at n1 with the value 1
+   * and the version `version`.
    */
   const probes: Record<string, (key: string, version: number) => Promise<boolean>> = {
     get: async (key) => (await cache.get(key, { node: 'n2' })) !== undefined,

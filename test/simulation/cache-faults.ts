@@ -2,13 +2,14 @@
 import { blockLinks, type FaultInjector, linksBetween, noCleanup, pickCacheOwner } from './fault-context.js';
 
 /**
- * Approximate time after which a cache suspects an unresponsive backup replica, in ms. The link is restored about then.
+ * Approximate time after which a cache suspects an unresponsive backup replica, in ms. The injected fault restores
+ * their link at about that time.
  */
 const BACKUP_SUSPICION_MS = { min: 200, max: 400 };
 
 export const CACHE_FAULTS = {
-  // The owner's session expires while its writes are still in flight to the backup replica, which by then has taken
-  // over for the owner.
+  // The session of a cache line's owner expires while its writes are still in flight to its backup replica, which by
+  // then has taken over for the owner.
   'owner behind a slow link': (context) => {
     const { cluster, dice } = context;
     const [owner, backup] = pickCacheOwner(context);
@@ -23,8 +24,8 @@ export const CACHE_FAULTS = {
     };
   },
 
-  // The owner dies while its latest writes exist only on its backup replica, or on the previous backup replica while
-  // the shard already names the next one.
+  // A cache line's owner dies while its latest writes exist only on its backup replica, or on its previous backup
+  // replica while the shard already names the next one.
   'owner ends behind its writes': (context) => {
     const { cluster, dice, after } = context;
     const [owner, backup] = pickCacheOwner(context);

@@ -44,7 +44,7 @@ export function findCacheLosses(group: string, entries: readonly CommittedEntry[
   for (const { entry, at } of entries) {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
     const owned: CacheLoss[] = [];
-    // Only a sweep of ended sessions can cause a loss.
+    // Only a log entry that sweeps ended sessions can cause a cache data loss.
     if (decodeEntry(entry)?.kind === 'sweep')
       for (const [key, { owner, backup }] of lines.scan()) {
         const { position = 0, version = 0 } = rows.get(key) ?? {};

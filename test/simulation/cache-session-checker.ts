@@ -23,7 +23,7 @@ export class CacheSessionChecker {
   onApplied({ index }: LogPosition, { session: sender, ended }: ApplyResult): void {
     const opened = this.#sessions.find(index);
     if (opened !== undefined) this.#clientNameBySession.set(index, opened.client);
-    // The entry is not a client command, so any session that it ended has expired.
+    // The log entry is not a client command, so any session that it ended has expired by its TTL.
     if (sender === 0) return;
     for (const session of ended) {
       const client = this.#clientNameBySession.get(session) ?? '';

@@ -29,7 +29,7 @@ const ADMIN_ACTION_SHARE = 0.03;
 const QUORUM_WRITE_SHARE = 0.15;
 /** Share of in-memory writes that are immediately followed by a second write. */
 const DOUBLE_WRITE_SHARE = 0.3;
-/** Number of actions between two occasions on which a client takes a cache line and ignores its recalls. */
+/** A client takes a cache line and ignores its recalls once per this many workload actions. */
 const ACTIONS_PER_IGNORED_RECALL = 500;
 const POLL_INTERVAL_MS = 100;
 
@@ -59,7 +59,7 @@ export class CacheWorkload implements ClientWorkload {
   #actionCount = 0;
   /** Writes that were acknowledged from memory, before they reached the Raft log. */
   readonly #memoryWrites: { readonly key: string; readonly version: number; readonly calledAt: HistoryPoint }[] = [];
-  /** IDs of the open cache sessions. `#sessionEnds` records when each closed session was seen to end. */
+  /** IDs of the open cache sessions. `#endTimeBySession` records when each closed session was seen to end. */
   #openSessions: ReadonlySet<number> = new Set();
   readonly #endTimeBySession = new Map<number, HistoryPoint>();
   #checkedIndex = 0;
@@ -89,7 +89,8 @@ export class CacheWorkload implements ClientWorkload {
     return this.#readFromRandomCache(client, key, { timeout_ms, mustSucceed });
   }
 
-  // When the paused client resumes, its near cache holds values that other clients may have overwritten.
+  // Reads all keys through the near cache. If the client is paused and then resumes, its near cache holds values that
+  // other clients may have overwritten.
   async runWithLongTimeout(client: Cluster): Promise<unknown> {
     const settings = { timeout_ms: LONG_TIMEOUT_MS, mustSucceed: true };
     return await Promise.all(this.#config.caches.keys.map((key) => this.#readFromNearCache(client, key, settings)));
@@ -100,8 +101,8 @@ export class CacheWorkload implements ClientWorkload {
   }
 
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
-    // Check this before any client reads a key, because the cache lines of dead caches must be released without a
-    // request.
+    // Check for blocked keys before any client reads a key, because the cache lines of dead caches must be released
+    // without a request.
     await this.#waitUntilUnblocked(client, timeout_ms);
     for (const key of this.#config.caches.keys)
       for (const node of this.#cluster.ids) {

@@ -113,7 +113,7 @@ export class CallChecker {
     this.#highestIndexByGroup.set(group, Math.max(this.#highestIndexByGroup.get(group) ?? 0, index));
   }
 
-  /** True if a committed entry expires the session. */
+  /** True if a committed log entry has expired the session. */
   #hasSessionExpired(session: number): boolean {
     return this.#cluster.raftChecker.entries('c').some(({ entry }) => {
       const decoded = decodeEntry(entry);

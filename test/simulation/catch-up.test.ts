@@ -18,8 +18,8 @@ import {
 const SMALL_LOG_CACHE = { log_cache_bytes_max: 4096, append_bytes_in_flight_max: 16_384, append_bytes_max: 8192 };
 
 /**
- * Maximum bytes of log in memory: appended and re-read entry batches, each one batch over its limit. The log is three
- * times as large.
+ * Maximum bytes of Raft log in memory. Appended and re-read entry batches can each exceed their limit by one batch. The
+ * whole log is three times as large.
  */
 const LOG_MEMORY_BYTES_MAX = SMALL_LOG_CACHE.log_cache_bytes_max + 9 * SMALL_LOG_CACHE.append_bytes_max;
 

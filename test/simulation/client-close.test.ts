@@ -1,4 +1,7 @@
-/** Tests a client that closes while it works: completed jobs stay acknowledged, and all others remain available. */
+/**
+ * Tests a client that closes while it processes jobs: completed jobs stay acknowledged, and all other jobs remain
+ * available.
+ */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';

@@ -1,4 +1,7 @@
-/** Faults of client processes. They were added after the base faults, so a seed draws them separately. */
+/**
+ * Faults of client processes. They are drawn after the faults in `BASE_FAULTS`, so a seed's earlier random choices do
+ * not change.
+ */
 import { type FaultInjector, noCleanup } from './fault-context.js';
 
 export const CLIENT_FAULTS = {

@@ -7,7 +7,9 @@ import { STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
 const LOCK_NAME = 'lock';
 const LONG_WAIT_SETTINGS: LockRequestSettings = { timeout_ms: STEP_TIMEOUT_MS, wait_ms: STEP_TIMEOUT_MS };
-/** Hold limit and revocation delay in these tests, in ms. Long enough for the lock owner to send a command first. */
+/**
+ * Used as both the maximum hold time and the revocation delay. Long enough for the lock owner to send a command first.
+ */
 const LOSS_DELAY_MS = 300;
 
 describe('tracking of the locks that a simulated client assumes it holds', () => {

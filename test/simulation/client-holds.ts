@@ -58,8 +58,8 @@ export class ClientHolds {
   readonly #holdsByLock = new Map<string, Set<ClientHold>>();
   readonly #holdsByClient = new Map<string, Set<ClientHold>>();
   /**
-   * By lock name: the number of revokes in flight, and the simulated time at which the last one ended. A hold may have
-   * been revoked if a revoke is in flight, or if it was requested before that time.
+   * For each lock name: the number of revoke commands in flight, and the simulated time at which the last one ended. A
+   * hold may have been revoked if a revoke is in flight, or if the hold was requested before that time.
    */
   readonly #revokesByLock = new Map<string, { inFlight: number; endedAt: number }>();
 

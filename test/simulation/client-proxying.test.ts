@@ -101,7 +101,8 @@ describe('a client that cannot reach the leader', () => {
       cluster.kill(id);
       await cluster.result(client.queue().enqueue(Buffer.from(id), { timeout_ms: 30_000 }));
       cluster.start(id);
-      // Require the replica to exist. Otherwise the other nodes would count as converged without it.
+      // The restarted node must have a replica of the group. Otherwise `convergedIndex` would compare only the other
+      // nodes.
       const isCaughtUp = (group: string) =>
         cluster.replica(id, group) !== undefined && cluster.convergedIndex(group) !== null;
       await cluster.until(() => cluster.groups.every(isCaughtUp), STEP_TIMEOUT_MS);

@@ -4,10 +4,13 @@ import type { Dice } from './seed-config.js';
 
 const HOUR_MS = 3_600_000;
 const YEAR_MS = 365 * 24 * HOUR_MS;
-/** Maximum delay with which the last node restarts, in ms. It is longer than the other nodes wait for its clock. */
+/**
+ * Maximum delay before the last node restarts after a full outage. Longer than the other nodes wait for that node's
+ * clock reading.
+ */
 const RESTART_DELAY_MS_MAX = 15_000;
 
-/** The largest error of a skewed clock, ms. Larger errors are left to the fault 'wrong clock'. */
+/** Maximum error of a slightly skewed wall clock. The fault 'wrong clock' injects larger errors. */
 export const SKEW_MS_MAX = 60_000;
 
 /** Returns a random clock error of 2 to 60 seconds in either direction, in ms. */

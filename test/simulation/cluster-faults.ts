@@ -116,8 +116,8 @@ const BASE_FAULTS = {
     return blockLinks(context.cluster, linksBetween(id, others));
   },
 
-  // The followers see their connections reset and elect a new leader. The old leader notices only when its timeout
-  // expires.
+  // The leader is partitioned. Its followers see their connections reset and elect a new leader, but the old leader
+  // notices only after a timeout.
   'leader cut off unawares': (context) => {
     const [leader] = pickLeader(context);
     return leader === '' ? noCleanup : isolateLeaderSilently(context.cluster, leader);
@@ -277,7 +277,7 @@ const BASE_FAULTS = {
   },
 } satisfies Record<string, FaultInjector>;
 
-/** All faults by name. Those that corrupt a disk affect only the seed's corruptible node. */
+/** All faults by name. Faults that corrupt a disk affect only one node per seed, `config.corruptibleNode`. */
 export const CLUSTER_FAULTS = {
   ...BASE_FAULTS,
   ...STORAGE_FAULTS,
@@ -305,12 +305,12 @@ export const CORRUPTING_FAULTS: ReadonlySet<string> = new Set<FaultName>([
   'power cut during repair',
 ]);
 
-/** Names of the base faults, from which every seed draws. */
+/** Names of the simulator's original faults, from which every seed chooses randomly. */
 export const BASE_FAULT_NAMES = Object.keys(BASE_FAULTS) as FaultName[];
 
 /**
- * Names of the faults that were added after the base faults. A seed draws them last, so its earlier draws are
- * unchanged.
+ * Names of the faults that were added to the simulator later. A seed chooses among them last, so its earlier random
+ * choices do not change.
  */
 export const ADDED_FAULT_NAMES: ReadonlySet<FaultName> = new Set([
   ...Object.keys(STORAGE_FAULTS),

@@ -116,7 +116,10 @@ export class SimulatedCluster extends SimulatedNodes {
     return this.#runningReplicas(group).map(({ machine }) => machine.fingerprint());
   }
 
-  /** Checks the nodes that have run since the last call. @throws InvariantViolation, InvariantError */
+  /**
+   * Checks the invariants of each node that has run since the last check.
+   * @throws InvariantViolation, InvariantError
+   */
   protected override check(): void {
     if (this.failure !== null) throw this.failure;
     const { activeProcesses } = this.time;

@@ -8,16 +8,15 @@ import { decodeMessage } from '../../protocol/wire/message-codec.js';
 import type { FrameFaults, SimulatedNetwork } from './network.js';
 import type { SimulatedProcess } from './time.js';
 
-/** `write` signals backpressure if more than this number of bytes are in flight. */
+/** A socket's `write` signals backpressure if more than this number of bytes are in flight. */
 const HIGH_WATER_BYTES = 64 << 10;
 /** Maximum extra delay of a reordered frame, in ms. */
 const REORDER_DELAY_MS_MAX = 30;
-/** Probability that a duplicated frame arrives much later, up to `STALE_DUPLICATE_MS_MAX`. */
+/** Probability that a duplicated frame is delayed by up to `STALE_DUPLICATE_MS_MAX`. */
 const STALE_DUPLICATE_PROBABILITY = 0.05;
 const STALE_DUPLICATE_MS_MAX = 4000;
 /** On a throttled link, bytes arrive in pieces of this size, which is that of a TLS record. */
 const THROTTLED_PIECE_BYTES = 16 << 10;
-/** Size of the length prefix of each frame. */
 const LENGTH_PREFIX_BYTES = 4;
 
 /** Data in flight, or a signal that the sender has ended, closed or reset the connection. */
@@ -28,7 +27,8 @@ interface Packet {
 
 export class Connection {
   /**
-   * True if the connection was opened in the client role. A member does that to join the cluster or to proxy a client.
+   * True if the connection's hello has the client role. A node also uses that role to join the cluster or to proxy a
+   * client.
    */
   isClientConnection = false;
   /** True if a firewall has lost the connection's state: it drops all traffic, and neither endpoint is notified. */
@@ -79,7 +79,7 @@ export class Connection {
     for (const end of [this.initiator, this.acceptor]) if (end.process === process) end.onProcessExit(notifyPeer);
   }
 
-  /** Marks the connection as unknown to machine `name`, which has rebooted. */
+  /** Makes the rebooted machine `name` forget this connection, so that it responds to further packets with a reset. */
   onReboot(name: string): void {
     for (const end of [this.initiator, this.acceptor]) if (end.process?.name === name && end.isClosed) end.onReboot();
   }
@@ -111,7 +111,7 @@ class SimulatedSocket implements Socket {
   #shouldTruncate = false;
   /** True if the machine has rebooted and forgotten the connection, so it responds to any packet with a reset. */
   #isForgotten = false;
-  /** True once the first frame has been sent. Frame faults apply only to later frames. */
+  /** True once the socket has sent its first frame. Only later frames can be lost, reordered or duplicated. */
   #hasSentFirstFrame = false;
 
   constructor(network: SimulatedNetwork, connection: Connection, process: SimulatedProcess | null, remote: string) {
@@ -294,7 +294,9 @@ class SimulatedSocket implements Socket {
     return this.#send(data.subarray(at));
   }
 
-  /** Reports a frame to the network's observer. The delay is null for a lost frame, and on a blocked link. */
+  /**
+   * Reports a sent frame to `onFrameInFlight`, with its delay in ms, or with null if it is lost or the link is blocked.
+   */
   #reportFrame(frame: Buffer, ms: number | null): void {
     const { onFrameInFlight } = this.#network;
     if (onFrameInFlight === null) return;
@@ -302,7 +304,8 @@ class SimulatedSocket implements Socket {
     onFrameInFlight(from, to, frame.subarray(LENGTH_PREFIX_BYTES), this.#network.isBlocked(from, to) ? null : ms);
   }
 
-  // A write between members consists of whole frames. Splits it, and passes each frame to the network's tap.
+  // Splits a write between two members into its frames, which are always whole, and passes each to the network's `tap`
+  // callback.
   #splitFrames(data: Buffer): Buffer[] {
     const { tap } = this.#network;
     const frames: Buffer[] = [];

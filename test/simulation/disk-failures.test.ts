@@ -209,7 +209,8 @@ describe('disk faults', () => {
           );
         }
         await load.waitForAcks(50);
-        // If the node with the lost disk counted, there would be a majority.
+        // Stop a second node. A leader could now be elected only if the node that lost its disk counted towards the
+        // quorum.
         cluster.kill('n2');
         cluster.start(id);
         await cluster.advance(5000);

@@ -45,7 +45,6 @@ export class SimulatedFileError extends Error implements FileError {
 }
 
 export class DiskFaults {
-  /** Free disk space, in bytes. */
   free_bytes = Number.POSITIVE_INFINITY;
   #failures: InjectedFailure[] = [];
   #delays: InjectedDelay[] = [];

@@ -23,7 +23,7 @@ export class SimulatedDisk {
   readonly faults = new DiskFaults();
   readonly #scheduler: Scheduler;
   readonly #root = new SimulatedDirectory();
-  /** Incremented whenever the process dies, which invalidates all its file handles. */
+  /** Incremented whenever the process that uses the disk dies, which invalidates all its file handles. */
   #generation = 0;
   #openHandles = 0;
 
@@ -137,7 +137,7 @@ export class SimulatedDisk {
     }
   }
 
-  // The following methods are only for `MountedFiles` and `OpenFile`.
+  // The remaining methods of `SimulatedDisk` are internal: only `MountedFiles` and `OpenFile` call them.
 
   /**
    * Performs a file system call for a process: runs `work` now, and delivers the result after the simulated latency.

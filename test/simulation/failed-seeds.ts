@@ -2,7 +2,7 @@ import type { WorkloadName } from './seed-config.js';
 
 /**
  * Seeds that once violated an invariant, with the bug that each found. `work` is the workload, if it was forced. Any
- * change to the simulator changes what a seed does, so every bug also has its own test.
+ * change to the simulator changes what a seed does, so every bug also has its own regression test.
  */
 export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: WorkloadName; readonly bug: string }[] = [
   { seed: 1, bug: 'a flipped bit in identity.json went undetected, so members rejected each other permanently' },

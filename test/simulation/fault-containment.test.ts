@@ -22,7 +22,7 @@ describe('an exception while a log entry is applied', () => {
   let faults: SoftwareFaults;
   const queue = (group = 's0') => faults.client.queue(faults.queueIn(group));
   const resultOf = <T>(call: Promise<T>) => faults.cluster.result(call);
-  /** Sends a command that throws during apply. Resolves to its error code, or to 'done' if it succeeds. */
+  /** Sends a command that throws when a replica applies it. Resolves to its error code, or to 'done' if it succeeds. */
   const sendThrowingCommand = () =>
     queue()
       .produce('poison', { timeout_ms: 60_000 })
@@ -123,7 +123,7 @@ describe('an exception while a log entry is applied', () => {
 
   it('rejects a request to skip the entry if any replica has applied it', async () => {
     faults.makeOperationThrow('queue.produce', 'n2');
-    // The rebuild cannot save its copy of the old state, so the replica stays stopped.
+    // With a full disk, the rebuild of n2's replica cannot save a copy of the old state, so the replica stays stopped.
     faults.cluster.disk('n2').faults.setFreeSpace(0);
     void sendThrowingCommand();
     await faults.waitUntilStopped('s0', 'n2');
@@ -176,7 +176,7 @@ describe('an exception while a checkpoint is encoded', () => {
     const { cluster, client } = faults;
     const queue = client.queue(faults.queueIn('s0'));
     await cluster.result(queue.enqueue('kept'));
-    // A row that the codec rejects.
+    // Put a value that cannot be encoded into the state of n3, so that its next checkpoint throws.
     cluster
       .replica('n3', 's0')
       ?.machine.rules.advance({ index: 1, term: 1, time: 0, version: { valueOf: () => 5 } as never });

@@ -14,7 +14,7 @@ export interface FaultContext {
   readonly faultEvents: () => number;
   /** Runs a task after `ms`, unless the fault phase has ended by then. */
   readonly after: (ms: number, task: () => void) => void;
-  /** Makes the operator send a command, which the cluster can reject. */
+  /** Sends an administrative command from the simulated operator's client. The cluster can reject the command. */
   readonly sendOperatorRequest: <N extends OperationName>(name: N, argument: ArgumentOf<N>) => void;
   /** Returns true while a request of the operator is in flight. */
   readonly isOperatorBusy: () => boolean;

@@ -5,7 +5,9 @@
 import type { Dice } from './seed-config.js';
 import type { SimulatedProcess, SimulatedTime } from './time.js';
 
-/** Usual maximum one-way delay to the counter, in ms. A share of the messages can take longer than any lease. */
+/**
+ * Maximum one-way delay of most messages to and from the counter. The rest (`LONG_DELAY_SHARE`) can outlast any lease.
+ */
 const SHORT_DELAY_MS = 20;
 const LONG_DELAY_SHARE = 0.1;
 

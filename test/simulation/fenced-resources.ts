@@ -11,13 +11,16 @@ import { InvariantViolation } from './invariant-violation.js';
 import type { LockCalls } from './lock-calls.js';
 import type { Dice } from './seed-config.js';
 
-/** The error code for a request with a stale fencing token. */
+/** The errors that a request with a stale fencing token may return. */
 export const FENCED_ERRORS: ReadonlySet<string> = new Set(['FENCED']);
 /** Maximum time that a lock holder waits for its update of the counter, in ms. */
 const UPDATE_WAIT_MS = 300;
 /** Maximum number of recent fences that are kept for reuse after they have become stale. */
 const RECENT_FENCES_MAX = 8;
-/** Number of locks in a flood of fencing tokens: more than a shard stores before it needs a low-water mark. */
+/**
+ * Number of locks whose fencing tokens `floodWithTokens` sends: more than a shard stores before it replaces old tokens
+ * with a low-water mark.
+ */
 const FLOOD_LOCKS = 1100;
 const FLOOD_CONCURRENCY = 50;
 const FLOOD_TIMEOUT_MS = 6000;

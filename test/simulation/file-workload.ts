@@ -63,7 +63,7 @@ export class FileWorkload implements ClientWorkload {
   readonly #dice: Dice;
   readonly #corruptibleNode: string;
   readonly #recorder = new HistoryRecorder<RegisterInput, RegisterOutput>();
-  /** A version that each path has had, used as the condition of later writes. */
+  /** For each path, a version that its file has had. Later conditional puts pass it as `ifVersion`. */
   readonly #knownVersions = new Map<string, WrittenFile>();
   /** The file size of each value that was put, in bytes. */
   readonly #sizeByValue = new Map<string, number>();
@@ -113,7 +113,8 @@ export class FileWorkload implements ClientWorkload {
     const end = cluster.time.now() + timeout_ms;
     const put = await this.#put(client, PATHS[0], '', timeout_ms);
     if (put !== 'ok') throw new InvariantViolation(`a put to the healed cluster failed with ${put}`);
-    // A node can receive the newest version before older ones, and `verify` reads all versions.
+    // Wait for every version of each file, because a node can receive the newest version first, and the `verify`
+    // request reads all versions.
     for (const path of [...PATHS, APPEND_PATH])
       for (const { version } of await client.files.versions(path, { timeout_ms }))
         for (;;) {

@@ -153,7 +153,7 @@ describe('file storage', () => {
   it('serves correct data despite corrupt chunks, reports them in `verify`, and fixes them on a read or `repair`', async () => {
     const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
     await client.put('x', data, 'n1', 'all');
-    // Give n2 time to confirm that it has all chunks.
+    // Give n2 time to confirm that it has all chunks, before two of them are corrupted.
     await cluster.advance(1000);
     const [first = data, second = data] = splitIntoChunks(data).chunks;
     const corrupt = (chunk: Buffer) => {
@@ -193,7 +193,8 @@ describe('file storage', () => {
     client = await FileClient.connect(cluster);
     const data = pseudoRandomBytes(MULTI_CHUNK_BYTES);
     await client.put('x', data, 'n1', 'all');
-    // A node reports its progress only once a minute if its peers already know it.
+    // Wait up to 70 s, because a node reports its chunk replication progress only once a minute if its peers already
+    // know it.
     await cluster.until(() => cluster.node('n2').groups.files.reportOf('n2')?.upTo === 1, 70_000);
     const load = new EnqueueLoad(cluster, await cluster.result(cluster.client('a')), { pause_ms: 2 });
     const written = cluster.replica('n2', 'c')?.applied ?? 0;
@@ -315,7 +316,7 @@ describe('file storage', () => {
       await makeLeader(cluster, 'n2', 'c');
       await client.put('x', Buffer.from('x'), 'n1');
       await cluster.advance(2 * GRACE_PERIOD_MS);
-      // n1 keeps the stale cluster time that it last received.
+      // Cut n1 off from the leader, so that it keeps the stale cluster time that it last received.
       cluster.network.block('n2', 'n1');
       expect(await client.put('x', Buffer.from('y'), 'n1')).to.equal(2);
     });
@@ -329,7 +330,8 @@ describe('file storage', () => {
         const { version, on } = await cluster.result(app.files.put('x', Buffer.from(node), { node }));
         expect([version, on]).to.deep.equal([i + 1, ['n2', 'n3']]);
       }
-      // n1 is the first to confirm the chunks, but its stale confirmation does not count.
+      // Slow n2 down so that n1 confirms the chunks first. n1's confirmation has a stale cluster time and must not
+      // count.
       cluster.disk('n2').faults.slow({ operation: 'sync', ms: 50 });
       expect(await client.put('y', Buffer.from('y'), 'n3')).to.equal(3);
     });
@@ -356,7 +358,7 @@ describe('file storage', () => {
       let data = pseudoRandomBytes(FILE_SERVICE.limits.chunk_bytes_max.value - 700);
       await cluster.result(files.put('log', data, { copies: 'all' }));
       const before = cluster.ids.map(storedBytesOn);
-      // The last lines extend past the first chunk.
+      // The last appended lines make the file grow beyond its first chunk.
       for (let i = 0; i < 50; i++) {
         const line = Buffer.from(`${i} ${LOG_LINE}`);
         const stored = await cluster.result(files.append('log', line, { copies: 'all' }));

@@ -17,7 +17,10 @@ import {
   waitForLeader,
 } from './scenario-helpers.js';
 
-/** The minimum segment size. A quarter of a segment is the second disk space reserve. */
+/**
+ * The minimum size of a log segment. A node without disk space reports 'full' once less than a quarter of its segment
+ * is left.
+ */
 const SEGMENT_BYTES = 64 << 10;
 const BODY = 'x'.repeat(1000);
 
@@ -87,8 +90,8 @@ describe('a full disk', () => {
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
     for (const key of ['a', 'b', 'c']) await cluster.result(cache.set(key, 'value', { node: 'n1' }));
     fillDisks(...cluster.ids);
-    // Pause so that all logs fill equally. A follower with deferred replication writes fewer batches and would keep
-    // free space.
+    // Pause between enqueues so that all logs fill equally. Otherwise the leader defers replication to one follower,
+    // which then writes fewer batches and keeps free space.
     await enqueueUntilRejected(DEFAULT_RAFT_SETTINGS.thrift_ms);
     for (const node of cluster.ids) expect(await cluster.result(cache.get('a', { node })), node).to.equal('value');
     expect(await cluster.result(client.nearCache().get('a'))).to.equal('value');

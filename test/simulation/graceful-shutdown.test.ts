@@ -146,7 +146,8 @@ describe('graceful shutdown of a node', () => {
     await makeLeader(cluster, 'n2', s1);
     for (const group of preferredGroups('n2')) if (group !== s2) await makeLeader(cluster, 'n2', group);
     for (const group of preferredGroups('n3')) await makeLeader(cluster, 'n3', group);
-    // Wait out the period during which a new leader keeps its shards.
+    // Wait until the new leaders have led for long enough to be allowed to transfer their shards to the preferred
+    // leader.
     await cluster.advance(2500);
     let hasLed = false;
     cluster.onNodeActivity = () => {

@@ -78,7 +78,7 @@ export class GroupHistory {
   readonly #commitIndex: CommitRecord[] = [{ term: 0, commitTerm: -1 }];
   /** Committed configurations, oldest first, each with the first committed index at which it was active. */
   readonly #configurations: { readonly index: number; readonly configuration: Configuration }[] = [];
-  /** Largest lag of cluster time behind the fastest possible clock, over all committed entries, in ms. */
+  /** The furthest that cluster time has lagged behind the fastest possible node clock at any committed entry, in ms. */
   #lag_max = Number.NEGATIVE_INFINITY;
 
   constructor(id: string, context: GroupHistoryContext) {
@@ -96,7 +96,7 @@ export class GroupHistory {
     return this.#configurations.at(-1)?.configuration ?? EMPTY_CONFIGURATION;
   }
 
-  /** Position of the first committed entry at which the current configuration was active. */
+  /** Index and term of the first committed entry at which the current configuration was active. */
   get configuredAt(): { readonly index: number; readonly term: number } {
     const { index } = this.#configurations.at(-1) ?? { index: 0 };
     return { index, term: this.termAt(index) ?? 0 };

@@ -78,8 +78,9 @@ export interface JobHistory {
   /** The concurrency limits of queues, each with the time from which it applies. */
   readonly limits: readonly { readonly queue: string; readonly most: number; readonly since: number }[];
   /**
-   * Returns the time since which a queue's shard has had wall-clock time, or Infinity. The same release introduced the
-   * rule that a worker's death counts as a failure only of a message that can have caused it.
+   * Returns the time since which a queue's shard has used wall-clock time, or Infinity. From that time on, a worker's
+   * death also counts as a failure only of a message that can have caused it, because one release introduced both
+   * rules.
    */
   readonly hasWallTimeSince: (queue: string) => number;
   /** The time at the end of the run at which all queues were empty. */
@@ -101,7 +102,9 @@ export interface JobCheckResult {
   readonly redeliveries: Readonly<Record<RedeliveryCause, number>>;
 }
 
-/** Number of deliveries of a message from which an unconfirmed delivery can count as a failure. */
+/**
+ * From this many deliveries of a message on, even a delivery that the worker never confirmed can count as a failure.
+ */
 const UNCONFIRMED_DELIVERIES_MAX = 20;
 
 /**
@@ -215,8 +218,8 @@ class JobChecker {
   }
 
   /**
-   * Checks that an ack succeeded only if no other worker held the message. Once the message is removed, any worker that
-   * once held it can ack it.
+   * Checks that an ack succeeded only if no other worker held the message. Once the message is removed from the queue,
+   * any worker that once held it can ack it.
    */
   #checkAckOwner(name: string, action: WorkerAction, deliveries: readonly DeliveryRecord[]): void {
     if (action.ending !== 'ok' || (this.#producesByBody.get(action.of.body)?.expire_ms ?? 0) > 0) return;

@@ -210,7 +210,10 @@ export class JobClient {
     const limit_ms = dice.pick([0, 0, 1000, 3000]);
     const visibility_ms = visibilityFor(limit_ms);
     const startedAt = now();
-    /** The messages of one response are handled in the same tick, and were requested after the previous response. */
+    /**
+     * Bounds the time of the worker's consume request. The messages of one response are handled in the same tick, and
+     * were requested after the previous response.
+     */
     let [asked, respondedAt] = [startedAt, startedAt];
     let isSameResponse = false;
     const handle = async (message: string, task: Task<string>) => {

@@ -1,6 +1,6 @@
 /**
- * Test cases for operations that wait or that hold a resource: how to start each, and how another user can detect its
- * end.
+ * Test cases for revoking a user's permission during a blocking operation or a hold: how to start each, and how another
+ * user can detect its end.
  */
 import type { Cluster } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/encoding/codec.js';
@@ -25,11 +25,14 @@ export interface WaitCase {
   wait(context: PermissionCaseContext): Promise<unknown>;
   /** Makes the resource that the user waits for available. */
   unblock(context: PermissionCaseContext, blocked: unknown): Promise<unknown>;
-  /** True if the waiting user did not get the resource that `unblock` provided. Omitted if the wait takes nothing. */
+  /**
+   * Returns true if the resource that `unblock` provided was not given to the waiting user. Omitted if the operation
+   * acquires nothing.
+   */
   isStillAvailable?(context: PermissionCaseContext): Promise<boolean>;
   /** True if the operation needs no permission, so that only the removal of the user ends it. */
   readonly isAlwaysPermitted?: true;
-  /** The error code if the user is removed. Default: FORBIDDEN. */
+  /** The error code with which the wait fails if its user is removed. Default: FORBIDDEN. */
   readonly onRemoval?: string;
 }
 
@@ -148,7 +151,7 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
   },
 };
 
-/** Cases in which the wait consists of more than one pending command. */
+/** Blocking calls that are more than a single command: a fenced dequeue, and a read through a node's cache. */
 export const COMPOUND_WAIT_CASES: Readonly<Record<string, WaitCase>> = {
   'a fenced command': {
     wait: ({ user, name }) =>

@@ -6,7 +6,7 @@ import { makeLeader, membersOf, STEP_TIMEOUT_MS, startCluster } from './scenario
 
 /** Service must resume within this time after the network recovers, in ms. */
 const RESUME_MS_MAX = 3000;
-/** 500 kbit/s. */
+/** Bandwidth of a slow link: 500 kbit/s. */
 const SLOW_BYTES_PER_MS = 62.5;
 
 function forEachPair(names: readonly string[], task: (from: string, to: string) => void): void {

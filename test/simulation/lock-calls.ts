@@ -35,7 +35,7 @@ export interface LockOwner {
   hasUnknownOutcome: boolean;
 }
 
-/** The error code that any lock call can return if the hold expires. */
+/** The error code that any lock call can return if its hold has expired: LOCK_LOST. */
 const LOCK_LOST_CODES: ReadonlySet<string> = new Set(['LOCK_LOST']);
 /** Definite errors after which the lock may still have been granted briefly, and then released. */
 const MAYBE_GRANTED_CODES: ReadonlySet<string> = new Set(['LOCK_LOST', 'CANCELLED']);
@@ -142,7 +142,7 @@ export class LockCalls {
       const signal = cancelAfter_ms === undefined ? {} : { signal: this.#abortAfter(clientId, cancelAfter_ms) };
       const taken = await client.semaphore(SEMAPHORE_NAME).acquire(permits, { timeout_ms, wait_ms, ...signal });
       const hold = new ClientHold(client, owner.id, taken, false, requestedAt);
-      // Record the hold now, so that holds are checked in the order of their responses.
+      // Track the hold as soon as it is granted, so that holds are checked in the order of their responses.
       this.#trackHold(owner, hold);
       return { output: true };
     };
@@ -281,8 +281,8 @@ export class LockCalls {
       send,
       {
         ok: () => {
-          // If the session has ended, that released the lock, unless the lock was revoked earlier. The client library
-          // reports success in both cases.
+          // If the session has ended, its end released the lock, unless the lock was revoked earlier. The client
+          // library reports a successful release in both cases.
           const { id, state } = client.session;
           const mayBeRevoked = this.clientHolds.mayBeRevoked(hold) && (state !== 'open' || id !== hold.session);
           recordOutcome(mayBeRevoked ? undefined : true);

@@ -13,7 +13,10 @@ import type { SessionService } from '../../node/services/sessions/sessions.js';
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import { InvariantViolation } from './invariant-violation.js';
 
-/** Added to a request's log index so that it sorts after all lock conversions. Greater than any index. */
+/**
+ * Added to the log index of a lock request that is not a conversion, so that it sorts after all conversions in the wait
+ * queue. Greater than any index.
+ */
 const NON_CONVERSION_OFFSET = 2 ** 52;
 const SHARED_MODE = 1;
 const EXCLUSIVE_MODE = 3;
@@ -42,7 +45,7 @@ interface LockSnapshot {
   /** The holds, by lock name and then by owner. */
   readonly held: ReadonlyMap<string, ReadonlyMap<LockOwner, HoldSnapshot>>;
   readonly requests: readonly LockRequest[];
-  /** The `birth` value of each owner, by owner name. A higher value means a younger owner. */
+  /** The `birthIndex` of each lock owner, by owner name. A higher index means a younger owner. */
   readonly births: ReadonlyMap<string, number>;
 }
 
@@ -58,7 +61,10 @@ export class LockChecker {
   #previousSnapshot: LockSnapshot = { held: new Map(), requests: [], births: new Map() };
   /** The last fencing token of each lock. */
   readonly #lastTokens = new Map<string, number>();
-  /** By lock name, the cluster time before which the lock must not be granted because its holder has died. */
+  /**
+   * By lock name, the cluster time until which the lock must not be granted, because its holder died and had set a lock
+   * delay.
+   */
   readonly #delayedUntil = new Map<string, number>();
 
   constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
@@ -155,7 +161,8 @@ export class LockChecker {
         .map((item) => this.#queuePositionOf(item));
       const position = Math.min(previousMode > 0 ? index : NON_CONVERSION_OFFSET + index, ...positions);
       for (const { owner: other, items, logIndex } of requests) {
-        // Skip this entry's own request, because waiters that became grantable were granted before it ran.
+        // Skip the request that this log entry made, because waiters that became grantable were granted before its
+        // command ran.
         if (logIndex === index) continue;
         const overtaken = items.find(
           (item) => item.lock.name === name && !item.alreadyHeld && this.#queuePositionOf(item) < position,

@@ -15,7 +15,10 @@ const TIMEOUT_MS_MIN = 300;
 const TIMEOUT_MS_MAX = 6000;
 /** Timeout of a call that must succeed, in ms. It is longer than any fault lasts. */
 const LONG_TIMEOUT_MS = 200_000;
-/** Maximum number of steps that an owner takes before it releases all its locks. */
+/**
+ * Maximum number of steps (acquiring, converting or using a lock) that a lock owner takes before it releases all its
+ * locks.
+ */
 const OWNER_STEPS_MAX = 4;
 const DEADLOCK_ATTEMPTS_MAX = 3;
 /** Maximum number of concurrent lock or semaphore actions per client. A client at this limit only reads. */

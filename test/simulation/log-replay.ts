@@ -126,7 +126,10 @@ class MessageChecker {
   readonly #waiters: WaitQueues;
   /** IDs of the enqueued messages, by queue. */
   readonly #enqueuedIdsByQueue = new Map<string, Set<number>>();
-  /** Queues whose messages cannot be counted. Workloads that purge a queue never use `queue.take` on it. */
+  /**
+   * Queues that were purged, so that their messages cannot be counted. Workloads that purge a queue never use
+   * `queue.take` on it.
+   */
   readonly #purgedQueues = new Set<string>();
   /** The command that received each message. The key includes the body, because IDs are unique only within a queue. */
   readonly #recipientByMessage = new Map<string, MessageRecipient>();

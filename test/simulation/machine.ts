@@ -130,7 +130,7 @@ export class SimulatedMachine {
     return () => {
       for (const restore of copies) restore();
       this.recordCorruption();
-      // A node that is already repairing all its Raft groups has no rollback to detect.
+      // If the restored copy was already repairing all its Raft groups, the node has no rollback to detect.
       const { repairing = [], shards = 0 } = this.identity() ?? {};
       this.isRolledBack = repairing.length <= shards;
     };

@@ -1,6 +1,6 @@
 /**
- * Generates a seed's membership changes. They are drawn after the older settings, so that existing seeds keep their
- * behaviour.
+ * Generates a seed's membership changes. They are chosen after the simulator's older settings, so that existing seeds
+ * keep their behaviour.
  */
 import type { FaultName } from './cluster-faults.js';
 import { MEMBERSHIP_FAULTS } from './membership-faults.js';

@@ -82,7 +82,7 @@ describe('membership changes', () => {
     cluster.kill('n1');
     await cluster.result(client.command('member.leave', ['n1'], { timeout_ms: 30_000 }));
     await waitForPlacement(cluster, 'n2', 'n3', 'n4');
-    // Wait until all nodes have persisted the remaining members.
+    // Wait until all nodes have persisted the member list without n1.
     await cluster.advance(1000);
     for (const id of cluster.ids) cluster.kill(id);
     cluster.start(...cluster.ids);

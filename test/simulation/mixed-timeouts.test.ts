@@ -8,7 +8,8 @@ describe('nodes with different election timeouts', () => {
     ['shorter', 100],
   ] as const)
     it(`holds no election in an idle cluster if one node's election timeout is ${title} than the others'`, async () => {
-      // The node caches make their leader send occasional heartbeats, but too rarely for these timeouts.
+      // The traffic of the nodes' caches also makes a leader send heartbeats, but too rarely to prevent elections with
+      // these timeouts.
       const cluster = await startCluster({
         raft: { election_ms: 300, heartbeat_ms: 30 },
         raftByNode: { n1: { election_ms } },

@@ -37,8 +37,8 @@ export class SimulatedNetwork {
   frameFaults: FrameFaults | null = null;
   readonly members = new Set<string>();
   /**
-   * If true, nodes require a login on each connection that is opened with `asNobody`. All other connections count as
-   * having a certificate.
+   * If true, nodes require a login on each connection that a client opens without a certificate (`asNobody`). All other
+   * connections count as having a certificate.
    */
   hasCertificates = false;
   /** Called whenever a frame is sent between members. */

@@ -81,10 +81,14 @@ const BUG_EVENTS: ReadonlySet<string> = new Set(['replica stopped', 'replicas di
 
 /** The nodes of a simulated cluster, with methods to start them and to inject faults. */
 export class SimulatedNodes extends SimulatedEnvironment {
-  /** The full cluster names that nodes have reported membership of. Each bootstrap produces a distinct name. */
+  /**
+   * The cluster names, with their unique suffix, of which nodes have reported being a member. Each bootstrap produces a
+   * distinct name.
+   */
   readonly clusterNames = new Set<string>();
   /**
-   * Pairs of cache session IDs, as `owner/backup`, whose nodes ended in a way that must not lose acknowledged writes.
+   * Pairs of a cache's session ID and that of its backup replica, as `owner/backup`, whose nodes ended in a way that
+   * must not lose acknowledged cache writes.
    */
   readonly losslessCachePairs = new Set<string>();
   /** Called when a node's process has ended, with its fatal error, or with null if it was killed or stopped. */
@@ -221,7 +225,8 @@ export class SimulatedNodes extends SimulatedEnvironment {
   /** Starts a node with an empty disk under the name of a lost member. The cluster must reject it. */
   startImpostor(id: string): void {
     const machine = this.machine(id);
-    // Keep the checker's record of the lost node's acknowledgements, because its messages may still be in flight.
+    // Unlike `replaceDisk`, keep the Raft checker's record of the lost node's acknowledgements, because its messages
+    // may still be in flight.
     machine.replaceDisk(this.#createStorage(id));
     machine.isJoiner = true;
     machine.isImpostor = true;

@@ -8,7 +8,6 @@ import { FrameWriter } from '../../protocol/wire/frame.js';
 import { addMessage, decodeMessage } from '../../protocol/wire/message-codec.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
 
-/** Size of the length prefix of each frame. */
 const LENGTH_PREFIX_BYTES = 4;
 
 /**
@@ -65,8 +64,8 @@ export function asOlderRelease(network: Network, entriesVersion: number): Networ
 }
 
 /**
- * Converts an outgoing feature to the older release's format. The first release sends no features, and boot IDs include
- * the format version only from version 3 on.
+ * Converts a feature string of an outgoing handshake to the older release's format. The first release sends no
+ * features, and boot IDs include the format version only from version 3 on.
  */
 function downgradeFeature(feature: string, entriesVersion: number): string[] {
   if (entriesVersion === 1) return [];
@@ -74,7 +73,10 @@ function downgradeFeature(feature: string, entriesVersion: number): string[] {
   return [name.replace(/^entries:.*/, `entries:${entriesVersion}`)];
 }
 
-/** Converts an incoming boot ID to the current format, which the node's data directory uses. */
+/**
+ * Converts a feature string of an incoming handshake that contains a boot ID to the current format, which the node's
+ * data directory uses.
+ */
 function upgradeFeature(feature: string): string[] {
   return [feature.replace(/^met:\d+-[0-9a-f]+$/, `$&-${ENTRIES_VERSION}`)];
 }

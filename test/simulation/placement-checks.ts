@@ -32,7 +32,7 @@ export function hasQuorumAfterLeave(cluster: SimulatedCluster, leaving: string, 
   const staying = [...map.members()].filter(({ id, state }) => state === 'member' && id !== leaving);
   return cluster.groups.every((group) => {
     const { replicas = [] } = map.placement(group) ?? {};
-    // The shard's new replica goes to a running node. Assume the worst case: a node that `has` does not select.
+    // The leaving member's replica moves to a running node. Assume the worst case: a node that `has` does not select.
     const rank = (id: string) => (replicas.includes(id) ? 0 : cluster.isRetired(id) ? 3 : has(id) ? 2 : 1);
     const candidates = staying.map(({ id }) => id).sort((a, b) => rank(a) - rank(b));
     const voters =

@@ -25,7 +25,10 @@ const LONG_TIMEOUT_MS = 400_000;
 const SESSION_EXPIRY_MS_MAX = 60_000;
 const POLL_INTERVAL_MS = 100;
 
-/** Probability that an enqueue can go to any queue, including the last one, which is otherwise left empty. */
+/**
+ * Probability that an enqueue can choose among all queues. Other enqueues skip the last queue, so that it is mostly
+ * empty.
+ */
 const ANY_QUEUE_SHARE = 0.05;
 
 /** Error code that is allowed if a call names a node that joined after the client started, or that was removed. */

@@ -198,7 +198,8 @@ export class RaftChecker {
         for (const [group, term] of message.groups) {
           const terms = this.#observationOf(to, group)?.reportedTerms;
           if (!terms?.has(from)) terms?.set(from, term);
-          // A repair need not wait for removed members, because the members that removed them are in a later term.
+          // A replica under repair need not learn the terms of removed members, because the members that removed them
+          // are in a later term.
           for (const id of message.removed) if (!terms?.has(id)) terms?.set(id, 0);
         }
         break;
@@ -214,8 +215,8 @@ export class RaftChecker {
       const raft = node.groups.replica(old.id)?.raft;
       if (raft === undefined) continue;
       if (raft.isRepairing) {
-        // The term and vote in the lost log no longer bind the node, and every member that received them has lost its
-        // link to it.
+        // A replica under repair has lost its log, so its earlier term and vote no longer bind it. Every member that
+        // received them has since lost its link to the node.
         this.#announcedStates.delete(`${id}/${old.id}`);
         continue;
       }
@@ -333,8 +334,8 @@ export class RaftChecker {
       throw new InvariantViolation(`${id} voted in ${group} while under repair`);
   }
 
-  // A replica under repair must not respond in a term that another member may already have left with the help of this
-  // replica's lost votes or acknowledgements. Members that joined later never received any.
+  // A replica under repair must learn the term of every member that received its lost votes or acknowledgements, and
+  // must not respond in an earlier term. Members that joined later never received any.
   #checkCanRespond(id: string, group: string, term: number): void {
     const observed = this.#observationOf(id, group);
     if (!observed?.raft.isRepairing) return;

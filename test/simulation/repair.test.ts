@@ -17,7 +17,6 @@ import {
   waitForConvergence,
 } from './scenario-helpers.js';
 
-/** Size of a log segment's header. */
 const SEGMENT_HEADER_BYTES = 512;
 
 describe('repair of a node with a corrupt disk', () => {
@@ -136,7 +135,8 @@ describe('repair of a node with a corrupt disk', () => {
   });
 
   it('finds the leader even if that node lost power after reporting its term', async () => {
-    // n1 initiates the links, and does not notice that its link to n3 is dead.
+    // Repair n1, because it is the node that opens the links, and so does not notice that its link to n3 is dead after
+    // the power cut.
     cluster.kill('n1');
     cluster.machine('n1').recordCorruption();
     cluster.machine('n1').erase('/n1/log');

@@ -21,7 +21,7 @@ describe("a restarted node without contact to the coordination group's leader", 
     await makeLeader(cluster, 'n1', 'c', 's0');
     const operator = await cluster.result(cluster.client('operator'));
     await cluster.result(operator.command('user.set', ['ann', [['operate', '', '']], 0, hashSecret(SECRET), 0]));
-    // A comparison makes every replica write a checkpoint.
+    // A replica comparison makes every replica write a checkpoint, which still contains the user's old permissions.
     await cluster.result(operator.admin('compare', { group: 'c' }, { node: 'n1' }));
     await cluster.result(operator.command('user.set', ['ann', [['read', 'all', '']], 1, null, 0]));
     await waitForConvergence(cluster, 'c');

@@ -12,7 +12,7 @@ import type { SimulationOptions } from './nodes.js';
 /** Maximum time that a healthy cluster may take for any step of a test, in ms. */
 export const STEP_TIMEOUT_MS = 10_000;
 
-/** Segment size and budgets so small that the log is compacted every few seconds. */
+/** A log segment size and storage budgets so small that a node compacts its log every few seconds. */
 export const SMALL_BUDGETS = {
   segment_bytes: 16 << 10,
   budgets: { memory_budget: 64 << 10, log_budget: 64 << 10 },
@@ -66,7 +66,7 @@ export async function waitForConvergence(cluster: SimulatedCluster, group = 's0'
 }
 
 /**
- * Runs the load until all other running nodes have compacted their logs past `last`, so that node `id` needs a
+ * Runs the load until all other running nodes have compacted their logs past index `last`, so that node `id` needs a
  * snapshot.
  */
 export async function runUntilCompacted(

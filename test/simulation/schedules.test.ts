@@ -13,7 +13,7 @@ import { seededRandom } from './time.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-/** Longer than the interval between two readings of a node's clock. */
+/** Wait after a clock change, in ms. It exceeds the interval at which nodes read each other's clocks. */
 const CLOCK_SYNC_WAIT_MS = 5500;
 
 describe('cron schedules', () => {
@@ -35,10 +35,10 @@ describe('cron schedules', () => {
   const setClocks = (clockError_ms: number, ids = cluster.ids) => {
     for (const id of ids) cluster.machine(id).clockError_ms = clockError_ms;
   };
-  /** Returns the clock error that makes a clock show `ms` after the next midnight. */
+  /** Returns the offset from true time at which a node's wall clock shows `ms` after the next midnight. */
   const clockErrorFor = (ms: number) => DAY_MS - (cluster.wallTime % DAY_MS) + ms;
   const size = () => cluster.result(jobs.size());
-  /** Checks the cron runs in the whole log and returns their number. */
+  /** Replays the log of shard s0, checks every job that a cron schedule produced, and returns the number of jobs. */
   const checkRuns = () => {
     const check = new CronRunChecker('jobs');
     let before = 0;

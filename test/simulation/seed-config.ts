@@ -16,7 +16,8 @@ import type { ProcessClock } from './time.js';
 /** Maximum error of a clock's rate. The cluster's guarantees assume this bound. */
 const CLOCK_DRIFT_MAX = 0.05;
 /**
- * Network delay spread from which a seed keeps the default Raft size limits, in ms. Small appends would be too slow.
+ * If the spread of network delays is at least this, in ms, a seed keeps the default Raft size limits, because small
+ * appends would be too slow.
  */
 const SLOW_NETWORK_SPREAD_MS = 100;
 /** Minimum replication rate between two nodes, in entry batches per second. Below it, a backlog would never shrink. */
@@ -60,7 +61,7 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly ttl_ms: number;
   /** Number of actions that a client starts together. */
   readonly burst: number;
-  /** Maximum size of a message body. */
+  /** Maximum size of a message body, in bytes. */
   readonly body_bytes: number;
   readonly workload: WorkloadName;
   readonly locks: LockWorkloadConfig;
@@ -74,9 +75,11 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly files?: FileSettings;
   /** Interval between comparisons of each Raft group's replicas, in ms. 0 disables them. */
   readonly compare_ms?: number;
-  /** Lower limits for the state machines. */
+  /** Reduced resource limits for the state machines. */
   readonly limits?: MachineLimits;
-  /** Initial error of the one wall clock that can be wrong, in ms. Default: as small as that of the other nodes. */
+  /**
+   * Initial error of the wall clock on the node that `astray` names, in ms. Default: as small as on the other nodes.
+   */
   readonly skew_ms?: number;
 }
 
@@ -195,7 +198,8 @@ export function drawBaseConfig(
     ttl_ms: dice.pick([2000, 5000, 10_000]),
     burst: dice.pick([1, 2, 8]),
     body_bytes: delay_ms.spread < SLOW_NETWORK_SPREAD_MS ? dice.pick([0, 0, 300, 3000]) : 0,
-    // Draw newer settings after older ones, so that adding a setting does not change the older ones.
+    // Generate newer settings last, so that adding a setting does not change the values that a seed gets for older
+    // settings.
     workload: dice.happens(0.6) ? ('queue' as const) : ('locks' as const),
     locks: drawLockConfig(dice),
   };
@@ -213,7 +217,7 @@ function drawBudgets(dice: Dice, segment_bytes: number): StorageBudgets {
   return { memory_budget: (16 << 10) * dice.pick([1, 2, 4, 16]), log_budget: segment_bytes * dice.pick([4, 4, 8, 16]) };
 }
 
-/** Share of seeds with the worker workload. Each of the next two shares applies to the seeds that remain. */
+/** Share of seeds that run the worker workload. The cache and file shares then apply in turn to the remaining seeds. */
 const WORKER_SEED_SHARE = 0.15;
 const CACHE_SEED_SHARE = 0.2;
 const FILE_SEED_SHARE = 0.1;
@@ -223,25 +227,25 @@ const FILE_SEED_SHARE = 0.1;
  * with more faults clients would never reach any key.
  */
 const CACHE_FAULT_INTERVAL_MS_MIN = 1500;
-/** Weight of each cache-specific fault, per existing fault in a seed's fault list. */
+/**
+ * For each cache-specific fault, the number of entries to add to a seed's fault list, relative to the list's length.
+ */
 const CACHE_FAULT_RATIO = 0.1;
 
-/** Chooses the workload, from its own random stream. `fallback` is the earlier choice between 'queue' and 'locks'. */
+/** Chooses a seed's workload at random: workers, caches, files, or else `fallback`, which is 'queue' or 'locks'. */
 export function drawWorkload(dice: Dice, fallback: WorkloadName): WorkloadName {
   if (dice.happens(WORKER_SEED_SHARE)) return 'workers';
   if (dice.happens(CACHE_SEED_SHARE)) return 'caches';
   return dice.happens(FILE_SEED_SHARE) ? 'files' : fallback;
 }
 
-/**
- * Chooses a seed's queues, from their own random stream. Half of the seeds have one queue, as all seeds originally did.
- */
+/** Chooses the queues that a seed's clients use. Half of the seeds have one queue, as all seeds originally did. */
 export function drawQueues(dice: Dice): SeedConfig['queues'] {
   // Message IDs increase without gaps in each queue, because no two of these names share an ID counter.
   return ['default', ...['a', 'b', 'c'].slice(0, dice.pick([0, 0, 1, 3]))];
 }
 
-/** Generates the cache settings of a seed, from their own random stream. */
+/** Generates a seed's random settings for the nodes' caches and for the cache workload. */
 export function drawCacheConfig(dice: Dice): Pick<SeedConfig, 'cache' | 'caches'> {
   // Use few cache lines to force evictions, and few keys to force contention between clients.
   const lines_max = dice.pick([1, 2, 50_000]);
@@ -277,7 +281,7 @@ const HEALTHY_CLOCK_RANGE_MS = 100;
 const CLOCK_FAULT_SEED_SHARE = 0.25;
 const CLOCK_FAULT_RATIO = 0.3;
 
-/** Generates the wall-clock settings and faults of a seed, from their own random stream. */
+/** Adds random wall-clock errors and wall-clock faults to a seed's configuration. */
 export function drawWallClocks(dice: Dice, config: Omit<SeedConfig, keyof WallClockConfig>): SeedConfig {
   const { ids, copies, faults } = config;
   // With two replicas, a Raft group could not determine which clock is wrong.
@@ -296,12 +300,12 @@ export function drawWallClocks(dice: Dice, config: Omit<SeedConfig, keyof WallCl
 }
 
 /**
- * Share of seeds that compare replicas periodically. The others have no digest entries, which could hide a timer that
- * an idle leader misses.
+ * Share of seeds that compare replicas periodically. The rest do not, because the log entries of a comparison could
+ * hide an idle leader's missed timer.
  */
 const COMPARISON_SEED_SHARE = 0.6;
 
-/** Chooses the interval between replica comparisons, in ms, from its own random stream. 0 disables them. */
+/** Chooses a random interval between replica comparisons, in ms. 0 disables the comparisons. */
 export function drawComparisonInterval(dice: Dice): number {
   return dice.happens(COMPARISON_SEED_SHARE) ? dice.pick([2000, 5000, 10_000]) : 0;
 }
@@ -331,7 +335,7 @@ function drawRaftTimeouts(dice: Dice): RaftOverrides {
   ]);
 }
 
-// Chooses low Raft size limits, so that runs actually reach them.
+// Chooses Raft size limits that are low enough for a simulation to reach.
 function drawRaftLimits(dice: Dice): RaftOverrides {
   return {
     ...(dice.happens(0.3) && { appends_in_flight_max: 1 + dice.below(2) }),
@@ -366,7 +370,7 @@ function drawBaseFaults(dice: Dice, corruptibleNode: string): FaultName[] {
   return drawWeightedFaults(dice, BASE_FAULT_NAMES, corruptibleNode);
 }
 
-// Seeds with fewer than two kinds of base fault get none of the faults that were added later.
+// Chooses faults from `ADDED_FAULT_NAMES`. Returns none if the seed has fewer than two kinds of fault so far.
 function drawAddedFaults(
   dice: Dice,
   { faults, corruptibleNode }: Pick<SeedConfig, 'faults' | 'corruptibleNode'>,

@@ -7,7 +7,7 @@ export interface SeedOutcome {
   readonly seed: number;
   /** True if the seed is inconclusive, because too few calls were made or succeeded. */
   readonly void: boolean;
-  /** Number of commands and reads that clients sent. `succeeded` counts those that succeeded. */
+  /** Number of commands and reads that the simulated clients sent. */
   readonly commands: number;
   readonly succeeded: number;
   readonly simulated_ms: number;

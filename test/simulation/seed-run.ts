@@ -52,15 +52,17 @@ import { WorkerWorkload } from './worker-workload.js';
 import { type ClientWorkload, WorkloadRunner } from './workload-runner.js';
 import { drawZones } from './zone-faults.js';
 
-/** Range of the duration of the fault phase, in ms. After the minimum, it ends once clients have made enough calls. */
+/** Minimum duration of the fault phase, in ms. After it, the phase ends once clients have made enough calls. */
 const FAULT_PHASE_MS_MIN = 30_000;
 const FAULT_PHASE_MS_MAX = 150_000;
-/** Minimum number of calls, and of successful calls, below which a seed is inconclusive. */
+/**
+ * A seed is inconclusive if clients make fewer than `COMMANDS_MIN` calls, or fewer than `SUCCESSFUL_CALLS_MIN` succeed.
+ */
 const COMMANDS_MIN = 1000;
 const SUCCESSFUL_CALLS_MIN = 300;
 /**
- * Time that a healed majority gets for each of electing leaders, serving and converging, in ms. It is long because a
- * node that has missed everything may catch up in small appends.
+ * Timeout for each step of recovery (election, serving, convergence), in ms. It is long because a node that has missed
+ * everything may catch up in small appends.
  */
 const RECOVERY_MS_MAX = 120_000;
 /**
@@ -113,7 +115,7 @@ export interface SeedResult {
   readonly seed: number;
   /** True if clients made too few calls for the run to prove anything. */
   readonly isInconclusive: boolean;
-  /** Number of commands and reads that clients sent. `succeeded` counts those that succeeded. */
+  /** Number of commands and reads that the simulated clients sent. */
   readonly commands: number;
   readonly succeeded: number;
   readonly simulated_ms: number;
@@ -146,7 +148,7 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
   const config = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCacheConfig(dice(CACHES_SALT)) };
   const workload = work ?? pickFeatureWorkload(dice(FEATURE_SALT)) ?? drawWorkload(dice(WORKLOAD_SALT), drawn.workload);
   const cacheFaults = workload === 'caches' && addCacheFaults(drawn);
-  // The shorter retention periods make garbage collection run while other files are being uploaded.
+  // With a short retention period for unused chunks, garbage collection runs while other files are being uploaded.
   const files = workload === 'files' && { files: { keep_ms: dice(FILES_SALT).pick([5000, 20_000, 3_600_000]) } };
   const withMembership = drawMembershipConfig(dice(MEMBERSHIP_SALT), { ...config, workload, ...cacheFaults, ...files });
   const withClocks = drawWallClocks(dice(CLOCKS_SALT), {
@@ -258,7 +260,7 @@ class SeedRun {
       (!isConclusive() && time.now() < startedAt + FAULT_PHASE_MS_MAX)
     ) {
       await cluster.advance(POLL_INTERVAL_MS);
-      // This getter throws any invariant violation that a client has detected.
+      // Reading `inFlightCount` throws any invariant violation that a client has detected.
       void runner.inFlightCount;
     }
     this.#nemesis.stop();
@@ -334,7 +336,7 @@ class SeedRun {
       await checkIdleTimers(cluster);
     }
     await this.#checkConvergence(survivingNodes, 'converge');
-    // A removed node is down, and so need not compact its log.
+    // A node that was removed from the cluster is down, so it is not required to compact its log.
     const runningMachines = () =>
       survivingNodes()
         .filter((id) => cluster.isUp(id))
@@ -484,7 +486,7 @@ class SeedRun {
       const fingerprints = new Map(members().map((id) => [id, this.#fingerprintOf(id, group)]));
       const corrupt = [...fingerprints.keys()].filter((id) => fingerprints.get(id) === null);
       if (corrupt.length > 0) {
-        // These nodes have a corrupt row that they have not read yet. A restart makes them detect it.
+        // The nodes in `corrupt` have a corrupt row that they have not read yet. A restart makes them detect it.
         for (const id of corrupt) cluster.kill(id);
         cluster.start(...corrupt);
         await this.#checkConvergence(nodes, description);

@@ -10,8 +10,7 @@ import { generateSeedConfig, runSeed } from './seed-run.js';
 const TEST_TIMEOUT_MS = 900_000;
 
 /**
- * Fewer than a tenth of all seeds may be inconclusive. A small set of seeds has this fixed limit instead, to allow for
- * randomness.
+ * A test fails if this many of its seeds, or a tenth of them if that is more, are inconclusive (too few client calls).
  */
 const SMALL_SET_INCONCLUSIVE_LIMIT = 4;
 

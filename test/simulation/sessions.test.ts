@@ -26,7 +26,10 @@ describe('client sessions', () => {
   const shard = (id: string) => cluster.replica(id, 's0')?.machine;
   const sessionsInShard = (id: string) => [...(shard(id)?.sessions() ?? [])];
 
-  /** Pauses the client until its session has expired and been swept from the shard. Returns the session ID. */
+  /**
+   * Pauses the client until its session has expired and the shard has removed the session's state. Returns the session
+   * ID.
+   */
   async function expireSession(): Promise<number> {
     const { id } = client.session;
     cluster.processOf('a').pause();
@@ -88,7 +91,8 @@ describe('client sessions', () => {
   it('removes the shard state of a session that expired while the shard had no leader, once a new leader has replayed its log', async () => {
     const { id } = client.session;
     cluster.processOf('a').pause();
-    // Disable s0 so that the session expires only in `c`. The shard can sweep it only after all nodes restart.
+    // Disable shard s0, so that the session expires only in the coordination group. The shard can clean up only after
+    // all nodes restart.
     for (const node of cluster.ids) cluster.replica(node, 's0')?.raft.resign('for the test', cluster.machine(node).now);
     const mutedReplicas = cluster.ids.map((node) => cluster.replica(node, 's0')?.raft);
     for (const raft of mutedReplicas) Object.assign(raft ?? {}, { receive() {}, onHeartbeat: () => null });
@@ -190,7 +194,7 @@ describe('client sessions', () => {
   it('keeps serving a session in the shards while the coordination group has no leader for longer than the TTL', async () => {
     const { id } = client.session;
     await makeLeader(cluster, 'n2', 's0');
-    // Drop all messages of `c`, so that it cannot elect a leader.
+    // Drop all Raft messages of the coordination group `c`, so that it cannot elect a leader.
     for (const node of cluster.ids)
       cluster.node(node).groups.coordination.raft.resign('for the test', cluster.machine(node).now);
     const mutedReplicas = new Set(cluster.ids.map((node) => cluster.node(node).groups.coordination.raft));

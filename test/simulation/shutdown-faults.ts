@@ -34,8 +34,8 @@ export const SHUTDOWN_FAULTS = {
     return noCleanup;
   },
 
-  // The backup replica is killed before the owner's session expires. The owner's cache lines are therefore still
-  // blocked, and its last writes were only in the backup replica's memory.
+  // Kills the node that owns a cache line, and then its backup replica before the owner's session expires. The owner's
+  // cache lines are still blocked then, and its last writes were only in the backup replica's memory.
   'owner and backup end, one after the other': (context) => {
     const { cluster, dice, after } = context;
     whenHealthy(context, (ids) => {

@@ -121,7 +121,7 @@ describe('snapshot transfer to a lagging follower', () => {
     await cluster.until(() => rows.length > 0, STEP_TIMEOUT_MS);
     cluster.kill('n1');
     cluster.heal();
-    // The election needs n3's vote, which n3 casts while it still waits for a snapshot.
+    // The election needs the vote of n3, which must vote while it is still waiting for a snapshot.
     await waitForLeader(cluster, 's0', 'n1');
     await cluster.until(() => installedCount() === 1, STEP_TIMEOUT_MS);
     cluster.start('n1');

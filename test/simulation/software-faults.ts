@@ -12,7 +12,7 @@ import { makeLeader, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './scen
 export class SoftwareFaults {
   readonly cluster: SimulatedCluster;
   readonly client: Cluster;
-  /** The number of the operation that throws, by node ID. */
+  /** Maps a node ID to the numeric code of the operation that throws on that node. */
   readonly #throwingOperations = new Map<string, number>();
 
   constructor(cluster: SimulatedCluster, client: Cluster) {
@@ -78,7 +78,8 @@ export class SoftwareFaults {
   }
 
   /**
-   * Restarts nodes after changing a row in their checkpoints. A replica comparison must have written those checkpoints.
+   * Kills the nodes, alters a row in their checkpoints, and restarts them. Call `compare` first, which writes the
+   * checkpoints.
    */
   async restartWithAlteredRow(
     ids: readonly string[],

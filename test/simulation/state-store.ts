@@ -36,14 +36,15 @@ const FLUSH_LATENCY_MS_MAX = 20;
 const DISK_FULL_RETRY_MS = 250;
 
 /**
- * Maximum number of rows that `drop` deletes per transaction. It is low so that power failures can interrupt a drop.
+ * Maximum number of rows that `drop` deletes per transaction. It is low so that a power failure can interrupt the
+ * deletion of a key space.
  */
 const DROP_BATCH_ROWS = 16;
 
 /** The on-disk content of one state store. */
 export interface StoreFile {
   readonly path: string;
-  /** The content that a new process finds. `flushed` is the content that is certain to survive a power failure. */
+  /** The content that a restarted process would read, including transactions that are not flushed yet. */
   written: StoreContent;
   flushed: StoreContent;
   /** Size of the state store's file, which never shrinks. */
@@ -71,7 +72,10 @@ export function runAfterRandomDelay(host: StoreHost, ms_max: number, task: () =>
 
 /** A transaction that is queued, in progress, or waiting for free disk space. */
 interface QueuedTransaction {
-  /** Returns the content after the transaction. `isComplete` is false if the job needs another transaction. */
+  /**
+   * Returns the store's content after the transaction. `isComplete` is false if `apply` must run again, in another
+   * transaction.
+   */
   apply(state: StoreContent): { readonly next: StoreContent; readonly isComplete: boolean };
   readonly bytes: number;
   readonly metadata: StoredMetadata | null;
@@ -218,7 +222,10 @@ export class SimulatedStateStore implements StateStore {
     if (hook !== null) scheduler.after(0, hook);
   }
 
-  /** Allocates disk space for a transaction, or returns false. Overwritten rows free their space only afterwards. */
+  /**
+   * Allocates disk space for a transaction, or returns false if the disk is full. Overwritten rows free their space
+   * only after the commit.
+   */
   #allocateSpace({ bytes }: QueuedTransaction): boolean {
     const { faults } = this.#host;
     const growth = Math.max(0, bytesOf(this.#file.written) + bytes - this.#file.bytes);

@@ -38,7 +38,7 @@ export interface SimulatedStateStoresOptions {
 export class SimulatedStateStores {
   readonly #options: SimulatedStateStoresOptions;
   readonly #filesByDirectory = new Map<string, StoreFile>();
-  /** Incremented whenever the process dies, which invalidates all its open state stores. */
+  /** Incremented whenever the node's process dies, which invalidates the state stores that the process had open. */
   #generation = 0;
 
   constructor(options: SimulatedStateStoresOptions) {

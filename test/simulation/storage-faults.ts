@@ -18,14 +18,17 @@ const STATE_STORE_FILE = 'data.mdb';
 /** Interval between checks of a condition in `pollUntil`, in ms. */
 const POLL_INTERVAL_MS = 20;
 const POLLS_MAX = 1000;
-/** Number of entries that an isolated leader appends per poll: more than the other nodes commit in that time. */
+/**
+ * Number of entries that an isolated leader appends per poll interval, chosen to exceed what the other nodes commit in
+ * that time.
+ */
 const UNCOMMITTED_ENTRIES_PER_POLL = 20;
 /**
  * Maximum share of the log budget for uncommitted entries, which the log may have to rewrite. A node with default
  * settings cannot exceed this share.
  */
 const UNCOMMITTED_SHARE_MAX = 1 / 8;
-/** Size of a log entry that is alone in its entry batch. */
+/** Size of a log entry that is alone in its entry batch, in bytes. */
 const LOG_ENTRY_BYTES = 8;
 
 export const STORAGE_FAULTS = {
@@ -132,8 +135,8 @@ export const STORAGE_FAULTS = {
     return noCleanup;
   },
 
-  // Lets the state store get as far ahead of the log as possible, into a term that the log has not persisted yet. The
-  // power can then fail.
+  // Slows a node's log syncs during a leader change, so that its state store reaches a term that its log has not
+  // persisted yet. May then cut the node's power.
   'leader change beside a slow log': (context) => {
     const { cluster, dice, after } = context;
     const id = pickNode(context);
@@ -193,7 +196,8 @@ export const STORAGE_FAULTS = {
     const copiedBootId = lastBootId();
     cluster.start(corruptibleNode);
     after(dice.between(500, 8000), () => {
-      // If the node died before it recorded its new boot ID, the copy is not older, and the node has nothing to detect.
+      // If the node died before it recorded a new boot ID, the copy has the current boot ID, so there is no rollback to
+      // detect.
       if (lastBootId() === copiedBootId || !isBootKnownToAll(cluster, corruptibleNode)) return;
       cluster.kill(corruptibleNode);
       cluster.note(`${corruptibleNode} has its data directory rolled back`);
@@ -239,7 +243,7 @@ function transferLeadership({ cluster, dice }: FaultContext, group: string, lead
     cluster.replica(leader, group)?.raft.transferLeadership(successor, cluster.machine(leader).now);
 }
 
-/** Crashes the corruptible node, and deletes the file or directory that `choosePath` returns. */
+/** Crashes the one node whose disk may be corrupted, and deletes the file or directory that `choosePath` returns. */
 function crashAndDelete(
   { cluster, config: { corruptibleNode }, dice }: FaultContext,
   choosePath: (id: string) => string | undefined,

@@ -46,7 +46,7 @@ export class SimulatedProcess implements Scheduler {
   stopped = false;
   /** Number of times that the event loop was blocked or stopped. */
   pauseCount = 0;
-  /** True simulated time at which the process last resumed after a pause. */
+  /** Global simulated time, in ms, at which the process last resumed after a pause. */
   resumedAt = Number.NEGATIVE_INFINITY;
   readonly #threads: SimulatedProcess[] = [];
   #queuedTasks: { readonly task: () => void; readonly kind: EventKind; readonly source: object | null }[] = [];
@@ -112,7 +112,8 @@ export class SimulatedProcess implements Scheduler {
     for (const thread of this.#threads) thread.resume();
     this.resumedAt = this.#time.now();
     const waiting = this.#queuedTasks.splice(0);
-    // A real event loop reads sockets in an unspecified order, so alternate the order between pauses.
+    // A real event loop reads sockets in an unspecified order, so reverse the order of the sockets after every second
+    // pause.
     const sources: (object | null)[] = [...new Set(waiting.map(({ source }) => source))];
     if (this.pauseCount % 2 === 0) sources.reverse();
     for (const { task, kind } of waiting) if (kind === 'timer') this.defer(task);
@@ -121,8 +122,8 @@ export class SimulatedProcess implements Scheduler {
   }
 
   /**
-   * Runs a task now, queues it if the process is paused, or drops it if it is dead. Tasks of one `source` stay in
-   * order.
+   * Runs a task now, queues it if the process is paused, or drops it if the process is dead. Tasks with the same
+   * `source` (socket) stay in order.
    */
   run(task: () => void, kind: EventKind = 'input', source: object | null = null): void {
     if (!this.alive) return;

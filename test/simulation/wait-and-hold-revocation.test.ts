@@ -1,6 +1,6 @@
 /**
- * Tests that a revocation ends every affected wait and hold within a second, and does not disturb those that are still
- * permitted.
+ * Tests that revoking a permission ends the affected blocking calls (waits) and held resources (holds) within a second,
+ * and does not disturb those that are still permitted.
  */
 import { expect } from 'chai';
 import type { Cluster, Task } from '../../protocol/client/types.js';
@@ -65,15 +65,15 @@ function trackCall(call: Promise<unknown>): { state: string } {
 }
 
 /**
- * Starts every wait and hold case on a resource that ann will lose and on one that she keeps, and reports the effect of
- * `change`.
+ * Starts every wait and hold case as user ann, on a resource that `change` forbids and on one that stays permitted.
+ * Returns the outcome of each case.
  */
 async function observeCases(change: (fixture: RevocationFixture) => Promise<unknown>, isRemoval: boolean) {
   const fixture = await new RevocationFixture().open();
   const { cluster, other } = fixture;
   const runAll = <T, R>(items: readonly T[], act: (item: T) => Promise<R>) =>
     cluster.result(Promise.all(items.map(act)));
-  // Use separate clients, because a revoked hold would complete every `lock.news` request of its session.
+  // Use separate clients, because a revoked lock would complete every pending `lock.news` request of its session.
   const [waiter, listener, holder] = [
     await fixture.login('ann'),
     await fixture.login('ann'),
@@ -252,7 +252,7 @@ describe('revocation of a user, permission or secret', () => {
     await cluster.advance(200);
     await fixture.remove('ann');
     await fixture.grant('ann', ALL_PERMISSIONS);
-    // The old session has ended by then, but the old connections are closed only after 300 ms.
+    // After 200 ms the removed user's session has ended, but their connections are closed only after 300 ms.
     await cluster.advance(200);
     const oldSession = ann.session.id;
     const acquire = () => ann.lock('deploy').acquire();

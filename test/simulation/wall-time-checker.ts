@@ -15,7 +15,7 @@ export class WallTimeChecker {
   #wallTime = 0;
   /**
    * Largest lag of the Raft group's wall-clock time behind true time so far, in ms. `#lag_min` is the smallest lag
-   * since the time last became known.
+   * since the group's wall-clock time was last uncertain.
    */
   #lag_max = Number.NEGATIVE_INFINITY;
   #lag_min = Number.POSITIVE_INFINITY;
@@ -31,7 +31,8 @@ export class WallTimeChecker {
       throw new InvariantViolation(`wall-clock time decreased from ${this.#wallTime} to ${wallTime}`);
     this.#wallTime = wallTime;
     if (entry?.kind === 'date') {
-      // A nonzero spread means that the clocks disagree, and the wall-clock time can lag by that much.
+      // A nonzero `spread` means that the nodes' clocks disagree, and the Raft group's wall-clock time can lag by that
+      // much.
       const isKnown = entry.wall !== 0 && (entry.spread ?? 0) === 0;
       if (!this.#isWallTimeKnown || !isKnown || entry.isClockReset) this.#lag_min = Number.POSITIVE_INFINITY;
       this.#isWallTimeKnown = isKnown;

@@ -11,7 +11,8 @@ const SESSION_TTL_MS = 2000;
 const HOUR_MS = 3_600_000;
 
 /**
- * Simulated processes get no signals, and a worker that never ends would leak its signal listeners on the real process.
+ * Disables the worker's SIGINT and SIGTERM handlers. A simulated worker never exits, so it would leak them on the test
+ * process.
  */
 const NO_SIGNAL_HANDLERS = { signals: false };
 

@@ -24,8 +24,8 @@ const HOST_FAILURE_PROBABILITY = 0.001;
 const POISON_PROBABILITY = 0.05;
 const POLL_INTERVAL_MS = 200;
 /**
- * Additional error codes that workers can receive: the message was redelivered to another worker, or a new leader does
- * not know yet whether any member runs the first release.
+ * Error codes that workers may also receive, because a message was redelivered to another worker, or because a new
+ * leader does not know yet whether any member runs Concord's first release.
  */
 const ALLOWED_WORKER_ERRORS: ReadonlySet<string> = new Set(['STALE_RECEIPT', 'NOT_FOUND', 'UNKNOWN_COMMAND', 'CLOSED']);
 
@@ -36,12 +36,13 @@ export class WorkerWorkload implements ClientWorkload {
   readonly #env: JobClientEnvironment;
   readonly #journal = new JobJournal();
   readonly #jobClients = new Map<Cluster, JobClient>();
-  /** The concurrency limit that the next action sets on the first queue, or 0 if there is none to set. */
+  /** The concurrency limit that the next client action sets on the first job queue, or 0 if there is none to set. */
   #pendingConcurrencyLimit: number;
   /** Number of poison messages that can still be produced. */
   #poisonRemaining: number;
   /**
-   * By queue, the time since which its shard has had wall-clock time, and with it the current failure-counting rules.
+   * For each queue, when its shard first recorded a wall-clock time. The current rules for counting job failures apply
+   * from then on.
    */
   readonly #wallTimeSince = new Map<string, number>();
   #lastTimestamp = 0;

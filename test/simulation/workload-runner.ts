@@ -16,7 +16,7 @@ export interface ClientWorkload {
   readonly calls: CallChecker;
   /** Maximum number of concurrent actions per client. */
   readonly concurrency_max: number;
-  /** Configures the cluster before any fault begins. The client stays connected, and no fault is aimed at it. */
+  /** Configures the cluster before fault injection begins. `client` stays connected, and is exempt from faults. */
   prepare?(client: Cluster): Promise<void>;
   /** True if an operator may have ended the client's session by removing its user. */
   isUserRemoved?(client: string): boolean;
@@ -69,7 +69,7 @@ export class WorkloadRunner {
   /** Number of actions in flight for each live client. A killed client's entry is removed. */
   readonly #inFlightByClient = new Map<string, number>();
   readonly #connectedClients = new Map<string, Cluster>();
-  /** The coordination group's applied index at the last check of the sessions. */
+  /** The coordination group's applied index when `#checkSessions` last ran. */
   #checkedIndex = 0;
   #clientCount = 0;
   #stopped = false;
@@ -126,8 +126,8 @@ export class WorkloadRunner {
   }
 
   /**
-   * Kills the clients that know no member in `reachable`, because they were paused until all nodes that they knew were
-   * gone.
+   * Kills each client that knows none of the members in `reachable`. That happens if all nodes that a client knew left
+   * while it was paused.
    */
   killStrandedClients(reachable: readonly string[]): void {
     const { map } = this.#cluster;

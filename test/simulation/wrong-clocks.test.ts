@@ -8,7 +8,10 @@ import { makeLeader, startCluster, waitForLeader } from './scenario-helpers.js';
 import { EARLY_MS_MAX } from './wall-time-checker.js';
 
 const HOUR_MS = 3_600_000;
-/** Longer than a starting node waits for its peers' clocks, and longer than the interval between two clock readings. */
+/**
+ * Wait after a clock change, in ms. It exceeds both a starting node's wait for its peers' clocks and the interval
+ * between clock readings.
+ */
 const CLOCK_SYNC_WAIT_MS = 5500;
 
 describe('a cluster with one wrong wall clock', () => {
@@ -56,7 +59,8 @@ describe('a cluster with one wrong wall clock', () => {
           await makeLeader(cluster, leader, 's0');
           await probe();
         }
-        // Restart all nodes, so that the leader that logged the uncertain time does not see the absent nodes return.
+        // Restart all nodes, so that the leader that logged an uncertain wall-clock time is gone when the absent nodes
+        // return.
         restart(cluster.ids);
         await probe();
         restart(majority());

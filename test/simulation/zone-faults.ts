@@ -66,8 +66,8 @@ export const ZONE_FAULTS = {
 } satisfies Record<string, FaultInjector>;
 
 /**
- * Randomly adds zones and zone faults to a seed. Skips seeds with a corruptible node, because other faults must know
- * which Raft groups depend on that node.
+ * Randomly adds zones and zone faults to a seed. Skips seeds in which a node's disk can be corrupted, because those
+ * faults must know which Raft groups depend on that node.
  */
 export function drawZones(seed: number, dice: Dice, config: SeedConfig): SeedConfig {
   if (SEEDS_BEFORE_ZONES.has(seed)) return config;

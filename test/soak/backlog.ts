@@ -11,10 +11,10 @@ import type { CriterionResult } from './soak-report.js';
 
 export interface BacklogConfig {
   readonly messages: number;
-  /** The size of one message. */
+  /** The size of one message, in bytes. */
   readonly bytes: number;
   readonly memory_budget: number;
-  /** The number of messages per throughput measurement, and the number of measurements. */
+  /** The number of messages per throughput measurement. */
   readonly count: number;
   readonly rounds: number;
 }
@@ -38,7 +38,7 @@ const RESERVED_MESSAGE_CAPACITY = 50_000;
 /** Messages per produce command. */
 const BATCH_SIZE = 500;
 const CONCURRENCY = 64;
-/** One delayed batch is produced for every `READY_PER_DELAYED` batches of ready messages. */
+/** One delayed batch is produced for every `READY_BATCHES_PER_DELAYED` batches of ready messages. */
 const READY_BATCHES_PER_DELAYED = 10;
 const HOUR_MS = 3_600_000;
 /** The number of jobs that recur every second during the measurement. */

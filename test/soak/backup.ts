@@ -18,7 +18,7 @@ import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './m
 import type { CriterionResult } from './soak-report.js';
 
 export interface BackupSoakConfig {
-  /** The total size of the files. The messages have the same total size. */
+  /** The total size of the files to store before the backup, in bytes. The same amount is stored as messages. */
   readonly bytes: number;
 }
 
@@ -156,7 +156,7 @@ class BackupWriteLoad {
   }
 }
 
-/** Returns the names of all writes of the load that are present in a cluster. */
+/** Returns the names of the files and messages from `BackupWriteLoad` that a cluster contains. */
 async function readWrittenNames(cluster: Cluster): Promise<ReadonlySet<string>> {
   const names = new Set<string>();
   for await (const { path } of cluster.files.list('new/')) names.add(path);

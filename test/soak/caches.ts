@@ -31,7 +31,7 @@ const KEYS_PER_ROUND = 4;
 const CALL_INTERVAL_MS = 4;
 /** How long the load runs before each fault, and after recovery. */
 const FAULT_FREE_MS = 1500;
-/** A pause long enough for a cache's session to expire. */
+/** Duration of a node pause, in ms. It is long enough for the session of the node's cache to expire. */
 const NODE_PAUSE_MS = 5000;
 /** Maximum wait until a key accepts a write again. */
 const RECOVERY_TIMEOUT_MS = 30_000;

@@ -5,7 +5,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { until } from '../support/until.js';
 import type { MessageBodies } from './message-bodies.js';
 
-/** The call timeout is longer than any fault. */
+/** Timeout of each enqueue and dequeue, in ms. It is longer than any injected fault. */
 const CALL_TIMEOUT_MS = 60_000;
 const CONCURRENT_ENQUEUES = 32;
 const CONCURRENT_DEQUEUES = 32;
@@ -17,7 +17,10 @@ const VIOLATIONS_MAX = 20;
 /** The outcome of a dequeue: a message, an empty queue, a definite error, an indefinite error, or still pending. */
 type DequeueOutcome = { readonly number: number; readonly id: number } | 'empty' | 'refused' | 'unknown' | 'open';
 
-/** Enqueues messages 1, 2, 3 and so on until `stop` is called, and dequeues those above the target queue length. */
+/**
+ * Enqueues messages 1, 2, 3 and so on until `stop` is called, and dequeues whenever the queue is longer than
+ * `targetLength`.
+ */
 export class CheckedQueueLoad {
   /** The number of messages that can be in the queue before the consumer dequeues one. */
   targetLength = 0;

@@ -15,7 +15,7 @@ export interface CostsConfig {
   readonly kinds: readonly ResourceKind[];
   /** The resource counts at which to measure, in ascending order. */
   readonly levels: readonly number[];
-  /** The number of resources that are added and timed at each level. */
+  /** The number of resources that are added and timed at each of the resource counts in `levels`. */
   readonly samples: number;
 }
 
@@ -35,13 +35,16 @@ export const RESOURCE_KINDS = Object.keys(RESOURCE_CREATORS) as readonly Resourc
 /** The default settings, for a full-size run. */
 export const COSTS_DEFAULTS: CostsConfig = { kinds: RESOURCE_KINDS, levels: [10, 1000, 100_000], samples: 200 };
 
-/** Maximum levels, set just below the cluster's limits to leave capacity for the samples. */
+/**
+ * The highest resource count at which to measure each kind. It is just below the cluster's limit, to leave capacity for
+ * the timed additions.
+ */
 const RESOURCE_COUNT_MAX: { readonly [kind in ResourceKind]?: number } = { client: 900, file: 99_000, lock: 99_000 };
 const CALLS_IN_FLIGHT = 64;
 /** Idle time before a measurement, so that nodes write checkpoints and free memory. */
 const IDLE_BEFORE_MEASUREMENT_MS = 10_000;
 
-/** The measurements for one kind of resource at one level. */
+/** The measurements for one kind of resource at one resource count. */
 interface CostMeasurement {
   readonly kind: ResourceKind;
   readonly count: number;
@@ -49,11 +52,11 @@ interface CostMeasurement {
   readonly latency_ms: number;
   /** The CPU time to add one resource, summed over all nodes. */
   readonly cpu_ms: number;
-  /** The highest RssAnon of any node, in bytes. */
+  /** The highest anonymous resident memory (RssAnon) of any node, in bytes. */
   readonly memory_bytes: number;
   /** The disk use of one node, in bytes. */
   readonly disk_bytes: number;
-  /** The time from a node's restart until it is listening, and until it has caught up. */
+  /** The time from a node's restart until it is listening, in ms. */
   readonly start_ms: number;
   readonly caughtUp_ms: number;
 }

@@ -12,7 +12,7 @@ export interface DiskSoakConfig {
   readonly segment_bytes: number;
   /** The number of messages that stay in the queue throughout the run. */
   readonly messages: number;
-  /** The size of one message. */
+  /** The size of one message, in bytes. */
   readonly bytes: number;
 }
 

@@ -9,7 +9,7 @@ import { now } from './journal.js';
 import type { SoakRandom } from './soak-random.js';
 import type { WorkerProcesses } from './worker-processes.js';
 
-/** The retry delay and the timeout of the admin requests that inject and remove faults. */
+/** Delay before retrying an admin request that injects or removes a fault, in ms. */
 const ADMIN_RETRY_DELAY_MS = 200;
 const ADMIN_TIMEOUT_MS = 1000;
 

@@ -17,9 +17,9 @@ import type { CriterionResult } from './soak-report.js';
 import { type PhaseLatencies, SteadyLoad } from './steady-load.js';
 
 export interface FilesJoinConfig {
-  /** The total size of the files that are stored before the node joins. */
+  /** The total size of the files that are stored before the node joins, in bytes. */
   readonly bytes: number;
-  /** The rate of puts and gets of small files, and the rate of enqueues and dequeues. */
+  /** Puts and gets of small files per second. */
   readonly files_per_s: number;
   readonly commands_per_s: number;
   /** How long latency is measured before the node joins. */
@@ -33,26 +33,27 @@ export const FILES_JOIN_DEFAULTS: FilesJoinConfig = {
   seconds: 10,
 };
 
-/** Each file size accounts for a quarter of the stored bytes. A size that exceeds this quarter is reduced to it. */
+/**
+ * The sizes of the stored files, in bytes. Each size accounts for a quarter of the total, and is capped at that
+ * quarter.
+ */
 const FILE_SIZES = [256 * MIB, 16 * MIB, MIB, 64 << 10];
 const CONCURRENT_PUTS = 4;
 const CONCURRENT_GETS = 8;
-/** The number of small files that the load overwrites repeatedly, and the range of their sizes. */
+/** The number of small files that the load overwrites repeatedly. */
 const SMALL_FILE_COUNT = 200;
 const SMALL_FILE_BYTES = { min: 100, max: 8192 } as const;
 const MESSAGE_BYTES = { min: 64, max: 1024 } as const;
 const CALL_TIMEOUT_MS = 60_000;
 const JOIN_TIMEOUT_MS = 900_000;
 const POLL_INTERVAL_MS = 200;
-/**
- * Pass criteria: the maximum ratio of bytes sent to the new node to bytes that it stores, and a node's maximum memory.
- */
+/** Pass criterion: the maximum ratio of the bytes sent to the new node to the bytes that it stores. */
 const TRANSFER_RATIO_MAX = 1.05;
 const MEMORY_BYTES_MAX = 200e6;
 
 interface FilesJoinResult {
   readonly files: number;
-  /** The bytes that the new node received, and the bytes that it stores at the end. */
+  /** The number of bytes that the new node received. */
   readonly receivedBytes: number;
   readonly storedBytes: number;
   readonly joined_ms: number;
@@ -62,7 +63,7 @@ interface FilesJoinResult {
   readonly during: readonly PhaseLatencies[];
   /** The number of files that have the correct hash when read from the new node. */
   readonly intactFiles: number;
-  /** The number of chunks that the new node verified, and the number that were missing or corrupt. */
+  /** The number of chunks that the new node verified. `bad` counts those that were missing or corrupt. */
   readonly checkedChunks: number;
   readonly badChunks: number;
   readonly peakMemory: number;

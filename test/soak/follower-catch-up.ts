@@ -12,14 +12,14 @@ import type { CriterionResult } from './soak-report.js';
 import { type PhaseLatencies, SteadyLoad } from './steady-load.js';
 
 export interface CatchUpConfig {
-  /** The size of the messages that stay in the queue throughout the run, in bytes. */
+  /** The total size of the messages that stay in the queue throughout the run, in bytes. */
   readonly live: number;
-  /** The size of the messages that pass through the queue while the follower is down, in bytes. */
+  /** The total size of the messages that pass through the queue while the follower is down, in bytes. */
   readonly log: number;
   readonly memory_budget: number;
   readonly log_budget: number;
   readonly segment_bytes: number;
-  /** The minimum and maximum size of a message. */
+  /** The minimum size of a message, in bytes. */
   readonly bytes_min: number;
   readonly bytes_max: number;
   /** The rate of the steady load. */
@@ -36,7 +36,7 @@ const POLL_INTERVAL_MS = 20;
 /** How long the load runs before its latency is measured. */
 const WARM_UP_MS = 1000;
 const CATCH_UP_TIMEOUT_MS = 600_000;
-/** Pass criteria: a node's maximum memory in bytes, and the maximum factor by which p99 latency can grow. */
+/** Pass criterion: the maximum memory use of the follower, in bytes. */
 const MEMORY_BYTES_MAX = 150e6;
 const P99_GROWTH_FACTOR_MAX = 2;
 
@@ -45,7 +45,7 @@ export interface CatchUpResult {
   readonly installed: Installed | null;
   /** Time from the follower's restart until it had caught up. */
   readonly caughtUp_ms: number;
-  /** The follower's peak RssAnon while it caught up, in bytes. */
+  /** The follower's peak anonymous resident memory (RssAnon) while it caught up, in bytes. */
   readonly peakMemory: number;
   /** Latencies of the steady load before the outage, while the follower caught up, and afterwards. */
   readonly before: PhaseLatencies;

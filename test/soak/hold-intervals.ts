@@ -5,7 +5,8 @@ import { areModesCompatible } from '../simulation/history/lock-modes.js';
 import type { LockOperation } from './lock-history.js';
 
 /**
- * The maximum relative clock drift. A client relies on a time-limited hold for this fraction less than its duration.
+ * The maximum relative clock drift. A client relies on a time-limited lock for only `1 - CLOCK_DRIFT_MAX` of its
+ * duration.
  */
 const CLOCK_DRIFT_MAX = 0.05;
 
@@ -13,7 +14,7 @@ const CLOCK_DRIFT_MAX = 0.05;
 export interface HoldInterval {
   readonly owner: string;
   readonly lock: string;
-  /** The weaker of the modes observed at the two ends of the interval. */
+  /** The weaker of the lock modes observed at the start and at the end of the interval. */
   readonly mode: HoldMode;
   readonly token: number;
   readonly from: number;
@@ -31,7 +32,10 @@ export interface HoldObservation {
 
 const MODE_STRENGTH = { s: 1, u: 2, x: 3 } satisfies Record<HoldMode, number>;
 
-/** Returns the latest time until which an owner can rely on a lock that it requested in these operations. */
+/**
+ * Returns the time until which an owner can rely on a lock, given the time limits of its acquires. Infinity if there is
+ * no limit.
+ */
 export function reliableUntil(operations: readonly LockOperation[]): number {
   const ends = operations.map(({ verb, hold_ms, requestedAt }) =>
     verb === 'acquire' && hold_ms > 0 ? requestedAt + hold_ms * (1 - CLOCK_DRIFT_MAX) : Number.POSITIVE_INFINITY,

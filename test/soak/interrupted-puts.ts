@@ -21,7 +21,7 @@ export const INTERRUPTED_PUTS_DEFAULTS: InterruptedPutsConfig = { kills: 40, byt
 
 export interface InterruptedPutsResult {
   readonly kills: number;
-  /** The number of acknowledged puts, and the number of failed puts that took effect anyway. */
+  /** The number of puts that the cluster acknowledged. */
   readonly acknowledged: number;
   readonly failedButApplied: number;
   readonly violations: readonly string[];

@@ -37,7 +37,7 @@ export interface JobSoakResult extends JobCheckResult {
   readonly produced: number;
   readonly deliveries: number;
   readonly acknowledged: number;
-  /** The longest interval without any acknowledgement. */
+  /** The longest interval in which no job was acknowledged, in ms. */
   readonly gap_ms: number;
 }
 
@@ -46,7 +46,7 @@ const PROCESS_COUNT = 4;
 const CLIENTS_PER_PROCESS = 2;
 /** The TTL of the clients' sessions. */
 const SESSION_TTL_MS = 2000;
-/** The ranges for the duration of a fault, and for the fault-free interval after it. */
+/** The minimum and maximum duration of a fault, in ms. */
 const FAULT_DURATION_MS = [1000, 4000] as const;
 const FAULT_FREE_MS = [1000, 3000] as const;
 /** The range for the interval between two kills of worker processes. */

@@ -5,7 +5,7 @@
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import type { HoldMode } from '../simulation/history/holds.js';
 
-/** Records a lock request. `at` is taken before the request is sent, in ms. */
+/** Records a lock request. The timestamp `at`, in ms, is taken before the request is sent. */
 export interface RequestRecord {
   readonly kind: 'asked';
   /** The operation's number, unique within its journal. */
@@ -20,7 +20,7 @@ export interface RequestRecord {
   readonly hold_ms: number;
 }
 
-/** Records the outcome of a lock request. `at` is taken after the response has arrived. */
+/** Records the outcome of a lock request. The timestamp `at` is taken after the response has arrived. */
 export interface ResponseRecord {
   readonly kind: 'told';
   readonly op: number;
@@ -32,7 +32,7 @@ export interface ResponseRecord {
   readonly tokens: readonly number[];
 }
 
-/** Records that a lock handle reported the lock as held. `at` is taken before the handle is checked. */
+/** Records that a lock handle reported the lock as held. The timestamp `at` is taken before the handle is checked. */
 export interface ObservationRecord {
   readonly kind: 'saw';
   readonly at: number;

@@ -22,21 +22,19 @@ import { PAIRS_IN_FLIGHT_MAX, SteadyLoad } from './steady-load.js';
 
 export interface LargeQueueConfig {
   readonly messages: number;
-  /** The size of one message. */
+  /** The size of one message, in bytes. */
   readonly bytes: number;
   readonly memory_budget: number;
-  /** The number of commands per throughput measurement, and the number of measurements. */
+  /** The number of commands per throughput measurement. */
   readonly commands: number;
   readonly rounds: number;
-  /** How long the event loop delay is measured, and the command rate during that time. */
+  /** How long the event loop delay is measured, in seconds. */
   readonly seconds: number;
   readonly commands_per_s: number;
 }
 
 const COMMANDS_IN_FLIGHT = 512;
-/**
- * Pass criteria: memory above the budget, restart time, throughput relative to an empty queue, and event loop delay.
- */
+/** Pass criterion: the memory that a node can use in addition to its memory budget, in bytes. */
 const MEMORY_OVERHEAD_BYTES = 150e6;
 const RESTART_MS_MAX = 5000;
 const THROUGHPUT_RATIO_MIN = 0.7;

@@ -5,7 +5,7 @@ import { multiModeLockModel } from '../simulation/history/lock-modes.js';
 import { findConflicts, type HoldInterval, reliableUntil, toHoldIntervals } from './hold-intervals.js';
 import { type LockHistory, type LockOperation, splitByOwnerAndLock, toHoldOperations } from './lock-history.js';
 
-/** How much of the history is shown before and after a violation. */
+/** The length of history that a failure report shows before and after a violation, in ms. */
 const EXCERPT_RADIUS_MS = 3000;
 
 /** A violated guarantee. */

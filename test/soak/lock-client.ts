@@ -11,7 +11,7 @@ import type { SoakRandom } from './soak-random.js';
 
 /** How often a working holder checks its handle to see whether it still holds the lock. */
 const HANDLE_CHECK_INTERVAL_MS = 15;
-/** The maximum number of attempts to release a lock, and the delay between them. */
+/** The maximum number of attempts to release a lock. */
 const RELEASE_ATTEMPTS_MAX = 50;
 const RELEASE_RETRY_DELAY_MS = 200;
 const RELEASE_TIMEOUT_MS = 5000;
@@ -116,8 +116,8 @@ export class SoakLockClient {
   }
 
   /**
-   * Increments the fenced and unfenced counters with a read, a delay and a write. It does not check the lock before the
-   * write, because the process could be paused right after such a check anyway.
+   * Increments both external counters (with and without fencing) by a read, a delay and a write. Does not check the
+   * lock before the write, because the process could be paused right after such a check anyway.
    */
   async #incrementCounters(owner: SoakLockOwner, { name, token }: Lock): Promise<void> {
     const { callCounter } = this.#config;

@@ -8,7 +8,10 @@ import { until } from '../support/until.js';
 import { now } from './journal.js';
 import { formatSeconds, MIB, percentile, runConcurrently } from './measurements.js';
 
-/** Held locks and waiters per session. A session can have at most 1,024 commands in flight. */
+/**
+ * Locks that each session holds. `WAITERS_PER_SESSION` is lower, because a session can have at most 1,024 commands in
+ * flight.
+ */
 const LOCKS_PER_SESSION = 25_000;
 const WAITERS_PER_SESSION = 800;
 /** Commands in flight per session while the locks are acquired and released. */

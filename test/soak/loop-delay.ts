@@ -49,7 +49,10 @@ export class CheckpointTracker {
     await this.#pollingDone;
   }
 
-  /** The observed period. It ends with the last completed checkpoint, because another one may have started since. */
+  /**
+   * The period that the tracker has observed. It ends with the last completed checkpoint, because another checkpoint
+   * may be in progress.
+   */
   get observedSpan(): TimeSpan {
     return { from: this.#startedAt, to: this.spans.at(-1)?.to ?? this.#startedAt };
   }
@@ -74,7 +77,9 @@ export class CheckpointTracker {
   }
 }
 
-/** Reads the delays from `path`. Returns their percentiles during checkpoints, and during the rest of the period. */
+/**
+ * Reads a node's event loop delays from `path`. Returns their percentiles during checkpoints, and at all other times.
+ */
 export function readLoopDelays(
   path: string,
   { spans, observedSpan }: Pick<CheckpointTracker, 'spans' | 'observedSpan'>,

@@ -15,10 +15,10 @@ import type { CriterionResult } from './soak-report.js';
 import { SteadyLoad } from './steady-load.js';
 
 export interface MembershipSoakConfig {
-  /** The total rate over all queues. */
+  /** Commands per second, summed over all queues. */
   readonly commands_per_s: number;
   readonly queues: number;
-  /** The delay between two membership changes. */
+  /** The delay between two membership changes, in seconds. */
   readonly seconds: number;
 }
 

@@ -3,10 +3,13 @@
  */
 import { randomFillSync } from 'node:crypto';
 
-/** The size of the number at the start of each body. */
+/** The size of the message number at the start of each body, in bytes. */
 const MESSAGE_NUMBER_BYTES = 6;
 const RANDOM_POOL_BYTES = 1 << 20;
-/** Gives adjacent numbers unrelated lengths and contents. It is odd, and close to 2^32 divided by the golden ratio. */
+/**
+ * Hash multiplier that gives consecutive messages unrelated lengths and contents: an odd number close to 2^32 divided
+ * by the golden ratio.
+ */
 const HASH_MULTIPLIER = 0x9e3779b1;
 
 export class MessageBodies {

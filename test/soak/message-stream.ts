@@ -3,16 +3,19 @@ import type { Cluster, Queue } from '../../protocol/client/index.js';
 import { runConcurrently } from './measurements.js';
 import type { MessageBodies } from './message-bodies.js';
 
-/** The call timeout is longer than any delay that a soak test causes. */
+/** Timeout of each enqueue and dequeue, in ms. It is longer than any delay that a soak test causes. */
 const CALL_TIMEOUT_MS = 120_000;
 const PROGRESS_INTERVAL_MS = 5000;
 
 /** Receives the number of operations completed so far. */
 export type ProgressCallback = (done: number) => void;
 
-/** Requires that no other client uses the queue, and that no fault leaves a command's outcome unknown. */
+/**
+ * Enqueues and dequeues numbered messages. No other client may use the queue, and no fault may leave a command's
+ * outcome unknown.
+ */
 export class MessageStream {
-  /** The number of enqueues and the number of dequeues started so far. Messages are numbered from 1. */
+  /** The number of enqueues started so far. Messages are numbered from 1. */
   enqueueCount = 0;
   dequeueCount = 0;
   readonly #bodies: MessageBodies;

@@ -32,10 +32,7 @@ export interface PowerFailureResult {
   /** The number of commands that failed with an indefinite error. */
   readonly unknownOutcomes: number;
   readonly snapshots: number;
-  /**
-   * The index of the shard's newest checkpoint, and of its first retained log entry. Each is the minimum over all
-   * nodes.
-   */
+  /** The log index of the shard's newest checkpoint. This and `firstLogIndex` are minimums over all nodes. */
   readonly checkpoint: number;
   readonly firstLogIndex: number;
   readonly violations: readonly string[];
@@ -55,9 +52,12 @@ const MESSAGE_BYTES_MIN = 64;
 const MESSAGE_BYTES_MAX = 2048;
 /** The maximum number of messages that stay in the queue. */
 const QUEUE_LENGTH_MAX = 3000;
-/** Acknowledgements to wait for after most power failures, because a run with less traffic would be inconclusive. */
+/**
+ * Number of enqueue acknowledgements to wait for after most power failures, so that the run has enough traffic to prove
+ * anything.
+ */
 const ACKS_BETWEEN_FAILURES = 100;
-/** The session TTL is long enough for sessions to survive every outage. */
+/** The clients' session TTL, in ms. It is long enough for sessions to survive every outage. */
 const SESSION_TTL_MS = 120_000;
 
 /** Runs the soak test and reports each power failure. */
@@ -158,7 +158,8 @@ async function cutPower(
   down_ms: number,
 ): Promise<number> {
   await cluster.kill(...victims);
-  // Keep a single node down for longer, because it lags enough to need a snapshot only while the others keep running.
+  // If only one node is down, keep it down for longer. The other nodes keep running, so it can fall behind far enough
+  // to need a snapshot.
   await sleep(random.below(victims.length === 1 ? down_ms : down_ms / 6));
   const shouldCutAgain = random.percentChance(25);
   if (shouldCutAgain) {

@@ -31,7 +31,7 @@ const PUTS_IN_FLIGHT = 64;
 const KEYS_PER_BATCH = 500;
 /** Pass criterion: no call may take longer than this. */
 const LATENCY_MS_MAX = 1000;
-/** The delay between two calls of one loop, and the number of concurrent loops for each kind of call. */
+/** The delay between two calls of one client loop, in ms. */
 const CALL_INTERVAL_MS = 20;
 const LOOPS_PER_CALL_KIND = 4;
 /** The delay between two restarts, in which an operator would check that the restarted node works. */

@@ -17,14 +17,14 @@ export interface ScheduleSoakConfig {
 export const SCHEDULE_SOAK_DEFAULTS: ScheduleSoakConfig = { schedules: 2000, seconds: 300, period: 10 };
 
 const JOB_LATENESS_MS_MAX = 1000;
-/** Runs that are due within this time after the kill can be delayed by the election. */
+/** Scheduled jobs that are due within this time after the leader is killed can be delayed by the election, in ms. */
 const FAILOVER_MS = 5000;
-/** The leader is killed this long before a run, so that the run is due while the shard has no leader. */
+/** The leader is killed this many ms before the schedules are due, so that they fire while the shard has no leader. */
 const KILL_BEFORE_DUE_MS = 50;
 const POLL_INTERVAL_MS = 25;
 const CONCURRENCY = 500;
 
-/** The size of the queue at a time, which is in ms since 1970. */
+/** The size of the queue at time `at`, which is a Unix time in ms. */
 type QueueSizeSample = readonly [at: number, size: number];
 
 export async function runScheduleSoak(
@@ -45,7 +45,7 @@ export async function runScheduleSoak(
   await forEachSchedule((i) => jobs.schedule(`s${i}`, i, { cron }));
   report(`${config.schedules} schedules \`${cron}\` are set`);
 
-  // All schedules are due together, so the jobs produced between two idle moments belong to known runs.
+  // All schedules fire together, so counting jobs just before each firing attributes every job to a known firing.
   const firstRunAt = Math.ceil(Date.now() / period_ms + 2) * period_ms;
   const runs = Math.max(2, Math.floor(config.seconds / config.period));
   const idleTimeAfter = (run: number) => firstRunAt + run * period_ms + period_ms - Math.min(period_ms / 10, 500);

@@ -20,7 +20,8 @@ export const CLIENT_CHURN_DEFAULTS: ClientChurnConfig = { minutes: 30, commands_
 /** The memory that a node can use in addition to its budget, as documented in configs/README.md. */
 const MEMORY_OVERHEAD_BYTES = 100 * MIB;
 /**
- * The maximum ratio of a run's last third to its second third. The first third is ignored because buffers fill in it.
+ * Pass criterion: the maximum growth factor of memory, disk use and latency from the second third of the run to the
+ * last. The first third is warm-up.
  */
 const GROWTH_FACTOR_MAX = 1.1;
 /** The number of messages, and of locks, that each client uses. */

@@ -1,5 +1,5 @@
 /**
- * `npm run soak:state -- away`, `million` and others: runs real processes for minutes with state that exceeds memory or
+ * Entry point of `npm run soak:state -- <test>`: runs real processes for minutes with state that exceeds memory or
  * moves between nodes. Prints a table of pass criteria and results at the end, and exits with 1 if a criterion is not
  * met.
  */

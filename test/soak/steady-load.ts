@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LatencyHistogram } from '../../tui/tools/bench/measurement/histogram.js';
 import type { MessageStream } from './message-stream.js';
 
-/** The maximum number of enqueue-dequeue pairs in flight, chosen to fit in a session's command window. */
+/** The maximum number of enqueue-dequeue pairs in flight. It is below a session's limit of commands in flight. */
 export const PAIRS_IN_FLIGHT_MAX = 900;
 const TICK_INTERVAL_MS = 2;
 

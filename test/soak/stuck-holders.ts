@@ -5,7 +5,10 @@ import { TestCluster } from '../support/processes/cluster.js';
 import { now } from './journal.js';
 import { formatPercentiles } from './measurements.js';
 
-/** The number of holder sessions, and of waiter sessions. A session is notified of at most 500 lost locks at a time. */
+/**
+ * The number of sessions for the holders, and also for the waiters. Several are needed, because a session is notified
+ * of at most 500 lost locks at a time.
+ */
 const SESSION_COUNT = 4;
 const WAITERS_PER_LOCK = 2;
 const LOCK_WAIT_MS = 60_000;
@@ -19,13 +22,17 @@ const BACKGROUND_LOOPS = 16;
 export interface StuckHoldersResult {
   readonly holders: number;
   readonly hold_ms: number;
-  /** For each lock, the time from the holder's grant to the next grant, minus `hold_ms`. A lower bound on the delay. */
+  /**
+   * For each lock, a lower bound on how late the waiter got it: the time from the holder's grant to the next grant,
+   * minus `hold_ms`.
+   */
   readonly late_ms: readonly number[];
   /**
-   * For each lock, the time from the holder's request to the next grant, minus `hold_ms`. An upper bound on the delay.
+   * For each lock, an upper bound on how late the waiter got it: the time from the holder's request to the next grant,
+   * minus `hold_ms`.
    */
   readonly lateSinceRequest_ms: readonly number[];
-  /** The number of holders that were notified of their loss by the abort signal, and by a lock event. */
+  /** The number of holders whose abort signal reported the loss of the lock. */
   readonly aborted: number;
   readonly lossEvents: number;
   /** The number of acquire-release cycles that the background load completed. */

@@ -12,7 +12,7 @@ const KEY_USAGE_BITS = { digitalSignature: '0780', keyEncipherment: '0520', keyC
 const SIGNATURE_ALGORITHM_OIDS = { sha256: '2a8648ce3d040302', sha1: '2a8648ce3d0401' } as const;
 
 export interface CertificateOptions {
-  /** The start and the end of the certificate's validity, in days from now. */
+  /** The start of the certificate's validity, in days from now (default: -1). `days` is its end (default: 30). */
   readonly from?: number;
   readonly days?: number;
   /** The extended key usages, separated by commas, such as `serverAuth,clientAuth`. */
@@ -52,8 +52,8 @@ export class TestCertificateAuthority {
   }
 
   /**
-   * Returns a node's PEM files. With `viaIntermediate`, a new intermediate CA issues the certificate and follows it in
-   * `cert`.
+   * Returns a node's PEM files. With `viaIntermediate`, a new intermediate CA signs the certificate, and `cert`
+   * contains both certificates.
    */
   issueNodeCertificate(
     name: string,

@@ -64,7 +64,8 @@ describe('a lock shared between the TUI and a line-mode terminal', function () {
     second.sendKeys('exit\r');
     expect(await second.exited).to.equal(2);
     expect(second.rawOutput).not.to.contain('\u001b');
-    // Quitting asks for confirmation while another client is connected, so wait until the second one is gone.
+    // Quitting the TUI asks for confirmation while another client is connected, so wait until the line-mode client is
+    // gone.
     await first.until('no other connected client', (screen) => screen.text().includes('1 client'));
     first.sendKeys(CONTROL_D);
     expect(await first.exited).to.equal(0);

@@ -21,7 +21,10 @@ const PROTOTYPE_NAMES = ['__proto__', 'constructor', 'hasOwnProperty', 'toString
 const PROTOTYPE_NODE_IDS = ['constructor', 'toString', 'valueOf'];
 const THEME = createTheme({ ascii: false, colour: false });
 
-/** Records a cluster with a client, a queue and a lock of each name, in which one node fails and restarts. */
+/**
+ * Records a cluster in which one node fails and restarts, with a client, a queue and a lock for each of
+ * `PROTOTYPE_NAMES`.
+ */
 async function recordCluster(): Promise<Recording> {
   const cluster = new SimulatedCluster(1, { ids: PROTOTYPE_NODE_IDS });
   const recorder = new TuiRecorder(cluster);

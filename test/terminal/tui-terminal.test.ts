@@ -27,7 +27,7 @@ describe('the TUI in a pseudo-terminal', () => {
     rmSync(directory, { recursive: true, force: true });
   });
 
-  /** Starts the fixture and waits until it accepts input. */
+  /** Starts the TUI fixture process and waits until it accepts input. */
   async function startFixture(options: PseudoTerminalOptions = {}): Promise<PseudoTerminal> {
     const env = { FIXTURE_LEFT: join(directory, 'left'), ...options.env };
     const terminal = new PseudoTerminal(SCREEN_FIXTURE_PATH, [], { ...options, env });

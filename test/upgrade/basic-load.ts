@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 
-/** The delay between two calls of one loop. */
+/** The delay between consecutive calls in each of the load's enqueue, dequeue and lock loops. */
 const CALL_INTERVAL_MS = 10;
 const QUEUE_NAMES = ['jobs', 'mail', 'ships'];
 

@@ -7,7 +7,9 @@ const GROUPS_PER_CLIENT = 3;
 const PRODUCE_INTERVAL_MS = 40;
 /** Deliveries per second of the rate-limited queue. The producers are faster, so the limit is always in effect. */
 const RATE_LIMIT = 10;
-/** The limiter allows a burst of one second, and its clock can be up to one second ahead. */
+/**
+ * Seconds of extra deliveries to tolerate: the rate limiter allows a 1 s burst, and its clock can be up to 1 s ahead.
+ */
 const BURST_SECONDS = 2;
 const DRAIN_TIMEOUT_MS = 60_000;
 
@@ -31,7 +33,6 @@ export class JobLoad {
   #startedAt = 0;
   /** For each message group, the number of jobs produced and the job numbers in delivery order. */
   readonly #progressByGroup = new Map<string, { produced: number; readonly delivered: number[] }>();
-  /** The expected result of each job, by job ID. */
   readonly #expectedResultById = new Map<number, string>();
   readonly #rateLimitedJobs = { produced: new Set<string>(), delivered: [] as string[] };
 

@@ -17,9 +17,11 @@ import { BasicLoad } from './basic-load.js';
 import { JobLoad } from './job-load.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
-/** The timeout is generous, to tolerate a busy machine. */
+/** How long to wait for a restarted node to be ready. It is generous, to tolerate a busy machine. */
 const READY_TIMEOUT_MS = 120_000;
-/** The load runs this long in each combination of releases, so that each one elects leaders and applies entries. */
+/**
+ * How long the load runs after each node is replaced, so that every mix of releases elects leaders and applies entries.
+ */
 const UPGRADE_STEP_MS = 2000;
 /**
  * Matches the error with which an older release rejects newer log entries or checkpoint rows, whichever it reads first.

@@ -1,8 +1,11 @@
-/** Schedules in several shards. Each fills a queue without a consumer, so the queue's size is its number of runs. */
+/**
+ * A load of schedules in several shards. Each schedule fills a queue that has no consumer, so the queue's size equals
+ * the number of runs.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 
-/** The period is longer than a failover, because a schedule runs only once for all the times that it has missed. */
+/** Longer than a failover, because a schedule that misses several runs makes up for only one of them. */
 const PERIOD_MS = 4000;
 const CRON = `*/${PERIOD_MS / 1000} * * * * *`;
 /** The first schedule uses `CRON`. The others use intervals, staggered so that some are due during a failover. */
@@ -40,7 +43,7 @@ export class ScheduleLoad {
 
   async #startSchedule(i: number): Promise<CallSpan> {
     const queue = this.#queue(i);
-    // Make a first call to open the session's lane in this shard, so that the timed call is short.
+    // The session's first call to a shard is slow, so make it before the timed call.
     await queue.unschedule('tick');
     if (i > 0) {
       await sleep((i * PERIOD_MS) / SCHEDULE_COUNT);

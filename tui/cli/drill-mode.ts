@@ -140,7 +140,7 @@ async function runOneDrill(
   }
 }
 
-/** Returns the file's path, or the error instead of throwing, because a drill's result does not need a recording. */
+/** Returns the file's path. Returns an error instead of throwing it, because a drill can pass without a recording. */
 async function saveRecording(recording: Recording, file: string): Promise<string | Error> {
   try {
     const options = {

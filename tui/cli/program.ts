@@ -207,7 +207,6 @@ export function createProgram(
   return { program, exitCode: () => code };
 }
 
-/** Returns the path of names that selects a subcommand, such as `certs renew`. */
 function getCommandPath(command: Command): string[] {
   return command.parent === null ? [] : [...getCommandPath(command.parent), command.name()];
 }
@@ -228,7 +227,7 @@ export function toExecLines(args: readonly string[]): string[] {
   return args.length > 1 && !args.every(isCommand) && isCommand(joined) ? [joined] : [...args];
 }
 
-/** Merges the options of `commands`, with later ones taking precedence. `useDefault` goes to `resolveAddresses`. */
+/** Merges the options of `commands`; later ones win. `useDefault` is passed to `resolveAddresses`. */
 async function resolveOptions(useDefault: boolean, ...commands: readonly Command[]): Promise<GlobalOptions> {
   const explicit = commands.flatMap((command) =>
     Object.entries(command.opts()).filter(([name]) => command.getOptionValueSource(name) !== 'default'),

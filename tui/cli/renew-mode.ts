@@ -28,7 +28,7 @@ import { standardOutput } from '../line-mode/standard-streams.js';
 import { compareNames, formatList } from '../syntax/names.js';
 import { runAndReport } from './run-and-report.js';
 
-/** Serializes renewals, because two concurrent ones would leave the nodes trusting neither certificate. */
+/** Serializes certificate renewals, because concurrent renewals would leave the nodes trusting neither certificate. */
 const RENEWAL_LOCK = 'concord certs renew';
 const RETRY_TIMEOUT_MS = 15_000;
 const RETRY_DELAY_MS = 200;
@@ -182,7 +182,7 @@ class MemberCertificates {
 
 /** Issues this CLI a secret for the new certificate, and writes it to its secret file after the current one. */
 export async function renewOwnSecret(cluster: Cluster, file: string): Promise<void> {
-  // A pipe was consumed at login and cannot store a secret. Its user is then reported like any other user.
+  // A pipe cannot store a new secret, so its user is reported as needing one, like any other user.
   if (!statSync(file).isFile()) return;
   const secrets = parseSecrets(readFileSync(file), `the secret file ${file}`);
   const { current, next } = await fetchTrustRoots(cluster);

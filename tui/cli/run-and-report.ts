@@ -7,7 +7,7 @@ import type { OutputWriter } from '../line-mode/output-writer.js';
 import { renderJson, renderText } from '../line-mode/render.js';
 import { standardError } from '../line-mode/standard-streams.js';
 
-/** Resolves with the exit code. `format` renders the result as text, and `exitCodeFor` defaults to 0. */
+/** Runs `run` and prints its result, as JSON or through `format`. Resolves with the exit code (default: 0). */
 export async function runAndReport<T>(
   command: string,
   { json }: Pick<GlobalOptions, 'json'>,

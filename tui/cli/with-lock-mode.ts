@@ -26,7 +26,7 @@ export async function runWithLock(
   const stderr = standardError();
   let handle: ClusterHandle | undefined;
   const reportError = (error: unknown) => reportFailure(`with-lock ${name}`, error, options, stderr);
-  // Signals must not kill this process while it holds the lock. Each step that can be cancelled handles them.
+  // Signals must not kill this process while it holds the lock, so each cancellable step handles them itself.
   const stopIgnoring = ignoreSignals();
   try {
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'with-lock is not allowed with --readonly');

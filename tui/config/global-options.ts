@@ -24,7 +24,7 @@ export interface GlobalOptions {
   readonly faultsHoldWrites: boolean;
   readonly plain: boolean;
   readonly json: boolean;
-  /** Print only the values of results. This is `--raw` before the command, which can also have its own `--raw`. */
+  /** Print only result values. Set by `--raw` before the command name; a command can also have its own `--raw`. */
   readonly raw: boolean;
   readonly readonly: boolean;
   readonly ascii: boolean;
@@ -32,7 +32,7 @@ export interface GlobalOptions {
   readonly stopOnError: boolean;
   /** Timeout of each command, in ms. */
   readonly timeout: number;
-  /** `--timeout` in ms, if it was given for a single command. It then also limits how long that command waits. */
+  /** An explicit `--timeout` for a one-shot command, in ms. It also limits commands that would wait longer. */
   readonly explicitTimeout?: number;
 }
 

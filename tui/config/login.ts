@@ -22,12 +22,12 @@ export type SecretTemplate = Pick<Secret, 'tls_name' | 'authorityId'>;
 
 let warn = (_message: string) => {};
 
-/** Sets where a failure to read the secret at a reconnect is reported. By default only commands that fail report it. */
+/** Registers a listener for failures to reread the secret at a reconnect. By default they are not reported. */
 export function onLoginWarning(listener: (message: string) => void): void {
   warn = listener;
 }
 
-/** `secretTemplate` is null if there are no credentials. @throws ConcordError BAD_CONFIG */
+/** Creates an `Env` that logs in. Without credentials, `secretTemplate` is null. @throws ConcordError BAD_CONFIG */
 export function createLoginEnv(login: LoginSource): {
   readonly env: Env;
   readonly secretTemplate: SecretTemplate | null;
@@ -50,7 +50,7 @@ export function createLoginEnv(login: LoginSource): {
   return withNetwork(new SecretNetwork(store), store.current[0]);
 }
 
-/** A file is read again for each connection, so that a new secret needs no restart. @throws ConcordError BAD_CONFIG */
+/** Rereads a secret file for each connection, so a new secret needs no restart. @throws ConcordError BAD_CONFIG */
 function openSecretStore(file: string | null, envSecret: string): SecretStore {
   try {
     if (file === null) return SecretStore.from(envSecret, { origin: 'CONCORD_SECRET' });
@@ -71,8 +71,7 @@ function createNodeNetwork(paths: CertificatePaths, credentials: Credentials): N
       try {
         network.setCredentials(readNodeCredentials(paths));
       } catch {
-        // The files can be missing or mismatched while they are replaced. A reconnect runs in a timer and must not
-        // throw.
+        // Keep the old certificate while its files are being replaced: a reconnect runs in a timer and must not throw.
       }
       return network.connect(...args);
     },

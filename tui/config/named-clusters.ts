@@ -54,10 +54,7 @@ export function findNamedCluster(name: string, file: string): NamedCluster {
   );
 }
 
-/**
- * Adds the recorded member addresses if the entry is for the cluster of this machine's node. That is the case if they
- * share an address or, should all addresses have changed, if the entry's secret matches the node.
- */
+/** Adds the recorded members if this machine's node shares an address with the cluster or matches its secret. */
 export function withKnownMembers(
   { addresses, secretFile }: NamedCluster,
   membersFile = MEMBER_ADDRESSES_FILE,
@@ -70,7 +67,7 @@ export function withKnownMembers(
   return isOwnCluster ? filterValidAddresses([...addresses, ...members]) : addresses;
 }
 
-/** True if the secret pins the certificate itself, as after setup. A CA is no proof: clusters can share one. */
+/** True if the secret pins this exact certificate. A matching CA is not enough, as clusters can share a CA. */
 function isSecretForCert(secretFile: string, certFile: string): boolean {
   try {
     const root = keyIdOf(new X509Certificate(readFileSync(certFile)));
@@ -89,7 +86,7 @@ function isMap(value: unknown): value is Readonly<Record<string, unknown>> {
   return value instanceof Object && !Array.isArray(value);
 }
 
-/** Returns an empty object if the file does not exist. */
+/** Parses `clusters.yaml`. Returns an empty object if the file does not exist. */
 function readClusters(file: string): Readonly<Record<string, unknown>> {
   let text: string;
   try {

@@ -1,6 +1,6 @@
 /**
- * The node of this machine, from the file that `concord-node setup` wrote or from `CONCORD_NODE_*` variables. A user
- * who can read its key has all of its permissions: that is how root creates the first operator.
+ * Reads the settings of this machine's node, from the file that `concord-node setup` wrote or from `CONCORD_NODE_*`
+ * variables. A user who can read the node's key can log in as the node, which is how root creates the first operator.
  */
 import { accessSync, constants, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
@@ -58,7 +58,7 @@ export function findOwnNode(variables: NodeEnvVariables = process.env): OwnNode 
   return file === '' && !hasVariables ? null : { ...readOwnNode(file, variables), isFromVariables: hasVariables };
 }
 
-/** Variables override the file, as they do for the node. @throws ConcordError BAD_CONFIG */
+/** Reads a node's settings. Environment variables override the file. @throws ConcordError BAD_CONFIG */
 export function readOwnNode(file: string, variables: NodeEnvVariables = process.env): OwnNode {
   const stored = file === '' ? {} : readSettings(file);
   const variable = (name: string) => unquote(variables[toEnvVarName(name)] ?? '');
@@ -93,7 +93,7 @@ export function connectionForNode(
 ): { readonly connect: readonly string[]; readonly login: LoginSource } | null {
   const connect = clusterAddresses(node);
   if (connect.length === 0) return null;
-  // Without a certificate, the settings file alone does not replace the local cluster.
+  // Use a node that has no certificate only if environment variables name it. Otherwise the local cluster is used.
   if (node.files.cert === '') return node.isFromVariables ? { connect, login: { by: 'variable' } } : null;
   return isReadable(node.files.key) ? { connect, login: { by: 'node', ...node.files } } : null;
 }
@@ -125,7 +125,6 @@ function toLocalAddress(listen: string): string {
   return formatAddress(host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '::1' : host, port);
 }
 
-/** @throws ConcordError BAD_CONFIG */
 function readSettings(file: string): Readonly<Record<string, unknown>> {
   try {
     return parse(decodeTextFile(readFileSync(file))) ?? {};

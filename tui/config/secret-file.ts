@@ -11,7 +11,7 @@ const RETRY_DELAY_MS = 10;
 const pipeContentsByPath = new Map<string, Buffer>();
 const regularFilePaths = new Set<string>();
 
-/** Returns at most one byte more than `SECRET_BYTES_MAX`. @throws ConcordError BAD_CONFIG */
+/** Reads a secret file, up to `SECRET_BYTES_MAX` + 1 bytes. @throws ConcordError BAD_CONFIG */
 export function readSecretFile(path: string): Buffer {
   try {
     return pipeContentsByPath.get(path) ?? readUncached(path);
@@ -57,7 +57,7 @@ function readBounded(fd: number): Buffer {
       // On a terminal, Enter ends the secret.
       if (count === 0 || isatty(fd)) break;
     } catch (error) {
-      // An inherited pipe can be non-blocking.
+      // Retry on EAGAIN, because an inherited pipe can be non-blocking.
       if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_DELAY_MS);
     }

@@ -7,10 +7,10 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 /** The user is notified if bootstrapping takes longer than this, which is rare on most disks. */
 const SLOW_NOTICE_DELAY_MS = 10_000;
 const POLL_INTERVAL_MS = 50;
-/** A node that does not respond within this time is not treated as newly started. */
+/** A node that does not report its status within this time is ignored by the bootstrap check. */
 const STATUS_TIMEOUT_MS = 1000;
 
-/** Resolves once the cluster has bootstrapped, immediately if it ever has. Calls `onSlow` if that takes long. */
+/** Resolves once the cluster has bootstrapped. Calls `onSlow` repeatedly if that takes more than 10 s. */
 export async function waitForBootstrap(cluster: Cluster, onSlow: () => void, signal: AbortSignal): Promise<void> {
   const startedAt = performance.now();
   while (cluster.leaderOf(COORDINATION_GROUP) === '' && (await isBootstrapping(cluster))) {
@@ -26,7 +26,7 @@ async function isBootstrapping(cluster: Cluster): Promise<boolean> {
   return terms.length > 0 && terms.every((term) => term === 0);
 }
 
-/** The state of a node, or null if the node does not respond in time. */
+/** Returns the state of a node, or null if the node does not respond in time. */
 export function fetchNodeState(cluster: Cluster, node: string): Promise<NodeState | null> {
   const request = cluster.admin('status', null, { node, timeout_ms: STATUS_TIMEOUT_MS });
   return request.then(({ value }) => value as NodeState).catch(() => null);

@@ -12,7 +12,7 @@ import type { CommandContext } from './command-call.js';
 import { OwnLocks } from './own-locks.js';
 import { TargetSelection } from './selection.js';
 
-/** A value that is opened once for all callers. After a failure, the next caller retries. */
+/** A lazily opened resource that all callers share. If opening fails, the next caller retries. */
 export class Lazy<T> {
   readonly #open: () => Promise<T>;
   #opening: Promise<T> | null = null;
@@ -52,7 +52,7 @@ export interface ClusterHandleOptions {
   readonly clientId: string;
   /** Start a temporary local cluster, which is deleted on exit. */
   readonly temp: boolean;
-  /** The local cluster's configuration file. null or absent selects the default, as it does for `data`. */
+  /** The local cluster's configuration file; null or absent for the default file. */
   readonly config?: string | null;
   readonly data?: string | null;
   /** The fault injection mode of nodes that this client starts. Default: on if temporary, otherwise off. */
@@ -62,7 +62,7 @@ export interface ClusterHandleOptions {
   readonly follow: boolean;
   readonly readonly: boolean;
   readonly timeout_ms: number;
-  /** A timeout that also limits commands which have a longer timeout of their own. */
+  /** An explicit `--timeout`, which also limits commands that would otherwise wait longer. */
   readonly explicit_timeout_ms?: number;
 }
 
@@ -91,12 +91,10 @@ export class ClusterHandle {
     };
   }
 
-  /** The cluster, if it is already connected. */
   get cluster(): Cluster | undefined {
     return this.#cluster.value;
   }
 
-  /** The supervisor, if there is one and it is already attached. */
   get supervisor(): Supervisor | undefined {
     return this.#supervisor.value ?? undefined;
   }

@@ -22,22 +22,22 @@ export interface CommandContext {
   /** Resolves with the supervisor of the local nodes; null for a remote cluster. @throws ConcordError */
   supervisor(): Promise<Supervisor | null>;
   readonly view: TargetSelection;
-  /** The TLS name and root that new users' secrets inherit. null or absent if authentication is disabled. */
+  /** The TLS name and CA ID that new users' secrets inherit. null or absent if authentication is disabled. */
   readonly secretTemplate?: SecretTemplate | null;
   readonly locks: OwnLocks;
   /** Receives progress messages of a long command, one line at a time. */
   readonly onProgress?: (text: string) => void;
-  /** Receives live counters. Each text replaces the previous one, and '' clears the display. */
+  /** Receives a live progress line. Each text replaces the previous one, and '' clears the display. */
   readonly onMeter?: (text: string) => void;
   /** Returns the Raft groups of a recorded cluster. Absent if the cluster is live. */
   readonly groups?: () => GroupDirectory;
   /** Returns the TUI's history as a recording file. Absent outside the TUI. */
   readonly exportRecording?: () => Buffer;
-  /** Absent if commands have no standard input or output, as in the TUI. */
+  /** Standard input and output for binary data. Absent in the TUI. */
   readonly streams?: RawStreams;
   readonly options: {
     readonly timeout_ms: number;
-    /** A timeout that also limits commands which have a longer one of their own. If absent, their own applies. */
+    /** An explicit `--timeout`, which also limits commands that would otherwise wait longer. */
     readonly explicit_timeout_ms?: number;
     readonly readonly: boolean;
   };
@@ -94,7 +94,7 @@ export async function captureReceipt<T>(
   return { value, receipt: last };
 }
 
-/** Runs a library call, and wraps its value as an outcome. `group` is used if the call sent no request. */
+/** Runs a client library call, and wraps its value as an outcome. Reports `group` if the call sent no request. */
 export async function runForOutcome<R>(
   group: string,
   options: CallOptions,
@@ -114,18 +114,16 @@ export async function runWithReceipt<T>(
   return { entry: value, toOutcome: (result) => (receipt === undefined ? { result } : outcomeOf(receipt, result)) };
 }
 
-/** The parts that every parsed command has, in addition to its own arguments. */
 export interface CommonCommandFields {
   readonly node: string | null;
   readonly line: string;
   readonly flags: { readonly timeout?: number; readonly json?: true; readonly fence?: Fence };
 }
 
-/** One execution of a CLI command. */
 export class CommandCall {
   readonly view: TargetSelection;
   readonly locks: OwnLocks;
-  /** The TLS name and root that new users' secrets inherit; null if authentication is disabled. */
+  /** The TLS name and CA ID that new users' secrets inherit; null if authentication is disabled. */
   readonly secretTemplate: SecretTemplate | null;
   readonly #command: CommonCommandFields;
   readonly #context: CommandContext;
@@ -153,7 +151,6 @@ export class CommandCall {
     this.#signal = signal;
   }
 
-  /** The value of `--timeout`, or undefined if it was not given. */
   get explicit_timeout_ms(): number | undefined {
     return this.#command.flags.timeout ?? this.#context.options.explicit_timeout_ms;
   }
@@ -173,7 +170,7 @@ export class CommandCall {
     this.#context.onProgress?.(text);
   }
 
-  /** Awaits `promise`. If the command may wait and is still pending after a short delay, reports `text`. */
+  /** Awaits `promise`. If `wait_ms` is positive and `promise` is pending after 250 ms, reports `text` as progress. */
   async withWaitNotice<T>(text: string, wait_ms: number, promise: Promise<T>): Promise<T> {
     const timer = wait_ms > 0 ? setTimeout(() => this.reportProgress(text), WAIT_NOTICE_DELAY_MS) : undefined;
     try {
@@ -232,7 +229,6 @@ export class CommandCall {
     return this.abortable(this.#context.supervisor(), true);
   }
 
-  /** The node that the command names with `@`, if any. */
   get namedNode(): string | undefined {
     return this.#command.node ?? undefined;
   }
@@ -281,7 +277,7 @@ export function requireNode(id: string, nodes: readonly { readonly id: string }[
   });
 }
 
-/** Returns `name` if it is a Raft group, or else the group that stores it. @throws ConcordError NO_SUCH_GROUP */
+/** Returns `name` if it is a Raft group, or else that queue's shard. @throws ConcordError NO_SUCH_GROUP */
 export async function resolveGroup(name: string, call: CommandCall): Promise<string> {
   const directory = await call.groups();
   const { groups } = directory;
@@ -292,7 +288,7 @@ export async function resolveGroup(name: string, call: CommandCall): Promise<str
   });
 }
 
-/** Returns the Raft group for `name`, or else the focused group, by default that of the queue `default`. */
+/** Resolves `name` to a Raft group. Without a name, uses the group set by `focus`, or else the default queue's. */
 export async function resolveGroupOrFocus(name: string | undefined, call: CommandCall): Promise<string> {
   const { focus } = call.view;
   if (name !== undefined) return resolveGroup(name, call);

@@ -25,7 +25,7 @@ export class OwnLocks {
     return this.#heldLocks.filter((lock) => lock.name === name).length;
   }
 
-  /** The names of the locks that are held, in the order in which they were acquired. */
+  /** The names of the held locks, in the order in which they were acquired. */
   get names(): readonly string[] {
     return [...new Set(this.#heldLocks.map((lock) => lock.name))];
   }

@@ -12,7 +12,7 @@ export function formatDuration(ms: number): string {
   return `${Math.floor(hours / 24)}d ${hours % 24}h`;
 }
 
-/** Formats an age in whole seconds, so that its row changes only once per second. */
+/** Formats an age in whole seconds, so that the displayed text changes only once per second. */
 export function formatAge(ms: number): string {
   return ms < 10_000 ? `${Math.floor(Math.max(0, ms) / 1000)}s` : formatDuration(ms);
 }

@@ -3,10 +3,9 @@ import { escapeHidden, formatValue } from '../syntax/format-value.js';
 import { displayWidth, fitToWidth } from '../terminal/cells.js';
 import { isEmptyValue, truncate } from './format.js';
 
-/** Longer cells are not aligned, and are truncated on a terminal. In characters. */
+/** Table cells with more characters than this are not aligned, and are truncated on a terminal. */
 export const CELL_LENGTH_MAX = 100;
 
-/** Columns whose values are durations in milliseconds. */
 const DURATION_MS_COLUMNS: ReadonlySet<string> = new Set([
   'since',
   'ttl',

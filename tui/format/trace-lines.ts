@@ -25,12 +25,12 @@ export function formatTrace({ text, spans }: TraceReport): string[] {
   return [text, ...rows];
 }
 
-/** Returns the row of a span. Network time goes on the remote node's row, so its bar starts at the send. */
+/** Returns the client or node on whose timeline a span is drawn. Network time is drawn on the remote node's. */
 function participantOf({ what, where, who }: TraceSpan): string {
   return what === 'way' ? (who ?? where) : where;
 }
 
-/** If several spans share a cell, the longest wins. */
+/** Draws one timeline bar. If several spans fall on the same character, the longest span is shown. */
 function drawBar(spans: readonly TraceSpan[], end_us: number): string {
   const cells = new Array<string>(BAR_WIDTH).fill(' ');
   for (const { what, at_us, us } of [...spans].sort((a, b) => a.us - b.us)) {

@@ -23,7 +23,7 @@ export interface NodeCertificateStatus extends NodeAuthorities {
 }
 
 export interface AuthorityStatus extends SecretListing {
-  /** The nodes that responded. */
+  /** The certificate status of each node that responded. */
   readonly nodes: readonly NodeCertificateStatus[];
   /** The ID of the CA in use. During a rotation, the CA of the nodes that have not switched yet. */
   readonly current: string;
@@ -73,7 +73,7 @@ async function fetchNodeCertificate(cluster: Cluster, options?: CallOptions): Pr
   }
 }
 
-/** Returns the users who still need a secret for `authority`. If CAs are not recorded, any second secret counts. */
+/** Lists users who lack a secret for the CA. If the cluster records no CAs, lists users with only one secret. */
 export function usersNeedingSecret(authority: string, { users, recordsCas }: SecretListing): string[] {
   return recordsCas
     ? findUsersWithoutSecret(authority, users)

@@ -12,7 +12,7 @@ import { confirmsPeerUp } from './quorum-health.js';
 
 /** A node that does not respond within this time counts as down. A status request normally takes a few ms. */
 const RESPONSE_TIMEOUT_MS = 2000;
-/** The shorter timeout for a node without a connection. It applies after this process's startup grace period. */
+/** Status timeout for a node to which this client has no connection, once `STARTUP_GRACE_MS` has passed. */
 const UNCONNECTED_TIMEOUT_MS = 500;
 const STARTUP_GRACE_MS = 5000;
 /** A node with a lower uptime than this counts as still starting. */
@@ -30,11 +30,11 @@ export interface MemberStatus {
   readonly isUpViaPeers?: true;
   /** Whether the node's process exists. Absent unless the node runs on this machine. */
   readonly hasProcess?: boolean;
-  /** Replaces the generic advice about a member that does not respond. */
+  /** A specific remedy, shown instead of the generic advice if this member does not respond. */
   readonly advice?: string;
   /** Why the node's process ended, if its supervisor knows; otherwise ''. */
   readonly reason: string;
-  /** null if the node did not respond. */
+  /** The state that the node reported; null if it did not respond. */
   readonly state: NodeState | null;
 }
 
@@ -46,7 +46,7 @@ export interface ClusterStatus {
   readonly members: readonly MemberStatus[];
 }
 
-/** Waits for a cluster that is just starting. @throws ConcordError UNREACHABLE if no member is known */
+/** Fetches the status, waiting while the cluster starts. @throws ConcordError UNREACHABLE if no member is known */
 export async function fetchClusterStatus(call: CommandCall): Promise<ClusterStatus> {
   for (;;) {
     const status = await fetchStatusOnce(call);
@@ -124,7 +124,7 @@ async function collectStates(call: CommandCall, skipped: readonly string[]): Pro
 export interface MemberResponse {
   readonly id: string;
   readonly address: string;
-  /** The member's process, if it has a local supervisor. */
+  /** The member's process, if a local supervisor manages it. */
   readonly local: LocalNode | undefined;
   /** The member's response, or the `ConcordError` of the failed request. */
   readonly response: unknown;
@@ -161,20 +161,15 @@ export async function queryMembers(call: CommandCall, query: NodeQuery): Promise
   return ids.map((id, i) => ({ id, address: addresses.get(id) ?? '', local: local.get(id), response: responses[i] }));
 }
 
-/**
- * Returns the time in ms after which a node counts as down. Early in this process's life, unconnected nodes get the
- * full timeout: a CLI command starts as soon as one node is connected, and the others may just be further away.
- */
+/** Returns a node's status timeout. A new CLI process waits in full for distant nodes that are still connecting. */
 export function statusTimeoutMs(isConnected: boolean, uptime_ms: number): number {
   return isConnected || uptime_ms < STARTUP_GRACE_MS ? RESPONSE_TIMEOUT_MS : UNCONNECTED_TIMEOUT_MS;
 }
 
-/** True if the supervisor knows that the node's process is not running or is paused. */
 export function isStoppedOrPaused(local: LocalNode | undefined): boolean {
   return local !== undefined && (local.pid === null || local.state === 'paused');
 }
 
-/** @throws ConcordError CANCELLED */
 async function queryOrError(cluster: Cluster, query: NodeQuery, options: CallOptions): Promise<unknown> {
   try {
     return await query(cluster, options);
@@ -196,7 +191,7 @@ export function replicasOf({ members }: ClusterStatus, group: string): { id: str
   });
 }
 
-/** If several replicas claim to lead the group, returns the one with the highest term. */
+/** Finds a Raft group's leader. If several replicas claim to be leader, the highest term wins. */
 export function findLeader(status: ClusterStatus, group: string): { id: string; state: GroupState } | undefined {
   return replicasOf(status, group)
     .filter(({ state }) => state.role === 'leader')
@@ -210,12 +205,11 @@ export function findLeaderId(status: ClusterStatus, group: string): string | nul
   return findLeader(status, group)?.id ?? follower?.state.leader ?? null;
 }
 
-/** Returns the members to which node `id` reports no connection. */
 export function disconnectedPeers(id: string, { members }: NodeState): string[] {
   return members.filter((member) => member.id !== id && !member.connected).map((member) => member.id);
 }
 
-/** Reads the cluster map from the node that has applied most of `c`. `replicas` is null if no node reports it. */
+/** Returns the replication factor (null if unreported) and zones, from the node with the newest cluster map. */
 export function clusterMapOf({ members }: ClusterStatus): {
   readonly replicas: number | null;
   readonly zoneOf: ZoneLookup;

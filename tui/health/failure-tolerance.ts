@@ -13,7 +13,7 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from './cluster-status.js';
 import { groupRows, isLeaving } from './status-rows.js';
 
-/** Each count is the worst case: every durable command still works after that many failures, whichever they are. */
+/** The worst-case numbers of node and zone failures after which every durable command still works. */
 export interface FailureTolerance {
   /** The replication factor; null if no node reports it, as in release 0.2.0. */
   readonly replicas: number | null;
@@ -21,9 +21,9 @@ export interface FailureTolerance {
   readonly node_failures: number;
   /** Zone failures that the placement survives if all members are up; null if no member has a zone. */
   readonly zone_failures: number | null;
-  /** Further node failures, given the members that are down or under repair; null if a quorum is lost already. */
+  /** How many more nodes can fail, given those that are down or under repair; null if a quorum is already lost. */
   readonly node_failures_left: number | null;
-  /** Further zone failures; null if a quorum is lost already, or if no member has a zone. */
+  /** How many more zones can fail now; null if a quorum is already lost, or if no member has a zone. */
   readonly zone_failures_left: number | null;
   /** Node failures that an acknowledged cache write with `memory` durability survives: at most 1. */
   readonly memory_write_failures: number;
@@ -34,9 +34,9 @@ interface FailureMargin {
   readonly zones: number;
 }
 
-/** `needed` of the `candidates` must be up, and must span `domains` failure domains. */
+/** A quorum requirement: at least `needed` of the `candidates` are up, in at least `domains` failure domains. */
 interface QuorumRule {
-  /** A Raft group, or '' for the copies of files. */
+  /** The Raft group that needs this quorum, or '' for the quorum of file copies. */
   readonly group: string;
   readonly candidates: readonly string[];
   readonly needed: number;
@@ -94,7 +94,7 @@ function failureMarginOf(
 ): FailureMargin | null {
   const sizes = domainSizes(usable, zoneOf);
   if (usable.length < needed || sizes.length < domains) return null;
-  // The fewest failures that leave too few domains are those of all nodes outside the `domains - 1` largest.
+  // Too few failure domains remain once all nodes outside the `domains - 1` largest domains have failed.
   const outside = sizes.slice(domains - 1).reduce((sum, size) => sum + size, 0);
   return {
     nodes: Math.min(usable.length - needed, outside - 1),

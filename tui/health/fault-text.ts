@@ -1,4 +1,4 @@
-/** Describes a node's injected faults and its repair of corrupt data, for health, cards, events and warnings. */
+/** Describes a node's injected faults and its repair of corrupt data, for `health` and the TUI. */
 import type { Fault, RepairState } from '../../protocol/schema/node-state.js';
 
 /** Returns one phrase for each kind of active fault: `partitioned from n2 n3`, `drops 10% of traffic to n2`. */
@@ -11,7 +11,7 @@ export function describeFaults(faults: readonly Fault[]): string[] {
   return [...peers].map(([phrase, ids]) => [phrase, ...ids].join(' '));
 }
 
-/** The caller appends the IDs of the affected peers, if the fault has any. */
+/** Describes a fault, as in `partitioned from`. The caller appends the IDs of any affected peers. */
 function faultPhrase({ fault, peer, way, ms, percent, operation }: Fault): string {
   switch (fault) {
     case 'partition':

@@ -19,7 +19,6 @@ export function integrityProblems(group: string, replicas: ReportedReplicas): He
   return [...stoppedReplicaProblems(group, replicas), ...divergenceProblems(group, replicas)];
 }
 
-/** True if the group serves nothing, because all its replicas are stopped. */
 export function areAllReplicasStopped(replicas: ReportedReplicas): boolean {
   return replicas.length > 0 && replicas.every(({ state }) => state.stopped !== undefined);
 }
@@ -45,7 +44,7 @@ function stoppedReplicaProblems(group: string, replicas: ReportedReplicas): Heal
         remedy: `keep the data directories, ${BUG_REPORT_ADVICE}, and run a release that fixes it`,
         isOutage: true,
       };
-    // A replica that is down may have applied the entry. Then a rebuild loses nothing, but a forced skip would.
+    // Advise starting absent replicas first. If one has applied the entry, a rebuild loses nothing, unlike `skip`.
     const absent = formatList(
       (replicas[0]?.state.voters ?? []).filter((id) => replicas.every((replica) => replica.id !== id)),
     );

@@ -125,7 +125,7 @@ export function uncheckedGroups(status: ClusterStatus): string[] {
   return groupRows(status, status.groups).flatMap(({ group, replicas }) => (replicas.length === 0 ? [group] : []));
 }
 
-/** Unchecked Raft groups are a problem only while a member is down. Otherwise they get a note. */
+/** Reports Raft groups whose state is unknown as a problem, but only while a member is down. */
 export function uncheckedGroupProblems(status: ClusterStatus): HealthProblem[] {
   const groups = uncheckedGroups(status);
   if (groups.length === 0 || status.members.every(isUp)) return [];

@@ -21,7 +21,7 @@ export function describeProblems(status: ClusterStatus): string[] {
   return findProblems(status).map(({ description }) => description);
 }
 
-/** Returns all problems with their remedies: those of nodes first, and those of Raft groups, the worst, last. */
+/** Returns all problems with their remedies: first node problems, then the more serious Raft group problems. */
 export function findProblems(status: ClusterStatus): HealthProblem[] {
   const up = new Set(status.members.filter(isUp).map(({ id }) => id));
   const rows = groupRows(status, status.groups);
@@ -43,7 +43,7 @@ export function findProblems(status: ClusterStatus): HealthProblem[] {
   ];
 }
 
-/** Reports clock skew as seen by a node on whose time a majority agrees, or else by the first node. */
+/** Reports clock skew relative to a node whose clock agrees with a majority, or else to the first node. */
 function clockProblems({ members }: ClusterStatus): HealthProblem[] {
   const reports = members.flatMap(({ id, state }) => (state?.clocks ? [{ id, ...state.clocks }] : []));
   const reference = reports.find(({ agreed }) => agreed) ?? reports[0];
@@ -69,10 +69,7 @@ function certificateProblems({ members }: ClusterStatus): HealthProblem[] {
 export const CERT_RENEWAL_ADVICE =
   'replace the files in the `cert` and `key` settings with renewed ones: nodes reload them every minute';
 
-/**
- * Returns the groups in which a voter follows no leader although there is one, so it may be partitioned. A replica that
- * is being added or dropped has no vote, and normally spends some time without a leader.
- */
+/** Lists groups whose leader this voter does not follow. Non-voters are ignored: they often have no leader. */
 function groupsWithLostLeader({ id, state }: MemberStatus, rows: readonly GroupRow[]): string[] {
   return rows
     .filter(
@@ -96,7 +93,7 @@ function nodeProblems(
     .map(({ group }) => group);
   const problems = linkProblems(status, member);
   const add = (description: string, remedy: string) => problems.push({ description, remedy });
-  // A repair explains why the node has no leader.
+  // A node under repair is expected to have no leader, so report only the repair.
   if (repair !== null)
     add(
       describeRepair(id, repair),

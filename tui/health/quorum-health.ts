@@ -24,7 +24,7 @@ export interface QuorumHealth {
   readonly repairing: readonly string[];
 }
 
-/** With a leader, replicas under repair count toward the majority. In an election, they do not. */
+/** Computes quorum health. Replicas under repair count toward a leader's majority, but not in an election. */
 export function computeQuorumHealth(voters: readonly VoterStatus[], leader: string): QuorumHealth {
   const majority = majorityOf(voters.length);
   const alive = voters.filter((voter) => voter.alive);

@@ -15,7 +15,7 @@ interface FailureRisk {
 
 /** Up to this many Raft groups are described by their purpose, such as `locks (c)`. */
 const NAMED_GROUPS_MAX = 4;
-/** The number of risks that are listed after the worst. Any others are summarized by their maximum. */
+/** Maximum number of failure scenarios that are listed after the worst one. The rest are summarized. */
 const OTHER_RISKS_MAX = 3;
 
 /**

@@ -1,8 +1,4 @@
-/**
- * Fetches the cluster status for `health`, `status` and `doctor`. Nodes respond at different instants, so one poll can
- * catch a leadership transfer halfway and show no leader, or followers without one. Such a state counts only if it
- * persists.
- */
+/** Fetches the cluster status, polling again if it catches a leadership transfer and briefly shows no leader. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodeState } from '../../protocol/schema/node-state.js';
 import { majorityOf } from '../../protocol/schema/primitives/replication.js';
@@ -26,7 +22,7 @@ const NODE_CONNECT_GRACE_MS = 5000;
 const SETTLE_TIMEOUT_MS = 3000;
 const POLL_INTERVAL_MS = 50;
 
-/** @throws ConcordError UNREACHABLE if no member is known */
+/** Polls the status for up to 3 s until no group is in transition. @throws ConcordError UNREACHABLE */
 export async function fetchSettledStatus(call: CommandCall): Promise<ClusterStatus> {
   let status = await fetchClusterStatus(call);
   const deadline = performance.now() + SETTLE_TIMEOUT_MS;
@@ -65,10 +61,7 @@ function hasMajorityUp(status: ClusterStatus, group: string): boolean {
   );
 }
 
-/**
- * Returns the later status, with the earlier replica states of groups that were settled then. During a rebalancing,
- * every poll can find a different group in transition.
- */
+/** Keeps the earlier state of groups that were settled, as each poll can find another group in transition. */
 function mergeStatuses(earlier: ClusterStatus, later: ClusterStatus): ClusterStatus {
   const hasSameNodes = unresponsiveMembers(earlier).join() === unresponsiveMembers(later).join();
   const kept = hasSameNodes ? later.groups.filter((group) => isSettled(earlier, group)) : [];

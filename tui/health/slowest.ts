@@ -4,7 +4,7 @@ import { describeWait } from '../../protocol/schema/latency-breakdown.js';
 import type { SlowState } from '../../protocol/schema/node-state.js';
 import { formatLatency } from '../format/format.js';
 
-/** Equals the number of slow commands that each node keeps. */
+/** Length of the merged list of slowest commands. Each node keeps the same number. */
 const SLOWEST_MAX = 20;
 
 export function takeSlowest<T extends SlowState>(rows: readonly T[]): T[] {

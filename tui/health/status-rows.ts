@@ -29,7 +29,6 @@ export interface NodeRow {
   readonly zone: string | null;
 }
 
-/** Returns a row for each member, with the state of its replica of `group`. */
 export function nodeRows(status: ClusterStatus, group: string): NodeRow[] {
   const leader = findLeader(status, group);
   const { zoneOf } = clusterMapOf(status);
@@ -105,7 +104,6 @@ export function groupRows(status: ClusterStatus, groups: readonly string[]): Gro
   });
 }
 
-/** Returns the number of members that are up, the size of a majority, and the total. */
 export function memberQuorum({ members }: ClusterStatus): { up: number; needed: number; of: number } {
   const of = members.length;
   return { up: members.filter(isUp).length, needed: majorityOf(of), of };

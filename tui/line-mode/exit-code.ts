@@ -1,7 +1,7 @@
 /** The exit codes of `concord`. */
 import type { Reply } from '../commands/runtime/reply.js';
 
-/** If several commands run, the highest code wins, so that an unknown outcome is never hidden by other failures. */
+/** If several commands run, the highest exit code wins, so that other failures never hide an unknown outcome. */
 export const EXIT = { ok: 0, failed: 1, usage: 2, unreachable: 3, unknown: 4, interrupted: 130 } as const;
 
 export function exitCodeOf(reply: Reply): number {

@@ -82,7 +82,6 @@ function createStreams({ json }: GlobalOptions, input: Readable | null): Pick<Co
 
 const TERMINATION_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 
-/** Calls `listener` on every termination signal. Returns a function that removes the listener. */
 export function onInterrupt(listener: () => void): () => void {
   const ignoresHangup = shouldOutliveTerminal();
   const notify = debounceSignal(listener);

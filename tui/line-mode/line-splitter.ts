@@ -9,7 +9,7 @@ import { decodeUtf8Strictly, TextDecodingError, Utf8Transcoder } from '../../pro
  */
 export function splitLines(input: Readable, bytes_max: number): Readable {
   return pipeline(input, new LineSplitter(bytes_max), () => {
-    // Errors surface on the returned stream.
+    // Nothing to do here, because the returned stream emits any error.
   });
 }
 

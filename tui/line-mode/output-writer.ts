@@ -28,7 +28,7 @@ export class OutputWriter {
     return this.#hasWritten;
   }
 
-  /** The first failed write, or null if there was none or the reader merely closed the stream, as `| head` does. */
+  /** The first failed write, or null. A reader that closes the stream, as `| head` does, is not a failure. */
   get failedWrite(): FailedWrite | null {
     return this.#failedWrite;
   }

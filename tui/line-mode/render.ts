@@ -18,7 +18,7 @@ export function jsonFields({ command, ok, result, error, node, group, term, inde
   return { command, ok, result: toJson(result), error: toJson(error), node, group, term, index, ms, found };
 }
 
-/** Renders a line, a table or ''. `command` is null if parsing failed. Truncates cells longer than `cell_max`. */
+/** Renders a reply as text. `command` is null if parsing failed. Truncates table cells longer than `cell_max`. */
 export function renderText(reply: Reply, command: CommandName | null, cell_max?: number): string {
   const { error, result } = reply;
   if (error !== null)
@@ -27,7 +27,7 @@ export function renderText(reply: Reply, command: CommandName | null, cell_max?:
   return command === null ? formatValue(result) : getRenderer(command)(result, cell_max);
 }
 
-/** For scripts: bytes are unchanged, strings are unquoted, and other values are JSON, one per line. */
+/** Renders values for `--raw`: bytes unchanged, strings unquoted, and other values as JSON, one per line. */
 export function renderRaw(values: readonly unknown[]): Buffer {
   return Buffer.concat(
     values.map((value) =>

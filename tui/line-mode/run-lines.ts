@@ -18,12 +18,11 @@ import { renderJson, renderMetadata, renderRaw, renderRawText, renderText } from
 
 export interface LineModeOptions {
   readonly lines: Iterable<string> | AsyncIterable<string | TextDecodingError>;
-  /** Receives only command replies. */
+  /** The writer for command replies only, normally standard output. */
   readonly out: OutputWriter;
-  /** Receives prompts, errors and other messages for the user. */
+  /** The writer for prompts, errors and other messages to the user, normally standard error. */
   readonly notes: OutputWriter;
   readonly json: boolean;
-  /** Applies `--raw` to every command that supports it. */
   readonly raw: boolean;
   readonly stopOnError: boolean;
   /** If true, show a prompt, and let an interrupt cancel only the running command. */
@@ -77,7 +76,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
       running = new AbortController();
       const command = parseLine(next.value, options);
       const ownsOutput = 'word' in command && getCommandDefinition(command.word).ownsOutput?.(command) === true;
-      // Send all later replies to standard error too, because any text would corrupt the binary stream.
+      // This command writes binary data to stdout, so its reply and all later replies go to stderr.
       if (ownsOutput && !options.isTty) replyOutput = options.notes;
       const [toRun, runContext] = ownsOutput ? withBinaryOutput(command, options, context) : [command, context];
       const reply = 'word' in toRun ? await executeCommand(toRun, runContext, running.signal) : toRun;
@@ -100,7 +99,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
   return code;
 }
 
-/** Lets a command write to standard output, even with `--json`, unless that is a terminal or already has text. */
+/** Gives a command stdout for binary data, even with `--json`, unless stdout is a TTY or already has output. */
 function withBinaryOutput(
   command: ParsedCommand,
   { out, isTty }: LineModeOptions,

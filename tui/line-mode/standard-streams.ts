@@ -18,10 +18,10 @@ export function standardError(): OutputWriter {
   return stderr;
 }
 
-/** Returns `code`, raised to a failure if standard output could not be written. The lost text goes to stderr. */
+/** Flushes stdout and returns the exit code. If a write failed, prints the lost text to stderr and fails. */
 export async function finishOutput(code: number): Promise<number> {
   if (stdout === undefined) return code;
-  // Wait until all earlier output is written.
+  // The empty write resolves after all earlier output has been written.
   await stdout.write('');
   const { failedWrite } = stdout;
   if (failedWrite === null) return code;

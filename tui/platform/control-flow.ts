@@ -35,7 +35,7 @@ export async function pollUntil(
   return true;
 }
 
-/** Settles like `promise`. After `timeout_ms`, it returns or throws what `onTimeout` does instead. */
+/** Settles like `promise`, or after `timeout_ms` with the result or exception of `onTimeout`. */
 export async function withTimeout<T>(promise: Promise<T>, timeout_ms: number, onTimeout: () => T): Promise<T> {
   const timer = new AbortController();
   try {
@@ -45,7 +45,6 @@ export async function withTimeout<T>(promise: Promise<T>, timeout_ms: number, on
   }
 }
 
-/** The result of `run`, or `fallback` if it throws. */
 export function tryOr<T>(run: () => T, fallback: T): T {
   try {
     return run();
@@ -54,7 +53,6 @@ export function tryOr<T>(run: () => T, fallback: T): T {
   }
 }
 
-/** Calls `listener` for each of these signals. Returns a function that removes the listener. */
 export function onSignals(signals: readonly NodeJS.Signals[], listener: (signal: NodeJS.Signals) => void): () => void {
   for (const signal of signals) process.on(signal, listener);
   return () => {

@@ -26,7 +26,7 @@ function parseDescriptorPath(file: string | undefined): number | undefined {
   return digits === undefined ? undefined : Number(digits);
 }
 
-/** `local` can be a directory. Default: the base name of `path` in the working directory, which must be unused. */
+/** `local` is a file or directory. Default: `path`'s base name, if unused. @throws ConcordError LOCAL_FILE */
 export async function resolveDestination(path: string, local: string | undefined): Promise<LocalDestination> {
   const name = basename(path);
   const existing = await statIfExists(local ?? name);
@@ -68,7 +68,7 @@ interface SaveOptions {
   beforeRename?(): Promise<void>;
 }
 
-/** A regular file is written under a temporary name, synced and then renamed. Returns the stream from `read`. */
+/** Saves and returns the stream; replaces a file atomically. @throws ConcordError LOCAL_FILE, CANCELLED */
 export async function saveToDestination<S extends Readable>(
   read: () => S,
   destination: LocalDestination,
@@ -110,7 +110,7 @@ async function createTempFile(
 ): Promise<FileHandle> {
   if (existing === undefined) return open(tempFile, 'wx', mode);
   const handle = await open(tempFile, 'wx', 0o600);
-  // Only root can change a file's owner. For any other user, the new file belongs to that user.
+  // Ignore a failure, because only root can change a file's owner.
   await handle.chown(existing.uid, existing.gid).catch(() => {});
   if (mode === undefined) await handle.chmod(existing.mode & 0o7777);
   return handle;

@@ -7,7 +7,7 @@ import { readProcFile } from './procfs.js';
 
 /** The evidence from which `nohup` is inferred. Each field is '' if it is unavailable. */
 export interface NohupEvidence {
-  /** The variable `_`, in which most shells pass the path of the program that they started. */
+  /** The environment variable `_`, which most shells set to the path of the program that they started. */
   readonly startedAs: string;
   /** /proc/self/fdinfo/0. GNU `nohup` replaces a terminal on stdin with a write-only descriptor. */
   readonly stdinInfo: string;
@@ -30,7 +30,7 @@ export function shouldOutliveTerminal(): boolean {
   return cachedIsNohup;
 }
 
-/** Cached, because the parent can exit before this process does. */
+/** Cached, because detecting `nohup` reads the status of the parent process, which can exit first. */
 let cachedIsNohup: boolean | undefined;
 
 /** Wraps a command so that it ignores SIGHUP, as it would if Node.js had not started it. */

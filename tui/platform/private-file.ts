@@ -30,7 +30,7 @@ export const RECORDING_FILE: FileKind = {
 interface PrivateFileOptions {
   readonly kind: FileKind;
   readonly force: boolean;
-  /** Next step in the error about a file of another kind. Default: choose another name or pass `--force`. */
+  /** The advice in the error if the existing file is of another kind. Default: rename, or pass `--force`. */
   readonly advice?: string;
   readonly signal?: AbortSignal | undefined;
 }

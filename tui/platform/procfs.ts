@@ -2,12 +2,12 @@
 import { readFileSync } from 'node:fs';
 import { tryOr } from './control-flow.js';
 
-/** Returns '' if the process has exited or belongs to another user, and on systems other than Linux. */
+/** Reads a file under /proc. Returns '' if the process has exited or is another user's, or if not on Linux. */
 export function readProcFile(file: string): string {
   return tryOr(() => readFileSync(`/proc/${file}`, 'latin1'), '');
 }
 
-/** Decodes /proc/<pid>/stat. Times are in clock ticks. An empty text counts as a zombie. */
+/** Decodes /proc/<pid>/stat. Times are in clock ticks. Empty input is reported as a zombie process. */
 export function parseProcStat(stat: string) {
   // Field 2, the command name, is in parentheses and can itself contain them. proc(5) numbers fields from 1.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');

@@ -20,7 +20,7 @@ import { helpScrollMax } from './view/Help.js';
 import { exitOutputLines } from './view/output-rows.js';
 import { createTheme } from './view/theme.js';
 
-/** Interval at which displayed ages update. A faster one applies while a command runs. */
+/** Interval at which the TUI updates displayed ages. `FAST_TICK_MS` applies while a command runs. */
 const TICK_MS = 1000;
 const FAST_TICK_MS = 100;
 const SHUTDOWN_TIMEOUT_MS = 10_000;
@@ -131,7 +131,6 @@ function syncSession(context: ScreenContext, store: ScreenStore, when: 'now' | '
   if (!isSame) store.dispatch({ kind: 'session', session, heldLocks }, when);
 }
 
-/** Dispatches periodic ticks, which advance the displayed ages. Returns a function that stops the ticks. */
 function startTicker(store: ScreenStore, context: ScreenContext): () => void {
   const isRunning = () => store.get().output.some((entry) => entry.form === 'running');
   let timer = systemClock.after(TICK_MS, onTick);

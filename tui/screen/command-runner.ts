@@ -25,7 +25,7 @@ export class CommandRunner {
   #running: { readonly id: number; readonly controller: AbortController } | null = null;
   #unconfirmedLine: QueuedLine | null = null;
 
-  /** `onReply` receives the output entry ID of a reply if no further line is queued. */
+  /** `onReply` is called with a reply's output entry ID, but only if no further command is queued. */
   constructor(context: ScreenContext, store: ScreenStore, quit: () => void, onReply: (id: number) => void) {
     this.#context = context;
     this.#store = store;
@@ -67,7 +67,7 @@ export class CommandRunner {
     this.#running.controller.abort();
   }
 
-  /** Closes the confirmation prompt. If it concerned a queued line, runs `line`, or with null drops the queue. */
+  /** Closes the confirmation prompt for a command. Runs `line` if confirmed; null drops all queued commands. */
   resolveConfirmation(line: string | null): void {
     const unconfirmed = this.#unconfirmedLine;
     this.#unconfirmedLine = null;
@@ -81,7 +81,7 @@ export class CommandRunner {
     this.#runNext();
   }
 
-  /** Quits, after confirmation if that stops nodes that other clients use. `line` is the `exit` line, if any. */
+  /** Quits, asking first if quitting would stop nodes that other clients use. `line` is the `exit` command, if any. */
   requestQuit(line: QueuedLine | null = null): void {
     const text = quitConfirmationText(this.#store.get(), this.#context.nodesStoppedOnExit());
     if (text === null) {

@@ -9,7 +9,7 @@ import type { HistoryFile } from './screen-context.js';
 export const HISTORY_LINES_MAX = 1000;
 const LINE_LENGTH_MAX = 65_536;
 
-/** With a null `file`, the history is not persisted. Read and write errors are ignored. */
+/** Opens the command history file; null disables persistence. Read and write errors are ignored. */
 export function openHistory(file: string | null): HistoryFile {
   if (file === null) return { load: async () => [], add: () => {} };
   const wrappedSecrets = new WrappedSecretDetector();
@@ -20,7 +20,7 @@ export function openHistory(file: string | null): HistoryFile {
     try {
       const lines = (await readFile(file, 'utf8')).split('\n').filter((line) => line !== '');
       const kept = lines.filter((line) => !hasSecret(line));
-      // Earlier releases stored secrets: the next line that is added rewrites the file without them.
+      // Earlier releases stored lines with secrets. If there are any, force the next append to rewrite the file.
       lineCount = kept.length < lines.length ? 2 * HISTORY_LINES_MAX : lines.length;
       return kept.slice(-HISTORY_LINES_MAX);
     } catch {
@@ -62,7 +62,7 @@ function hasSecret(line: string): boolean {
 async function appendPrivate(file: string, text: string): Promise<void> {
   await using handle = await open(file, 'a', 0o600);
   const stats = await handle.stat();
-  // The history can be a link to /dev/null, whose mode must stay. Some file systems have no modes.
+  // Change the mode only of a regular file, not /dev/null. Ignore failures: some file systems have no modes.
   if (stats.isFile() && (stats.mode & 0o077) !== 0) await handle.chmod(0o600).catch(() => {});
   await handle.appendFile(text);
 }

@@ -83,7 +83,7 @@ export class InputHandler {
     }
   }
 
-  /** On an empty prompt, Up moves the last queued line back to the prompt. Returns false if it did not. */
+  /** If the prompt is empty, moves the last queued command back into it. Returns true if a command was moved. */
   #unqueueLine(): boolean {
     const line = this.#state.editor.line.text === '' ? this.#deps.runner.unqueueLast() : null;
     if (line !== null) this.#edit({ do: 'type', text: line });
@@ -202,7 +202,7 @@ export class InputHandler {
     this.#deps.store.dispatch({ kind: 'stand', at: time });
   }
 
-  /** Steps through the history: Up, Left, Home and `,` go back. Reaching the present resumes the live view. */
+  /** Moves the rewind time by one step, in the direction of the key `name`. Reaching the present ends the rewind. */
   #stepRewind(step: RewindStep, name: string): void {
     const { past, now } = this.#state;
     if (past === null) return;
@@ -211,7 +211,7 @@ export class InputHandler {
     this.#rewindTo(direction === 1 && at >= now ? null : at);
   }
 
-  /** Help and panels scroll from their top but the output from its end, so their direction is inverted. */
+  /** Scrolls the view. Offsets count from the top of help and panels, but from the end of the output. */
   #scroll(pages: 1 | -1, name: string): void {
     const { page, max } = this.#deps.scrollRange(this.#state);
     const rows = name.startsWith('page') ? page : 1;

@@ -23,7 +23,6 @@ export interface MountOptions {
   readonly grammar: PromptGrammar;
 }
 
-/** Renders the screen now and on every state change. Returns a function that unmounts it. */
 export function mountScreen(options: MountOptions, onError: (error: unknown) => void): () => void {
   const commands = options.grammar.complete('', 0, NO_COMPLETION_NAMES).candidates;
   const placeholders = new RowPlaceholders();

@@ -11,7 +11,6 @@ import { encodeRecording } from './recording/recording-file.js';
 import type { ScreenContext } from './screen-context.js';
 import { shardCount, sortedNodes } from './state/selectors.js';
 
-/** Commands that need a cluster fail with USAGE in the returned context. */
 export function createReplayContext(recording: Recording, ascii: boolean): ScreenContext {
   const finalState = recording.stateAt(recording.endTime);
   const shards = shardCount(finalState);

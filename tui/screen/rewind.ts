@@ -1,4 +1,4 @@
-/** Computes the displayed state, which is either live or rewound, and steps through the history. */
+/** Computes the state that the TUI displays, either live or rewound to a past time, and the steps of a rewind. */
 import type { Recording } from './recording/recording.js';
 import { type OutputEntry, pickUiState, type ScreenState } from './state/screen-state.js';
 import { focusedGroup, sortedNodes } from './state/selectors.js';
@@ -40,7 +40,7 @@ export function memoizeDisplayedState(
   };
 }
 
-/** A step through the history: a number of ms, to the adjacent event or update, or to either end. */
+/** A rewind step: a duration in ms, or a jump to the adjacent event, update (`news`) or end of the recording. */
 export type RewindStep = number | 'event' | 'news' | 'end';
 
 /** Returns the time after one step back (-1) or forward (1), clamped to the recording. */

@@ -18,7 +18,6 @@ export interface ReadonlySelection {
   readonly use: string;
   /** The Raft group that node cards show: 'c', 's0', ... or 'auto' for the group of the default queue. */
   readonly focus: string;
-  /** Calls `listener` after `use` or `focus` changes. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void;
 }
 
@@ -41,7 +40,6 @@ export interface ScreenContext {
   observe(listener: (observation: Observation) => void): () => void;
   /** Reports the local nodes' processes immediately and on every change. Absent for a remote cluster. */
   watchProcesses?(listener: (nodes: readonly LocalNode[]) => void): () => void;
-  /** Returns the current names of nodes, Raft groups and locks, for tab completion. */
   names(): CompletionNames;
   session(): SessionInfo;
   heldLocks(): readonly string[];

@@ -26,12 +26,12 @@ export const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.m
 const ATTACH_TIMEOUT_MS = 30_000;
 const RETRY_INTERVAL_MS = 10;
 
-/** `concord down` kills a supervisor that has not exited by then. This is longer than stopping the nodes takes. */
+/** `concord down` kills a supervisor that has not exited after this time, which is enough to stop its nodes. */
 const SUPERVISOR_STOP_TIMEOUT_MS = 30_000;
 const ORPHAN_STOP_TIMEOUT_MS = 5000;
 
 export interface AttachOptions {
-  /** Path of a configuration file; null for the bundled one, or for three nodes if `temp` is set. */
+  /** Path of a configuration file. Null selects the bundled file or, with `temp`, a default three-node cluster. */
   readonly config: string | null;
   /** If true, starts a cluster in a new directory on free ports, which is deleted when this process exits. */
   readonly temp: boolean;
@@ -49,7 +49,7 @@ export interface AttachOptions {
 /** The first and only message of a new supervisor. `held` means that another supervisor owns the directory. */
 type StartupResponse = { readonly ready: true } | { readonly held: true } | { readonly error: SerializedError };
 
-/** The nodes may still be starting afterwards. @throws ConcordError BAD_CONFIG, PORT_TAKEN, START_FAILED, VERSION */
+/** Does not wait for the nodes to start. @throws ConcordError BAD_CONFIG, PORT_TAKEN, START_FAILED, VERSION */
 export async function attachOrStartSupervisor(options: AttachOptions): Promise<AttachedSupervisor> {
   if (options.temp) return attachTempCluster(options);
   const config = resolveConfigFile(options.config);
@@ -68,7 +68,7 @@ export async function findSupervisor(
   return holder === null ? null : connectToSupervisor(holder.socket, false);
 }
 
-/** Stops a cluster and any orphans, even if CLIs are attached. False if none was running. @throws ConcordError */
+/** Stops the cluster and orphaned nodes, even with CLIs attached. False if nothing ran. @throws ConcordError */
 export async function stopLocalCluster(options: Pick<AttachOptions, 'config' | 'data'>): Promise<boolean> {
   const directory = await findDataDirectory(options);
   if (directory === null) return false;

@@ -14,10 +14,9 @@ import type { LocalNode, Supervisor } from './types.js';
 
 const HELLO_TIMEOUT_MS = 5000;
 
-/** Maximum number of in-flight requests of one CLI process. Further requests are rejected. */
 const PENDING_REQUESTS_MAX = 16;
 
-/** Above this backlog, a CLI process gets no node states. It gets the latest states once the socket has drained. */
+/** With more unsent bytes than this, node state updates to a CLI process are skipped until its socket drains. */
 const UNREAD_BYTES_MAX = 65_536;
 
 export interface SupervisorHost extends Pick<Supervisor, 'cluster' | 'control' | 'add' | 'forget'> {

@@ -21,9 +21,8 @@ export interface LocalClusterConfig {
   readonly cluster: string;
   /** Absolute path of the cluster's data directory. */
   readonly data: string;
-  /** The nodes, in file order. */
   readonly nodes: readonly NodeAddress[];
-  /** Time to stop before a node is killed, 100 to 20,000 ms. Callers wait at most 30 s for the supervisor. */
+  /** Time until a stopping node is killed: 100 to 20,000 ms, because callers wait only 30 s for the supervisor. */
   readonly stop_grace_ms: number;
   /** Each node serves HTTP on its own port plus this offset; null disables HTTP. */
   readonly http_offset: number | null;

@@ -10,7 +10,7 @@ import { ConcordError, type ErrorCode, type ErrorDetails } from '../../protocol/
 import { LIMITS } from '../../protocol/limits.js';
 import { type LocalNode, NODE_ACTIONS, type NodeAction } from './types.js';
 
-/** The supervisor rejects a CLI process that uses another version. */
+/** The supervisor rejects a CLI process that uses another IPC protocol version. */
 export const IPC_VERSION = 2;
 
 export type CliMessage =
@@ -19,7 +19,7 @@ export type CliMessage =
   | { readonly type: 'order'; readonly id: number; readonly verb: NodeAction; readonly node: string }
   | { readonly type: 'add'; readonly id: number; readonly node: string; readonly address: string }
   | { readonly type: 'forget'; readonly id: number; readonly node: string }
-  /** The final message. The supervisor then disconnects; for the last CLI process, after the nodes have stopped. */
+  /** The CLI detaches. The supervisor disconnects it; if it is the last CLI, only after the nodes have stopped. */
   | { readonly type: 'leave' };
 
 export type SupervisorMessage =
@@ -87,7 +87,7 @@ function checkFields<F extends Record<string, Field<unknown>>>(fields: F, value:
 
 import split2 from 'split2';
 
-/** A longer line is rejected, and its connection is closed. */
+/** An IPC message with more characters is rejected, and its connection is closed. */
 const LINE_LENGTH_MAX = 65_536;
 
 /** Calls `onValue` for each JSON line. After an overlong or invalid line, calls `onError` once and stops reading. */

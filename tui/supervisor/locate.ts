@@ -20,7 +20,7 @@ export function resolveConfigFile(override: string | null): string {
   return resolve(directory, DEFAULT_CONFIG);
 }
 
-/** Returns `override`, or else the configured directory, moved out of npm's reach. @throws ConcordError BAD_CONFIG */
+/** Returns `override` or the configured directory, redirected out of node_modules. @throws ConcordError BAD_CONFIG */
 export async function resolveDataDirectory(file: string, override: string | null): Promise<string> {
   if (override !== null) return resolve(override);
   return toPersistentDirectory(await readConfiguredDirectory(file), {

@@ -2,7 +2,7 @@
 import { closeSync, fstatSync, ftruncateSync, openSync, readSync } from 'node:fs';
 import { devNull } from 'node:os';
 
-/** A log that is larger than this when its process starts is truncated. */
+/** A log file that is larger than this is emptied when its process starts. */
 const LOG_BYTES_MAX = 1 << 20;
 
 const SEARCHED_TAIL_BYTES = 16_384;

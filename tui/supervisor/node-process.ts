@@ -27,7 +27,6 @@ const FAULT_FLAGS: Readonly<Record<FaultMode, readonly string[]>> = {
 export interface NodeProcessOptions {
   readonly id: string;
   readonly address: string;
-  /** The address on which the node serves HTTP; null disables HTTP. */
   readonly http: string | null;
   /** Absolute path of the node's data directory. */
   readonly data: string;
@@ -37,9 +36,8 @@ export interface NodeProcessOptions {
   readonly script: string;
   readonly faults: FaultMode;
   readonly settings: LocalNodeSettings;
-  /** The node's zone. If omitted or '', the node has none. */
   readonly zone?: string;
-  /** Time that the node gets to stop before it is killed. */
+  /** Time between SIGTERM and SIGKILL when the node is stopped. */
   readonly grace_ms: number;
 }
 
@@ -112,7 +110,7 @@ export class NodeProcess {
     if (this.#currentRun !== null) await this.#stop();
   }
 
-  /** Stops this node's process if a dead supervisor left it running. A paused node cannot notice that death. */
+  /** Stops this node's process if a dead supervisor left it running, as happens if the node was paused. */
   async stopOrphan(): Promise<void> {
     const orphan = findOrphan(this.#options.data);
     if (orphan !== null) await stopOrphanedNode(orphan, this.#options.grace_ms);
@@ -244,7 +242,7 @@ export class NodeProcess {
     this.#onStatusChange();
   }
 
-  /** Lets the next supervisor find the node if this one dies. On a full disk, the node runs without a pid file. */
+  /** The pid file lets the next supervisor find an orphaned node. On a full disk, the node runs without one. */
   #writePidFile(pid: number): void {
     try {
       writeFileSync(join(this.#options.data, SUPERVISOR_FILES.pid), `${pid}\n`);
@@ -282,7 +280,6 @@ export class NodeProcess {
     run.ready.resolve();
   }
 
-  /** Handles the exit of a node that was removed from the cluster, whether through this supervisor or not. */
   #onRemovedFromCluster(run: ProcessRun): void {
     this.#registry.markRemoved(this.#options.id);
     this.#finishRun(run, 'stopped', 'it was removed from the cluster');
@@ -327,7 +324,7 @@ const INITIAL_HEAP_MIB_MAX = 64;
 /** The heap size flags of a node are limited to this share of its memory budget. */
 const HEAP_BUDGET_SHARE = 1 / 4;
 
-/** V8's default semi-space size. The young generation takes up to three times this, too much for a small budget. */
+/** V8's default semi-space size. The young generation takes up to 3 times this, too much for a small memory budget. */
 const SEMI_SPACE_MIB_MAX = 16;
 
 /** Node.js flags for a memory budget in bytes (null: the default). They must be set before the process starts. */
@@ -349,7 +346,6 @@ export function heapFlags(memory_budget: number | null): string[] {
 export function nodeEnvironment(): NodeJS.ProcessEnv {
   const isExcluded = (name: string) => name.startsWith(ENV_VAR_PREFIX) || name === 'CONCORD_SECRET';
   return {
-    /** Number of threads in which Node.js performs file I/O. */
     UV_THREADPOOL_SIZE: '8',
     /** By default, glibc gives each thread its own arena, which rarely returns memory to the system. */
     MALLOC_ARENA_MAX: '2',

@@ -18,7 +18,7 @@ export const SUPERVISOR_FILES = { log: 'stderr.log', pid: 'node.pid' } as const;
 export interface RegisteredNode extends NodeAddress {
   /** True for an initial member of the cluster; false for a node that joined later. */
   readonly founder: boolean;
-  /** True once the node has served, after which its data must not be lost. */
+  /** True once the node has become ready for the first time. From then on, it must not start without its data. */
   readonly born: boolean;
   /** True if the node was removed from the cluster. It is never started again. */
   readonly removed: boolean;
@@ -30,7 +30,7 @@ interface ClusterFile {
   readonly nodes: readonly RegisteredNode[];
 }
 
-/** Every change is synced to disk before its method returns. */
+/** The persistent list of a local cluster's nodes. Each method syncs its change to disk before it returns. */
 export class LocalNodeRegistry {
   readonly #file: string;
   #contents: ClusterFile;

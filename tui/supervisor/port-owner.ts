@@ -35,7 +35,7 @@ export interface PortOwner {
   readonly command: string | null;
   /** The name of the cluster, if the process is a Concord node. */
   readonly cluster: string | null;
-  /** The data directory of the owner's cluster, if it is a local cluster. */
+  /** The data directory of the local cluster that the listening process belongs to, if any. */
   readonly data: string | null;
   readonly address: string;
 }

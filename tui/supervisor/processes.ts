@@ -33,7 +33,7 @@ export function isRunningWithArgs(pid: number, args: readonly string[]): boolean
   return command?.some((_, start) => expected.every((arg, i) => command[start + i] === arg)) ?? false;
 }
 
-/** If the process still has `args`, sends SIGTERM and SIGCONT, SIGKILL after `grace_ms`, and waits for its exit. */
+/** Sends SIGTERM and SIGCONT, then SIGKILL after `grace_ms`, if the pid still has `args`. Waits for the exit. */
 export async function stopProcess(pid: number, args: readonly string[], grace_ms: number): Promise<void> {
   // The process can exit between the check and the signal.
   const signal = (name: NodeJS.Signals) => tryOr(() => process.kill(pid, name), false);
@@ -55,7 +55,7 @@ function waitForExit(pid: number, args: readonly string[], limit_ms: number): Pr
   );
 }
 
-/** For systems without /proc. Arguments can only be split at spaces, so the searched arguments are split too. */
+/** For systems without /proc. `ps` loses argument boundaries, so the result is split at every space. */
 function readCommandLineFromPs(pid: number): readonly string[] | null {
   try {
     // In a locale other than UTF-8, `ps` on macOS prints escape codes for non-ASCII characters.

@@ -9,7 +9,7 @@ import { currentUid } from './user-directory.js';
 /** Kernels limit a socket path to as little as 104 bytes, including the final NUL, and silently truncate it. */
 const PATH_BYTES_MAX = 103;
 
-/** Returns a path in `directory` or, if too long, in a private temp directory. @throws ConcordError START_FAILED */
+/** Returns a socket path in `directory`, or in a private temp directory if that is too long. @throws ConcordError */
 export function chooseSocketPath(directory: string): string {
   const preferred = join(directory, 'keeper.sock');
   if (Buffer.byteLength(preferred) <= PATH_BYTES_MAX) return preferred;

@@ -16,7 +16,6 @@ import type { AttachedSupervisor, LocalNode, NodeAction } from './types.js';
 const REQUEST_TIMEOUT_MS = 70_000;
 const WELCOME_TIMEOUT_MS = 5000;
 
-/** Longer than the supervisor takes to stop its nodes. */
 const DETACH_TIMEOUT_MS = 30_000;
 
 /** Resolves to null if no supervisor listens at `path`. @throws ConcordError if the supervisor rejects the attach */

@@ -32,7 +32,7 @@ export async function findLiveLockHolder(directory: string): Promise<SupervisorR
   return isAlive ? holder : null;
 }
 
-/** Like `findLiveLockHolder`. @throws ConcordError START_FAILED if the holder uses another container or path */
+/** Finds the live supervisor. @throws ConcordError START_FAILED if it runs in another container or via another path */
 export async function findUsableHolder(directory: string): Promise<SupervisorRecord | null> {
   const holder = await findLiveLockHolder(directory);
   if (holder === null || (holder.place === readNamespaces() && holder.folder === directory)) return holder;

@@ -105,7 +105,7 @@ function log(line: string): void {
   try {
     writeSync(2, `${new Date().toISOString()} ${process.pid} ${line}\n`);
   } catch {
-    // The next write may succeed.
+    // Drop this log line. The next write may succeed.
   }
 }
 

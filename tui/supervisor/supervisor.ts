@@ -28,7 +28,6 @@ const JOIN_FAILURE_CODES: ReadonlySet<ErrorCode> = new Set([
 const FIRST_ATTACH_TIMEOUT_MS = 10_000;
 
 export interface SupervisorOptions extends Omit<LocalClusterConfig, 'data'> {
-  /** The cluster's data directory, which this process has locked. */
   readonly directory: string;
   readonly socketPath: string;
   /** If true, the data directory is deleted on exit. */
@@ -49,7 +48,6 @@ export class NodeSupervisor {
   #keepsNodesRunning: boolean;
   #isStopping = false;
   readonly #stopped = createDeferred();
-  /** Resolves when the supervisor has shut down and all its nodes have exited. */
   readonly stopped = this.#stopped.promise;
 
   /** @throws ConcordError if the data directory belongs to another cluster */

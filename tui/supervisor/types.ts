@@ -31,11 +31,10 @@ export interface LocalNode extends NodeAddress {
 /** A CLI process's handle on the supervisor. The nodes run while at least one CLI process is attached. */
 export interface Supervisor {
   readonly cluster: string;
-  /** The latest node states that the supervisor has pushed. */
   readonly nodes: readonly LocalNode[];
   /** True if detaching stops the nodes: no other CLI process is attached, and they are not set to keep running. */
   readonly isLastAttached: boolean;
-  /** Resolves when the node has reached its new state; after a start, when it can serve. @throws ConcordError */
+  /** Resolves when the node has reached its new state (for `start`: is ready to serve). @throws ConcordError */
   control(action: NodeAction, node: string): Promise<LocalNode>;
   /**
    * Starts a new node, and resolves when it has joined and serves. If `address` is '', it gets a free port above those

@@ -1,4 +1,4 @@
-/** The current user, and the directory outside npm's reach in which an installed Concord stores that user's data. */
+/** Finds the current user's ID, home and data directory. An installed Concord keeps its data outside node_modules. */
 import { homedir } from 'node:os';
 import { basename, isAbsolute, join, sep } from 'node:path';
 import { tryOr } from '../platform/control-flow.js';
@@ -9,7 +9,7 @@ export interface UserEnvironment {
   readonly environment: Readonly<Record<string, string | undefined>>;
 }
 
-/** Moves a path inside an npm package to the user's data directory, because npm deletes a package's contents. */
+/** Redirects a path inside node_modules to the user's data directory, because npm deletes a package's contents. */
 export function toPersistentDirectory(configured: string, user: UserEnvironment): string {
   return isInNodeModules(configured) ? join(userDataDirectory(user), 'concord', basename(configured)) : configured;
 }

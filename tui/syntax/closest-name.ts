@@ -1,7 +1,6 @@
 /** Finds the name that is closest to a mistyped one, for "did you mean" suggestions. */
 import { editDistance } from '../../protocol/util/edit-distance.js';
 
-/** Longer input is not treated as a mistyped name. */
 const TYPO_LENGTH_MAX = 32;
 
 export function findClosestName(typed: string, names: readonly string[]): string | undefined {

@@ -22,7 +22,7 @@ export interface ArgumentKinds {
   priority: number;
   receipt: DeliveryReceipt;
   receipts: readonly DeliveryReceipt[];
-  /** Two tokens: a queue name and a message body. */
+  /** Two tokens on the command line: a queue name and a message body. */
   message: MessageArgument;
   /** All remaining tokens, unparsed. */
   texts: readonly string[];
@@ -36,7 +36,7 @@ export interface ArgumentKinds {
   glob: string;
   mode: LockMode;
   modes: readonly LockMode[];
-  /** Typed as `lock:token`. */
+  /** A lock name and its fencing token, written as `lock:token`. */
   fence: Fence;
   token: number;
   permits: number;
@@ -52,12 +52,12 @@ export interface ArgumentKinds {
   span: number;
   /** How long a command waits, in ms. */
   wait: number;
-  /** 0 to 100, typed as `10%`. */
+  /** A percentage from 0 to 100, written as in `10%`. */
   percent: number;
   /** All remaining tokens: node IDs, with a `|` between the two sides of a network partition. */
   sides: PartitionSides;
   text: string;
-  /** The path of a local file. */
+  /** The path of a file on the user's machine. */
   path: string;
   /** The path of a file in the cluster. */
   file: string;
@@ -85,7 +85,7 @@ export type CommandEffect = 'none' | 'reads' | 'changes' | 'destroys';
 export interface ArgumentChoice {
   readonly help: string;
   readonly effect: CommandEffect;
-  /** Describes the argument that must follow this choice, if there is one. */
+  /** Describes the argument that must follow this choice on the command line, if any. */
   readonly needs?: string;
 }
 
@@ -130,9 +130,8 @@ export interface CliCommandSpec {
   /** True if a Raft group serves the command, so that `--fence` can guard it. */
   readonly supportsFence?: true;
   readonly effect: CommandEffect;
-  /** The shape of the result, as shown in the help. */
   readonly returns: string;
-  /** Returns what `--raw` prints, or null if the command has printed it. If absent, `--raw` is rejected. */
+  /** Returns the values that `--raw` prints; null if they are already printed. Without it, `--raw` is rejected. */
   rawValues?(result: unknown, flags: Readonly<Record<string, unknown>>): readonly unknown[] | null;
   /** Help text for the condition under which the exit code is 1 even though the command succeeded. */
   readonly failsIf?: string;
@@ -140,7 +139,7 @@ export interface CliCommandSpec {
   readonly details: string;
   readonly examples: readonly string[];
   readonly tooManyMessage?: string;
-  /** Appended to the error for an invalid file path, for users who meant a key. */
+  /** Advice that is appended to the error for an invalid file path, in case the user meant a cache key. */
   readonly badPathAdvice?: string;
 }
 

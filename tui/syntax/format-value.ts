@@ -22,7 +22,7 @@ export function toJson(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, toJson(item)]));
 }
 
-/** Control characters, line separators, direction marks and lone surrogates, but not the emoji joiner. */
+/** Matches control characters, line separators, direction marks and lone surrogates, but not the emoji joiner. */
 const HIDDEN_CHARACTERS = /(?!\u200d)[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu;
 
 /** Escapes invisible and control characters as \uXXXX, so that the text is safe to print on any terminal. */

@@ -1,4 +1,4 @@
-/** Parses JSON values on a command line. Object keys need no quotes. */
+/** Parses JSON values on a command line. Object keys need no quotes. Invalid input throws a USAGE error. */
 import { LIMITS } from '../../protocol/limits.js';
 import { isLossless, parseJsonNumber } from './number.js';
 import { quoteTruncated, usageError } from './usage-error.js';

@@ -23,12 +23,11 @@ export interface LexedLine {
   /** The tokens inside the parentheses or, in plain syntax, all tokens after the command name. */
   readonly argumentTokens: readonly Token[];
   readonly trailingTokens: readonly Token[];
-  /** In call syntax, what is expected next, or `closed` after the parenthesis. Always `closed` in plain syntax. */
+  /** In call syntax, whether an argument or a comma comes next; `closed` after the `)` and in plain syntax. */
   readonly state: 'closed' | 'item' | 'comma';
   readonly error: ConcordError | null;
 }
 
-/** True for an empty line or a `#` comment. */
 export function isBlankLine(line: string): boolean {
   return /^\s*(?:#|$)/.test(line);
 }

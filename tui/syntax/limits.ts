@@ -5,7 +5,7 @@ export const COUNT_MAX = 500;
 
 export const DAY_MS = 86_400_000;
 
-/** Maximum hold time, about 49 days, because it is sent as a 32-bit integer. */
+/** Maximum hold time of a lock, about 49 days, because it is sent as a 32-bit number of milliseconds. */
 export const DURATION_MS_MAX = 2 ** 32 - 1;
 
 /** Maximum for long durations such as retention periods and delays: 100 years. */

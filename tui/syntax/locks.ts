@@ -1,4 +1,4 @@
-/** Parses lock names and lock modes on a command line. */
+/** Parses lock names and lock modes on a command line. Invalid input throws a USAGE error with its position. */
 import type { LockMode } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';

@@ -1,6 +1,5 @@
 /** Validates, sorts and formats the names of nodes and Raft groups. */
 
-/** Valid names of a local cluster and its nodes. */
 export const NAME_PATTERN = /^[A-Za-z][A-Za-z0-9_-]{0,31}$/;
 export const NAME_RULE_TEXT = '1 to 32 letters, digits, - or _, starting with a letter';
 

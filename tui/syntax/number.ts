@@ -7,7 +7,7 @@ export function parseJsonNumber(text: string): number | undefined {
   return JSON_NUMBER.test(text) ? Number(text) : undefined;
 }
 
-/** Returns undefined for IDs that only look like numbers: a hash such as `72225e2`, or too many digits to store. */
+/** Parses an unquoted number. Undefined for an ID that only looks numeric: `72225e2`, or too many digits. */
 export function parseBareNumber(text: string): number | undefined {
   const number = parseJsonNumber(text);
   // Accept any number in the form in which replies print it, such as 1e-7.

@@ -3,7 +3,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Token } from './lexer.js';
 import { usageError } from './usage-error.js';
 
-/** Node IDs. Each side has at least one, and no ID occurs twice. */
+/** The node IDs on each side of a network partition. Neither side is empty, and no ID occurs twice. */
 export interface PartitionSides {
   readonly left: readonly string[];
   readonly right: readonly string[];

@@ -1,4 +1,4 @@
-/** Converts tokens to the values of arguments and flags, according to their declared kind. */
+/** Converts tokens to argument and flag values, according to their kind. An invalid token throws a USAGE error. */
 
 import { parseQuantity } from '../../protocol/config/quantity.js';
 import { LIMITS } from '../../protocol/limits.js';

@@ -37,7 +37,7 @@ function findUndefinedAliases(document: Document): YamlProblem[] {
   return errors;
 }
 
-/** Text copied from a web page or a chat, for which the parser would report an error at another position. */
+/** Patterns of text pasted from a web page or chat. The YAML parser would report them at a misleading position. */
 const PASTE_ARTIFACTS = [
   {
     // A no-break space looks like a space, but is not a separator in YAML.
@@ -61,7 +61,7 @@ export function findPasteArtifact(text: string, { errors, contents }: Document):
   return undefined;
 }
 
-/** Null unless the file has a `version` other than `expected`. Check it first: other versions have other fields. */
+/** Describes a `version` other than `expected`, else null. Call it first: other versions have other fields. */
 export function findVersionMismatch(value: unknown, expected: number): { found: string; advice: string } | null {
   const version = value instanceof Object && 'version' in value ? value.version : undefined;
   if (version === undefined || version === expected) return null;

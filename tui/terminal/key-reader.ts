@@ -169,7 +169,7 @@ function readEscape(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | 
   else if (introducer === 'O') step = readSs3(buffer, at);
   else if (']PX^_'.includes(introducer)) step = skipControlString(buffer, at);
   else return readAlt(buffer, at, isFinal);
-  // An introducer that nothing followed was typed as Alt plus that character.
+  // If nothing follows the character after ESC, it starts no control sequence: the user typed Alt plus that key.
   if (step === INCOMPLETE && isFinal) return { consumed: 2, event: { kind: 'key', name: `alt+${introducer}` } };
   return step;
 }

@@ -3,7 +3,6 @@
  * Sequences whose width varies between terminals (joined emoji, variation selectors, flags) are split up.
  */
 
-/** Longer texts are truncated to this many UTF-16 units before they are sanitized. */
 const TEXT_LENGTH_MAX = 65_536;
 const COMBINING_MARKS_MAX = 4;
 

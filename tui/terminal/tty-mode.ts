@@ -16,9 +16,9 @@ const ENTER_FULL_SCREEN = `${CSI}?1049h${CSI}?7l${CSI}?2004h${CSI}0m${CSI}2J`;
 const LEAVE_FULL_SCREEN = `${CSI}?2004l${CSI}?7h${CSI}?25h${CSI}0m${CSI}?1049l`;
 
 const ESCAPE_TIMEOUT_MS = 50;
-/** A paste that pauses for this long counts as ended. */
+/** A bracketed paste is treated as complete if no more input arrives for this long. */
 const PASTE_TIMEOUT_MS = 2000;
-/** Terminals drop sequences of more than 100,000 bytes. This much text fits into one as base64. */
+/** Terminals drop control sequences over 100,000 bytes. This much clipboard text fits into one as base64. */
 const COPY_BYTES_MAX = 74_994;
 const BUFFERED_STDERR_WRITES_MAX = 200;
 
@@ -31,7 +31,6 @@ export function signalExitCode(signal: TerminationSignal): number {
 }
 
 export interface TtyHandlers {
-  /** Receives all key events of one input chunk, in order. */
   onKeys(events: readonly KeyEvent[]): void;
   /** Called after a signal has restored the terminal. The handler must shut the process down. */
   onTerminate(signal: TerminationSignal): void;

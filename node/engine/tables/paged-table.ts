@@ -20,7 +20,7 @@ import type { KeyCodec } from './table-keys.js';
 
 /** Marks a row as deleted in one layer, and hides its value in the layers below. */
 const TOMBSTONE = Symbol('gone');
-/** A changed row. This object is modified in place while it is in the `recent` layer. */
+/** A row that changed since the last checkpoint. It is modified in place while it is in the `recent` layer. */
 interface ChangedRow<V> {
   value: V | typeof TOMBSTONE;
   /** True if an older layer or the state store has a row with this key. */
@@ -29,7 +29,6 @@ interface ChangedRow<V> {
 }
 type Layer<K, V> = SortedIndex<K, ChangedRow<V>>;
 
-/** Size of the table's read cache if the state store provides no shared budget. */
 const READ_CACHE_BYTES_DEFAULT = 512 << 10;
 const ROW_OVERHEAD_BYTES = 120;
 export const ROW_COUNTS_SINCE = 4;
@@ -149,7 +148,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   }
 
   get dirtyBytes(): number {
-    // Derived rows that cannot be stored yet count only once the next checkpoint will be allowed to write them.
+    // A derived table's rows count as dirty only if the next checkpoint is allowed to store them.
     const isWaiting =
       this.#recentBytes > 0 && this.#isAwaitingRowCounts && this.#rowCodec.rowCount?.isAllowed() !== true;
     return isWaiting ? 0 : this.#recentBytes;

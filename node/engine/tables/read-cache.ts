@@ -42,7 +42,7 @@ export class ReadCache<K, V> {
     return this.#rows.get(key);
   }
 
-  /** The key must not be cached yet. */
+  /** Caches a row. The key must not be cached yet. */
   add(key: K, value: V, bytes: number): void {
     this.#budget.reserve(this, bytes);
     this.#rows.put(key, value);

@@ -31,7 +31,7 @@ export interface RowStore {
   readonly hasStoredCount?: boolean;
   /** True if the rows can be rebuilt from other stores, and so add nothing to the logical state. */
   readonly isDerived?: boolean;
-  /** Called once all members can read a stored row count. */
+  /** Starts storing the row count. Called once the releases of all members can read it. */
   enableRowCounts?(): void;
 }
 

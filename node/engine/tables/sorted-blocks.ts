@@ -17,7 +17,7 @@ export interface RowBlock<K, V> {
 /** Sorted rows with O(log n) lookup. Appending at the end and removing from the front are cheap. */
 export class SortedBlocks<K, V> {
   size = 0;
-  /** Ordered by key. The key ranges of the blocks do not overlap. */
+  /** The row blocks, ordered by key. Their key ranges do not overlap. */
   readonly list: RowBlock<K, V>[] = [];
   /** Incremented by each insert and delete, so that a running scan knows when to seek again. */
   changeCount = 0;
@@ -49,7 +49,6 @@ export class SortedBlocks<K, V> {
     else this.#insertIntoBlock(this.block, key, value, mark);
   }
 
-  /** Removes the row at the cursor, which `find` has set. */
   removeAtCursor(): void {
     const { block, blockIndex, row } = this;
     if (block === undefined) return;

@@ -38,7 +38,7 @@ const ROW_BYTES_DEFAULT = 64;
 
 /** A row's mark is twice its generation, plus this bit if the state store has the row or is about to get it. */
 const IN_STORE = 1;
-/** The mark of a row that has not changed since it was stored. */
+/** The change mark of a row that has not changed since it was stored. */
 const CLEAN_MARK = IN_STORE;
 /** The value of `checkpointMark` while no checkpoint is in progress. Real marks are never negative. */
 const NO_CHECKPOINT = -1;
@@ -48,13 +48,13 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   readonly #keyCodec: KeyCodec<K>;
   readonly #rowCodec: RowCodec<K, V>;
   readonly #blocks: SortedBlocks<K, V>;
-  /** The lowest mark that a row can have if it changed in the current generation. */
+  /** The lowest change mark that a row can have if it changed since the last checkpoint began. */
   #currentMark = 2;
-  /** Number of rows that changed in the current generation, including deleted rows. */
+  /** Number of rows that were changed or deleted since the last checkpoint began. */
   #changedRows = 0;
   /** Keys of rows that are in the state store and were deleted since the last checkpoint began. */
   #deletedKeys: SortedIndex<K, null>;
-  /** The lowest mark of the current checkpoint's rows. Rows that still have such a mark are not written yet. */
+  /** The lowest change mark of the running checkpoint's rows. Rows that still have such a mark are not written yet. */
   #checkpointMark = NO_CHECKPOINT;
   /** The encoded old values of unwritten checkpoint rows that have since changed; null for a deletion. */
   #preservedValues: SortedIndex<K, Buffer | null>;
@@ -182,7 +182,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     else this.#blocks.insert(decoded, unpacked, CLEAN_MARK);
   }
 
-  /** Must be called before a row changes. */
+  /** Marks a row as changed. Must be called before the change. */
   #markChanged(block: RowBlock<K, V>, row: number): void {
     if ((block.marks[row] as number) >= this.#currentMark) return;
     const mark = this.#currentMark + this.#preserve(block, row);
@@ -216,7 +216,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     return Buffer.from(this.#packBorrowed(value));
   }
 
-  /** The returned buffer is overwritten by the next call. */
+  /** Encodes a value into a shared buffer, which the next call overwrites. */
   #packBorrowed(value: V): Buffer {
     const bytes = encodeBorrowed(this.#rowCodec.pack(value));
     this.#packedRows++;

@@ -1,11 +1,10 @@
 /** Order-preserving encodings of table keys: numbers, strings, and tuples of numbers and strings. */
 
-/** Returns a negative number if `a` sorts first, 0 if the keys are equal, and a positive number otherwise. */
 export type Compare<K> = (a: K, b: K) => number;
 
 export interface KeyCodec<K> {
   readonly compare: Compare<K>;
-  /** Order-preserving and prefix-free; returns a new buffer. @throws RangeError for a number outside 0 to 2^53 - 1 */
+  /** Encodes a key to a new buffer, order-preserving and prefix-free. @throws RangeError outside 0 to 2^53 - 1 */
   encode(key: K): Buffer;
   /** @throws RangeError if the bytes are not a valid key */
   decode(bytes: Buffer): K;
@@ -177,7 +176,6 @@ class TableKeyDecoder {
   }
 }
 
-/** Maximum number of arguments in one call of `String.fromCharCode`. */
 const FROM_CHAR_CODE_ARGS_MAX = 4096;
 
 function fromCodeUnits(units: readonly number[]): string {

@@ -25,7 +25,7 @@ export interface Table<K, V> extends SortedIndex<K, V> {
   touch(key: K): void;
 }
 
-/** An index is never stored, so use it only for data that can be rebuilt from the rows of tables. */
+/** Creates an in-memory index. It is never stored, so use it only for data that can be rebuilt from tables. */
 export function createIndex<K, V>(compare: Compare<K>): SortedIndex<K, V> {
   return new MemoryIndex(compare);
 }

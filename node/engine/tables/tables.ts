@@ -77,7 +77,7 @@ export class Tables {
     this.#stores.set(name, store);
   }
 
-  /** `codec` is undefined for a store that has its own row format. */
+  /** Returns a table's row store and codec. `codec` is undefined for a store that has its own row format. */
   lookUp(name: string): { readonly store: RowStore | undefined; readonly codec: TableCodec | undefined } {
     return { store: this.#stores.get(name), codec: this.#codecs.get(name) };
   }

@@ -14,7 +14,7 @@ export class LastBackup implements GroupService<typeof BACKUP_SERVICE> {
   readonly #table: Table<number, number>;
   readonly handlers: Handlers<typeof BACKUP_SERVICE> = {
     'backup.done': ([clientTime], _command, { wall = 0 }) => {
-      // A client whose clock is ahead would hide missed backups from the alert, so its time is only a fallback.
+      // Prefer the cluster's clock: a client clock that is ahead would hide missed backups from the alert.
       const time = Math.min(Math.floor(wall) || clientTime, Number.MAX_SAFE_INTEGER);
       this.#table.put(ROW_KEY, time);
       return result(encode(time));
@@ -25,7 +25,7 @@ export class LastBackup implements GroupService<typeof BACKUP_SERVICE> {
     this.#table = tables.open('backups.last', numberKey, { ...numberRow, since: 5 });
   }
 
-  /** Unix time in ms, or 0 if no backup was recorded. */
+  /** When the last backup finished, as Unix time in ms. 0 if no backup was recorded. */
   get time(): number {
     return this.#table.get(ROW_KEY) ?? 0;
   }

@@ -53,7 +53,7 @@ export type CacheLineLimits = LimitValues<typeof CACHE_SERVICE.limits>;
 
 export const CACHE_LINE_LIMITS: CacheLineLimits = toLimitValues(CACHE_SERVICE.limits);
 
-/** Key versions skipped if the owner and its backup replica are both lost. The owner may have acknowledged some. */
+/** How many versions a key skips if its owning cache and backup replica are lost, as clients may have seen some. */
 const LOST_VERSIONS = 2 ** 32;
 const EMPTY_BODY = Buffer.alloc(0);
 /** Maximum number of values that expire per log entry. The rest expire with the next entry. */
@@ -73,7 +73,7 @@ const TOO_MANY_KEYS = rejection(
 /** A key's state as caches send it: [value, version, remaining TTL in ms, writers]. */
 type SentLineRecord = ArgumentOf<'line.recover'>[2][number][1];
 
-/** Counters since this process started, summed over all shards. */
+/** Cache line metrics since this process started, summed over all shards. */
 export class CacheLineCounts {
   recalls = 0;
   /** Cache lines that were reset to their last flushed value, although the backup replica may have had newer writes. */
@@ -174,7 +174,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     return true;
   }
 
-  /** Stores a backup replica's records of an owner whose session has ended. This shard may not know of that end yet. */
+  /** Stores a backup replica's copies of writes by a cache whose session has ended, even if this shard is unaware. */
   #recoverFromBackup(
     backup: number,
     [owner, isLast, records]: ArgumentOf<'line.recover'>,
@@ -191,7 +191,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     return result(writeInteger(written.length));
   }
 
-  /** Stores a backup replica's records of an unresponsive owner, which may be alive and may switch backup replicas. */
+  /** Stores a backup replica's copies of writes by an unresponsive cache, which may be alive and change replicas. */
   #saveRecords(backup: number, [owner, records]: ArgumentOf<'line.save'>, at: Position): Outcome {
     const written = this.#writeNewerRecords(backup, owner, records, at);
     for (const key of written) this.#directory.savedVersions.put(key, this.#keys.versionOf(key));
@@ -396,7 +396,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     return this.#directory.oldestRecalls();
   }
 
-  /** Also takes cache lines that were not recalled, because each would delay its next user by the full time limit. */
+  /** Takes cache lines from an unresponsive cache, even unrecalled ones, as each would stall its next user. */
   #reclaimLines(session: number, at: Position, effects: Effects): number {
     const count_max = this.#limits.lines_per_command_max;
     const keys = new Set([
@@ -418,7 +418,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     return count;
   }
 
-  /** Leaves the backup replica's own holds alone, because an owner can name any session without its consent. */
+  /** Frees the orphaned cache lines of a backup replica, but not its own holds: it never consented to that role. */
   #freeOrphans(backup: number, at: Position, effects: Effects): number {
     const keys = this.#directory.orphansOf(backup, this.#limits.lines_per_command_max);
     for (const key of keys) {
@@ -489,7 +489,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       }
   }
 
-  /** Returns the backup replicas that must recover orphaned cache lines. If their sessions end, they never will. */
+  /** Yields the sessions of backup replicas that must recover orphaned cache lines, so that their end is noticed. */
   watchedSessions(): IterableIterator<number> {
     return this.#directory.recoveringBackups();
   }

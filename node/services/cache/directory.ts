@@ -24,14 +24,13 @@ export class CoherenceDirectory {
   readonly #holds: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   /** (session, key) -> the number of that session's requests that wait for the key. */
   readonly #waiterCounts: SessionKeyIndex<number> = createIndex(compareSessionKeys);
-  /** Orphaned cache lines, by the session of their backup replica. */
   readonly #orphansByBackup: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   /**
    * For each session, the keys of its recalled holds, oldest first, with the cluster time of the recall in ms. The
    * times and their order are not stored and differ between replicas, so applying an entry must not depend on them.
    */
   readonly #recallTimesBySession = new Map<number, Map<string, number>>();
-  /** The recalled holds, in an order that is the same on all replicas. */
+  /** The recalled holds by (session, key), an order that is the same on all replicas. */
   readonly #recalledHolds: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   waitingBytes = 0;
 
@@ -102,7 +101,7 @@ export class CoherenceDirectory {
     return (this.lines.get(key)?.owner ?? 0) > 0 || this.isExpiring(key);
   }
 
-  /** True if the value has expired and its cached copies are being recalled. */
+  /** True if the key's value has expired and its cached copies are being recalled. */
   isExpiring(key: string): boolean {
     return this.#waiterCounts.get([NO_SESSION, key]) !== undefined;
   }
@@ -121,7 +120,7 @@ export class CoherenceDirectory {
     this.#clearRecall(key, hold.session);
   }
 
-  /** Marks a hold as recalled. A stronger recall keeps the first one's time, so partial compliance gains no time. */
+  /** Marks a hold as recalled. A stronger recall keeps the time of the first, so the time limit is not extended. */
   markRecalled(key: string, hold: LineHold, level: number, time: number): void {
     if (hold.recall === RECALL.none) this.#indexRecall(key, hold.session, time);
     hold.recall = level;
@@ -163,7 +162,7 @@ export class CoherenceDirectory {
     if (request !== undefined) this.#countRequest(key, request, -1);
   }
 
-  /** Removes the matching waiting requests. Returns false if none matched. */
+  /** Removes the matching waiting requests of a cache line. Returns false if none matched. */
   removeWaiters(key: string, line: LineRow, matches: (request: WaitingRequest) => boolean): boolean {
     const removed = line.waiting.filter(matches);
     if (removed.length === 0) return false;

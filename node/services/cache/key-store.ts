@@ -11,13 +11,13 @@ import { KEY_ROW, type KeyRow, type LastWrites, NO_WRITERS, VERSION_ROW } from '
 
 export const VALUES_TABLE = 'cache.values';
 
-/** Values are appended. The store is compacted once its span of positions is this many times the number of values. */
+/** The value store is compacted once its range of positions is this many times the number of live values. */
 const SPAN_RATIO_MAX = 4;
-/** Shorter spans are not compacted. To compact, each write re-appends the oldest values, which frees their pages. */
+/** A shorter range of positions is not compacted. To compact, each write re-appends the oldest values. */
 const COMPACTED_SPAN_MIN = 4096;
 const COMPACTION_MOVES_PER_WRITE = 2;
 
-/** Key versions above this are renumbered. The rest of the range is for owning caches, which increment them locally. */
+/** Key versions above this are renumbered, which leaves room for owning caches to increment them locally. */
 const VERSION_MAX = 2 ** 52;
 /** Renumbered key versions start here, far above any version reached by incrementing, so that none is reused. */
 const RENUMBERED_VERSION_MIN = 2 ** 51;
@@ -42,10 +42,10 @@ export class KeyStore {
   /** Counter number -> the highest version of the deleted keys that hash to this counter. */
   readonly #deletedVersions: Table<number, number>;
   readonly #versionFloor: CounterFloor;
-  /** Has one row, `last`: the position of the most recently appended value. */
+  /** Has one row, `last`: the position of the most recently appended value in the value store. */
   readonly #positions: Table<string, number>;
   readonly #values: ValueStore;
-  /** (expiry time, key) of the values that the shard expires. Rebuilt for rows of a release that did not store it. */
+  /** Index of expiring values by (expiry time, key). Rebuilt if an older release wrote the rows without it. */
   readonly #expiring: SortedIndex<readonly [number, string], number> & { readonly hasStoredCount: boolean };
 
   constructor(tables: Tables, values: ValueStore) {
@@ -58,7 +58,6 @@ export class KeyStore {
     tables.add(VALUES_TABLE, values);
   }
 
-  /** `isExpirySuspended` returns true if the shard must not expire the key's value now. */
   onRestored(isExpirySuspended: (key: string) => boolean): void {
     if (this.#expiring.hasStoredCount) return;
     for (const [key, { expires }] of this.#table.scan())
@@ -93,7 +92,7 @@ export class KeyStore {
     return position === 0 ? null : this.#valueAt(position);
   }
 
-  /** Gives a key without a value a row while a cache holds its cache line, so that its version is not lost. */
+  /** Creates a row for a key without a value, so that its version is kept while a cache holds its cache line. */
   ensureRow(key: string): void {
     if (this.#table.get(key) !== undefined) return;
     this.#table.put(key, { position: 0, version: this.versionOf(key), expires: 0, writers: NO_WRITERS });
@@ -135,7 +134,7 @@ export class KeyStore {
     else this.#expiring.put([expires, key], 0);
   }
 
-  /** Deletes the row of a key that has no value. Its version is kept in the shared counter. */
+  /** Deletes the row of a key that has no value. Its version is kept in `#deletedVersions`. */
   deleteIfEmpty(key: string): void {
     const entry = this.#table.get(key);
     if (entry === undefined || entry.position > 0) return;

@@ -23,10 +23,10 @@ export type LineRequest =
   | { readonly take: ArgumentOf<'line.take'> }
   | { readonly write: KeyWrite }
   | { readonly read: true }
-  /** An internal request: the value has expired, but cached copies whose TTL runs late must be recalled first. */
+  /** An internal request to recall the cached copies of an expired value, because their own TTLs would end too late. */
   | { readonly expiry: true };
 
-/** Returns undefined if the body is not a valid argument for the operation. */
+/** Decodes a command's request for a cache line. Returns undefined if the body is invalid for the operation. */
 export function decodeLineRequest({
   operation,
   body,

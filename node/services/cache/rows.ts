@@ -35,7 +35,7 @@ export const EXPIRY_OPERATION = 0;
 export interface WaitingRequest {
   /** Index of the command's log entry, which determines the order of waiting requests. */
   readonly index: number;
-  /** 0 for the internal request that expires a value. */
+  /** The requesting session, or 0 for the internal request that expires a value. */
   readonly session: number;
   readonly lane: number;
   readonly operation: number;
@@ -44,7 +44,7 @@ export interface WaitingRequest {
 
 /** The holders of a cache line and its waiting requests. The row exists only while there is at least one of either. */
 export interface LineRow {
-  /** In order of grant. Replaced on change, because an exact-length array takes a fifth of the memory of a Map. */
+  /** Holds in order of grant. Replaced on change, as an exact-length array takes a fifth of the memory of a Map. */
   holds: readonly LineHold[];
   /** The session of the cache that holds the cache line exclusively, or 0 if it is free or shared. */
   owner: number;

@@ -41,7 +41,6 @@ export interface ClusterInfo {
   readonly copies: number;
   /** IDs of the initial members: the configuration with which the log of every Raft group begins. */
   readonly initialMembers: readonly string[];
-  /** Index of the last log entry that changed the cluster map. */
   readonly changedIndex: number;
 }
 
@@ -111,7 +110,7 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     this.#membership.onRestored();
   }
 
-  /** Undefined until the cluster is bootstrapped. */
+  /** The cluster's name and basic settings. Undefined until the cluster is bootstrapped. */
   get info(): ClusterInfo | undefined {
     return this.#infoTable.get(INFO_ROW_KEY);
   }
@@ -124,7 +123,6 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     return this.info?.changedIndex ?? 0;
   }
 
-  /** The replication factor. */
   get replicas(): number {
     return this.info?.copies ?? REPLICAS_DEFAULT;
   }
@@ -136,7 +134,7 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     return this.#membership.current();
   }
 
-  /** Also finds members that were removed. */
+  /** Returns the member with this ID, even if it was removed. */
   member(id: string): ClusterMember | undefined {
     return this.#membership.find(id);
   }

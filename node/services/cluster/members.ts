@@ -23,7 +23,7 @@ import type { Tables } from '../../engine/tables/tables.js';
 
 export interface ClusterMember {
   readonly id: string;
-  /** `host:port`, or '' once removed. Another node may listen there by now, so nodes identify themselves on connect. */
+  /** `host:port`, or '' after removal. Addresses can be reused, so nodes identify themselves when they connect. */
   readonly address: string;
   /** A random ID that is generated with the node's data directory. */
   readonly incarnation: string;
@@ -61,7 +61,6 @@ export class MemberTable {
   readonly #onChange: (index: number) => void;
   readonly #limits: MemberLimits;
 
-  /** `onChange` is called with the index of each log entry that changes a member. */
   constructor(tables: Tables, onChange: (index: number) => void, limits: MemberLimits = MEMBER_LIMITS) {
     this.#rows = tables.open('cluster.members', stringKey, MEMBER_ROW);
     this.#onChange = onChange;
@@ -72,7 +71,7 @@ export class MemberTable {
     for (const [id, member] of this.#rows.scan()) if (member.state !== 'removed') this.#currentMembers.put(id, member);
   }
 
-  /** Also finds members that were removed. */
+  /** Returns the member with this ID, even if it was removed. */
   find(id: string): ClusterMember | undefined {
     return this.#rows.get(id);
   }

@@ -1,7 +1,4 @@
-/**
- * The target replicas of each shard. A shard's current voters are in its own Raft configuration, which is changed step
- * by step until it matches the target. The placement is then marked as settled.
- */
+/** The target replicas of each shard. A placement is settled once the shard's Raft configuration has reached it. */
 import { flag, list, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { shardGroupNames } from '../../../protocol/schema/shards.js';
@@ -15,9 +12,9 @@ export interface Placement {
   readonly group: string;
   /** Sorted IDs of the members that should have a replica. Never empty. */
   readonly replicas: readonly string[];
-  /** The preferred leader, or ''. */
+  /** ID of the shard's preferred leader, or '' if there is no preference. */
   readonly leader: string;
-  /** Starts at 1 and increases when the replicas or the leader change. A move planned for an older epoch is ignored. */
+  /** Placement version, from 1. Rises when the replicas or leader change. Moves for an older epoch are ignored. */
   readonly epoch: number;
   /** True if the shard's Raft configuration matches `replicas`. */
   readonly settled: boolean;
@@ -37,7 +34,6 @@ export class PlacementTable {
   readonly #rows: Table<string, Placement>;
   readonly #onChange: (index: number) => void;
 
-  /** `onChange` is called with the index of each log entry that changes a placement. */
   constructor(tables: Tables, onChange: (index: number) => void) {
     this.#rows = tables.open('cluster.shards', stringKey, PLACEMENT_ROW);
     this.#onChange = onChange;

@@ -63,7 +63,7 @@ export const FILE_LIMITS: FileLimits = {
   staged_ms: FILE_SERVICE.limits.staged_ms_max.value,
 };
 
-/** A `file.list` page ends after this many bytes of paths and node IDs. Fenced reads in old logs depend on it. */
+/** Bytes of paths and node IDs at which a `file.list` page ends. Replay of logged reads depends on this value. */
 const LIST_BYTES_MAX = 700_000;
 /** The longest time without a log entry, as a fraction of the time limit for committing an upload. */
 const IDLE_TIME_FRACTION = 1 / 4;
@@ -83,7 +83,6 @@ const comparePurgeKeys = tupleKey('number', 'string').compare;
 /** Called for each file version that is permanently deleted, so that its contents can be freed. */
 export type OnVersionDeleted = (version: VersionRow) => void;
 
-/** The part of the cluster map that determines where the copies of a file must be. */
 export interface ReplicationPolicy {
   readonly replicas: number;
   readonly zoneOf: ZoneLookup;
@@ -106,7 +105,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   readonly #reportByNode: Table<string, ContentsReport>;
   /** Version number -> content type and metadata, for the versions that have any. */
   readonly #descriptionByVersion: Table<number, StoredDescription>;
-  // The next three fields are derived from the rows.
+  // `#pathByVersion`, `#purgeQueue` and `#chunkCount` are derived from the rows.
   readonly #pathByVersion: SortedIndex<number, string> = createIndex(compareNumbers);
   /** (wall-clock time at which it is purged, path) of each deleted file. */
   readonly #purgeQueue: SortedIndex<readonly [number, string], null> = createIndex(comparePurgeKeys);
@@ -137,7 +136,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     'file.versions': (argument, _request, { date }) => this.#listVersions(argument, date),
   };
 
-  /** `members` returns the current members, including those that are leaving. */
+  /** `members` returns the cluster's current members, including those that are leaving. */
   constructor(
     tables: Tables,
     members: () => Iterable<ClusterMember>,
@@ -221,7 +220,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return nodes;
   }
 
-  /** Without zones this is a majority of `members`, as in release 0.2.0. Zones exist only from `RULES_V4` on. */
+  /** Returns the copies that a file needs. Without zones (always, before `RULES_V4`), a majority of `members`. */
   quorumOf(members: readonly string[]): CopyQuorum {
     const { replicas, zoneOf } = this.#replication;
     const quorum = fileQuorumOf(members, zoneOf, replicas);
@@ -321,7 +320,6 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return result(TRUE_VALUE);
   }
 
-  /** Returns a rejection, or undefined if the path can be written. */
   #checkWritable(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
     const problem = findPathProblem(path);
     if (problem !== undefined) return rejection('BAD_PATH', `${path} ${problem}`, { path });
@@ -466,7 +464,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     }
   }
 
-  /** Nodes stamp uploaded chunks with the last entry's time, so after a long idle period new chunks would look old. */
+  /** Maximum time between log entries. New chunks are stamped with the last entry's time, and must not look old. */
   get idle_ms_max(): number {
     return this.#limits.staged_ms * IDLE_TIME_FRACTION;
   }

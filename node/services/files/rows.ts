@@ -22,7 +22,7 @@ export interface VersionRow {
 
 /** A file, or a deleted file that can still be restored. */
 export interface FileVersionsRow {
-  /** Ordered from newest to oldest. */
+  /** The retained versions of the file, newest first. */
   readonly versions: readonly VersionRow[];
   /** The number of the change that deleted the file, or 0 if the file exists. */
   readonly removed: number;

@@ -77,7 +77,7 @@ export class AcquireHandler {
     const hold = findHold(lock, owner);
     if (hold === undefined) return this.#rejections.notHolder(name);
     if (hold.mode > mode) {
-      // If this log entry granted the lock, its token cannot rise again, and the owner cannot know of the grant yet.
+      // Reject if this log entry granted the lock: its token cannot rise twice, and the owner cannot know of the grant.
       if (lock.token === index) return this.#rejections.notHolder(name);
       this.#grantRules.downgrade(hold, mode, context);
       this.#grantRules.serveWaiters(context);
@@ -184,7 +184,6 @@ function lockLimitError(message: string): Outcome {
   return rejection('LOCK_LIMIT', message);
 }
 
-/** Returns an error message if the list of requested locks is invalid. */
 function validateLocks(locks: readonly (readonly [string, number])[]): string | undefined {
   if (locks.length === 0) return 'acquire needs at least one lock';
   for (let i = 0; i < locks.length; i++) {
@@ -197,7 +196,6 @@ function validateLocks(locks: readonly (readonly [string, number])[]): string | 
   return undefined;
 }
 
-/** The request fields in which `lock.acquire` and `lock.convert` differ. */
 type RequestOptions = Pick<LockRequest, 'kind' | 'hold_ms' | 'delay_ms' | 'note'>;
 
 const CONVERSION_OPTIONS: RequestOptions = { kind: 'convert', hold_ms: 0, delay_ms: 0, note: '' };

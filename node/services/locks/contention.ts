@@ -24,7 +24,6 @@ export class ContentionTracker {
     row.wait_ms += ms;
   }
 
-  /** Returns the locks with the highest total wait time, in descending order. */
   mostContended(): ContendedLock[] {
     return this.#listTracked()
       .sort((a, b) => b.wait_ms - a.wait_ms || b.waits - a.waits)

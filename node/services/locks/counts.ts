@@ -22,7 +22,6 @@ export class LockCounts {
   revokedHolds = 0;
   expiredHolds = 0;
   holdsLostWithSession = 0;
-  /** Number of checks whether a waiting lock request can be granted. */
   grantChecks = 0;
   deadlockSearchSteps = 0;
   /** Wait times of lock requests, whether granted or not, in cluster time. Reported in seconds. */

@@ -50,7 +50,7 @@ export function findCycle(owner: LockOwner, onStep: () => void): DeadlockCycle |
   }
 }
 
-/** False if the owner holds no lock and has only its new, last-in-queue request. That is the common case. */
+/** False if no request can be waiting for the owner, because it has no hold and only its new request (typical). */
 function couldBeWaitedFor({ firstHold, requests }: LockOwner): boolean {
   return firstHold !== undefined || requests.length > 1;
 }
@@ -73,7 +73,7 @@ function* searchCycle(
   edgesOf: EdgeIterator,
   nextOwnerOf: (edge: WaitForEdge) => LockOwner,
 ): Generator<undefined, WaitForEdge[] | undefined> {
-  // `start` skips edges to itself, so other owners must revisit what it has visited: an edge to `start` may be there.
+  // `start` skips edges to itself, so it has its own visited set. A shared set would hide other owners' edges to it.
   const visitedByStart = new VisitedSet();
   const visitedByOthers = new VisitedSet();
   const owners = [start];

@@ -35,7 +35,7 @@ export class GrantRules {
   readonly #rejections: LockRejections;
   /** Locks whose wait queues must be rechecked because a hold has ended or a request has been removed. */
   #locksToServe: LockRecord[] = [];
-  /** The request of the command being applied, while `wait` runs. Its outcome is returned instead of settled. */
+  /** The current command's lock request, while `wait` runs. Its outcome is returned directly, not via `settle`. */
   #currentRequest: LockRequest | undefined;
   #currentOutcome: Outcome = PENDING;
 
@@ -122,7 +122,7 @@ export class GrantRules {
   /** Grants waiting requests on all locks that lost a hold or a waiter. Must be called after each such change. */
   serveWaiters(context: ApplyContext): void {
     if (this.#locksToServe.length === 0) return;
-    // Granting or failing a request can append more locks to this list.
+    // Granting or failing a request can append to `#locksToServe` during this loop.
     for (let i = 0; i < this.#locksToServe.length; i++) {
       const lock = this.#locksToServe[i] as LockRecord;
       lock.needsServing = false;
@@ -150,7 +150,7 @@ export class GrantRules {
     return served;
   }
 
-  /** Grants a request if possible, after its owner's earlier requests, because their options define a new hold. */
+  /** Grants a request if possible. Grants the owner's earlier requests first, as the first sets the hold's options. */
   #tryToServe(request: LockRequest, context: ApplyContext): boolean {
     this.#counts.grantChecks++;
     if (!this.canGrant(request)) return false;
@@ -171,7 +171,7 @@ export class GrantRules {
     }
     const outcome = this.grant(request, context);
     this.state.dequeue(request);
-    // Only this owner's requests can be unblocked: any other that conflicted with the request conflicts with the hold.
+    // A grant can unblock only the same owner's requests, because the new hold blocks all that the request blocked.
     if (owner.requests.length > 0) for (const { lock } of request.items) this.#markForServing(lock);
     this.#counts.recordWait(request, context.at.time);
     this.#counts.recordAcquire(request, 'waited');

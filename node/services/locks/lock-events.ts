@@ -21,7 +21,7 @@ import type { ApplyContext } from './grant-rules.js';
 import type { LockLimits, LockOwner } from './model.js';
 
 export interface LockEventRow {
-  /** A value of `LOCK_NEWS`. */
+  /** The kind of lock event: a value of `LOCK_EVENT_KINDS`, or `PERMISSION_LOST_EVENT`. */
   readonly kind: number;
   readonly owner: number;
   readonly lock: string;
@@ -30,7 +30,6 @@ export interface LockEventRow {
   readonly ms: number;
 }
 
-/** A `lock.news` command that is waiting for lock events. */
 interface LockEventListener {
   readonly lane: number;
   readonly deadline: number;

@@ -62,7 +62,6 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     'lock.fence': (argument) => this.#queries.checkFence(argument),
   };
 
-  /** `clientOf` returns the client name of a session, for error messages and listings. */
   constructor(tables: Tables, clientOf: ClientNameLookup, limits: LockLimits = LOCK_LIMITS, counts = new LockCounts()) {
     const rejections = new LockRejections(clientOf);
     this.counts = counts;
@@ -130,7 +129,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     this.#state.flushRows();
   }
 
-  /** Omits waiting `lock.news` commands, because they need no permission. */
+  /** Yields the permissions that waiting lock requests need. Waiting `lock.news` commands need none. */
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
       for (const { lane, items } of this.#state.requestsOf(session))

@@ -15,13 +15,13 @@ export const NO_REQUESTS: readonly LockRequest[] = [];
 /** A lock has a table row only while it is held, waited for or in a lock delay. */
 export interface LockRecord {
   readonly name: string;
-  /** Fencing token of all holders: the log index at which the lock last became held, or entered or left mode X. */
+  /** The fencing token: the log index at which the lock last became held, or entered or left exclusive mode. */
   token: number;
-  /** Sorted by session and owner number. Derived from the table of holds. */
+  /** The lock's holds, sorted by session and owner number. Derived from the table of holds. */
   holds: HoldRecord[];
   /** The hold in update or exclusive mode, if any. Derived from the table of holds. */
   strongHold: HoldRecord | undefined;
-  /** Undefined if no request is waiting. Derived from the table of requests. */
+  /** The lock's wait queue, or undefined if no request is waiting. Derived from the table of requests. */
   queue: LockWaitQueue<RequestItem> | undefined;
   /** Cluster time in ms before which the lock is not granted, or 0. Stays in effect until `advance` clears it. */
   delayUntil: number;
@@ -32,11 +32,11 @@ export interface LockRecord {
   hasRow: boolean;
 }
 
-/** Holds and requests locks, under a number that its session chose. Its holds never block its own requests. */
+/** A lock owner, identified by its session and a client-chosen number. Its holds never block its own requests. */
 export interface LockOwner {
   readonly session: number;
   readonly number: number;
-  /** Log index of the owner's first acquire since it was last idle, or a lower one from the client. Lower is older. */
+  /** Ranks owners by age for deadlocks: the log index of the first acquire since idle, or the client's lower value. */
   birthIndex: number;
   /** Head of the unordered linked list of the owner's holds. Not stored. */
   firstHold: HoldRecord | undefined;
@@ -58,19 +58,18 @@ export interface HoldRecord {
   /** Lock delay: how long the lock stays unavailable after the holder's session ends. */
   delay_ms: number;
   readonly note: string;
-  /** Links in the owner's list of holds. Not stored. */
   previous: HoldRecord | undefined;
   next: HoldRecord | undefined;
 }
 
-/** One of the locks in a request. */
+/** One of the locks that a `LockRequest` asks for. */
 export interface RequestItem {
   readonly request: LockRequest;
   lock: LockRecord;
   readonly mode: Mode;
   /** The sort key of the item in the lock's wait queue. */
   readonly order: number;
-  /** True if the owner held the lock in this mode or a stronger one. The item then only raises the hold count. */
+  /** True if the owner already held the lock in this mode or a stronger one, so only the hold count rises. */
   readonly alreadyHeld: boolean;
 }
 

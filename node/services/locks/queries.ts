@@ -28,7 +28,6 @@ const RECENT_LOCKS_MAX = 8;
 const LISTED_SESSIONS_MAX = 3;
 const SCANNED_REQUESTS_MAX = 64;
 
-/** The current state of a lock, for the node status. */
 export interface LockView {
   readonly name: string;
   readonly mode: Mode | 0;

@@ -98,13 +98,13 @@ export class LockRejections {
     return 'has earlier requests waiting for it';
   }
 
-  /** Includes the session and owner number, because one client can have several lock owners. */
+  /** Formats a lock owner with its session and owner number, because one client can have several owners. */
   #formatOwner({ session, number }: LockOwner): string {
     return `${this.#clientOf(session) || 'somebody'} (${session}/${number})`;
   }
 }
 
-/** In each element, `holds` is the mode in which the owner holds the previous element's lock (0: it is only queued). */
+/** Builds deadlock error details. `holds` is the mode in which an owner holds the previous lock (0: only queued). */
 function cycleDetails(edges: readonly WaitForEdge[], victim: LockOwner): Record<string, unknown> {
   const cycle = edges.slice(0, CYCLE_IN_DETAILS_MAX).map(({ item }, i) => {
     const { session, number } = item.request.owner;

@@ -16,7 +16,7 @@ import { isMode, type Mode } from './modes.js';
 
 type SessionRowKey = readonly [number, number];
 
-/** Sorts by owner first, so that a lock with thousands of shared holders is as fast as any other lock. */
+/** A hold's row key. It sorts by owner first, so that a lock with thousands of shared holders stays fast. */
 export type HoldKey = readonly [session: number, owner: number, lock: string];
 
 const NAME_FIELD = text(LIMITS.name_length_max);

@@ -1,4 +1,4 @@
-/** The tables of the lock service and their derived indexes. Changes all rows as `GrantRules` decides. */
+/** The tables of the lock service and their derived indexes. `GrantRules` decides the changes that are made here. */
 import { addCount } from '../../../protocol/util/maps.js';
 import { RecentNames } from '../../engine/recent-names.js';
 import type { Table } from '../../engine/tables/table.js';
@@ -35,12 +35,11 @@ export class LockTables {
   readonly #owners: Table<SessionKey, LockOwner>;
   /** Waiting lock requests by (session, sequence number). */
   readonly requests: Table<SessionKey, LockRequest>;
-  /** This field and all fields below it are derived from the tables, and are not stored. */
+  /** The lock deadlines. Like all fields below, they are derived from the tables and are not stored. */
   readonly deadlines = new LockDeadlines();
   readonly #holdCountsByMode: Record<Mode, number> = { 1: 0, 2: 0, 3: 0 };
   #heldLockCount = 0;
   #waitingItemCount = 0;
-  /** For each session, the number of locks that it holds or waits for. */
   readonly #holdsAndWaitsBySession = new Map<number, number>();
   readonly #tokenTracker = new TokenTracker();
   readonly recentlyGranted = new RecentNames();
@@ -252,7 +251,6 @@ export class LockTables {
     this.#deleteOwnerIfIdle(owner);
   }
 
-  /** Records that a lock's holds, wait queue or delay changed, so that `flushRows` updates its row. */
   #markDirty(lock: LockRecord): void {
     if (lock.isDirty) return;
     lock.isDirty = true;

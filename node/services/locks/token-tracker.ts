@@ -16,7 +16,6 @@ export class TokenTracker {
     if (this.#locks.length - this.#stalePrefixLength > 2 * heldLockCount + STALE_ITEMS_MAX) this.#compact();
   }
 
-  /** The lowest fencing token of any held lock, or Infinity if no lock is held. */
   lowestHeldToken(): number {
     for (; this.#stalePrefixLength < this.#locks.length; this.#stalePrefixLength++) {
       const token = this.#tokens[this.#stalePrefixLength] as number;

@@ -66,7 +66,7 @@ export class LockWaitQueue<Item extends WaitQueueItem> {
     return this.#listsByMode[mode].itemsAhead(order);
   }
 
-  /** Returns the grant candidates ahead of the first exclusive waiter: all shared waiters and the first update one. */
+  /** Returns the waiters that may be grantable before the first exclusive one: all shared, and the first update. */
   grantCandidates(): readonly Item[] {
     const end = this.firstInMode(EXCLUSIVE)?.order ?? Number.POSITIVE_INFINITY;
     const shared = this.itemsAhead(SHARED, end);

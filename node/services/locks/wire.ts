@@ -1,7 +1,4 @@
-/**
- * Hand-written MessagePack decoders and encoders for the most frequent lock commands. They are several times faster
- * than the generic codec, and tests check that both produce the same result.
- */
+/** Fast hand-written MessagePack codecs for frequent lock commands. Tests compare them with the generic codec. */
 import { FieldError } from '../../../protocol/encoding/fields.js';
 import { MsgpackReader } from '../../../protocol/encoding/reader.js';
 import { createScratchBuffer, MsgpackWriter } from '../../../protocol/encoding/writer.js';

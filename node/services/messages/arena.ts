@@ -45,7 +45,7 @@ export class BodyArena {
   }
 
   #grow(needed: number): void {
-    // Bodies loaded from the state store arrive in one call and few follow, so a large request gets no spare room.
+    // A large allocation gets no spare capacity: it holds a page loaded from the state store, which rarely grows.
     const doubled = Math.min(Math.max(2 * this.#memory.length, this.#bytes_min), ARENA_BYTES_MAX);
     const memory = Buffer.allocUnsafeSlow(Math.max(needed, doubled));
     this.#memory.copy(memory, 0, 0, this.usedBytes);

@@ -1,4 +1,4 @@
-/** A queue's messages of one priority, in pages sorted by ID. Lookup is O(1) for the first, binary for the rest. */
+/** A queue's messages of one priority, in pages sorted by ID. Lookup is O(1) in the first page, otherwise O(log n). */
 
 import { type QueueTotals, StateCounts } from './counts.js';
 import { MessagePage, NEW_RECORD, type StateRecord } from './message-page.js';
@@ -16,7 +16,7 @@ export interface MessageLocation {
 }
 
 export interface LocatedMessage extends MessageLocation {
-  /** The caller must not modify the body, or keep it after the current log entry. */
+  /** The message body. The caller must not modify it, or keep it after the current log entry. */
   readonly body: Buffer;
 }
 
@@ -29,7 +29,7 @@ export class Backlog {
   readonly name: string;
   size = 0;
   readyCount = 0;
-  /** Sorted by `baseId`. The last page can be empty if it is not stored yet, so that it can take the next messages. */
+  /** Message pages sorted by `baseId`. An unstored last page is kept even if empty, to take the next messages. */
   readonly pages: MessagePage[] = [];
   readonly #context: StoreContext<MessagePage, Backlog>;
   readonly #totals: QueueTotals;
@@ -141,13 +141,13 @@ export class Backlog {
     return this.readyCount === 0 ? 0 : this.#firstReadyPage().readyAge(now);
   }
 
-  /** Requires a ready message. Remembers its position, so pages of dead letters, for example, are skipped only once. */
+  /** Returns the first page with a ready message, which must exist. Caches its index to skip other pages only once. */
   #firstReadyPage(): MessagePage {
     while (this.pages[this.#firstReadyIndex]?.readyCount === 0) this.#firstReadyIndex++;
     return this.pages[this.#firstReadyIndex] as MessagePage;
   }
 
-  /** Yields the rows that a new queue with the same messages would store, so they do not depend on history. */
+  /** Yields the rows that a new backlog with the same messages would store, which are equal on all replicas. */
   *rows(): IterableIterator<[Buffer, Buffer]> {
     const context = new StoreContext<MessagePage, Backlog>(() => undefined);
     let currentPage: MessagePage | undefined;

@@ -10,7 +10,7 @@ export class StateCounts {
   readonly #counts = [0, 0, 0, 0, 0, 0, 0];
   readonly #parent: StateCounts | undefined;
 
-  /** Every change is also applied to `parent`, which aggregates several queues. */
+  /** Every change to these counts is also applied to `parent`, which sums several queues. */
   constructor(parent?: StateCounts) {
     this.#parent = parent;
   }

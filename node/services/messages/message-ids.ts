@@ -11,7 +11,7 @@ import type { Tables } from '../../engine/tables/tables.js';
 /** Hash bits that select a counter. The few queues that share a counter have gaps in their message IDs. */
 const COUNTER_BITS = 12;
 
-/** The initial value of unused counters: 0, except after a restore, because the old cluster may have used them. */
+/** The starting value of ID and version counters. 0, except after a restore, to skip the old cluster's values. */
 export class CounterFloor {
   readonly #table: Table<string, number>;
 

@@ -29,7 +29,7 @@ const PAGE_MESSAGES_MAX = 256;
  * bytes for a few new messages. A lower ratio leaves small pages in a queue that fills slowly.
  */
 const SEAL_FILL_RATIO = 1 / 4;
-/** A checkpoint rewrites a resident page with a lower ratio of live messages, so one dead letter cannot pin it. */
+/** A checkpoint rewrites an in-memory page whose share of live messages is lower, to free the removed ones. */
 const SPARSE_PAGE_RATIO = 1 / 8;
 const DIRTY_BYTES_PER_STATE_CHANGE = 1;
 
@@ -47,7 +47,6 @@ const REMOVED_RECORD: StateRecord = { bits: REMOVED_BITS, due: 0, holder: 0, exp
 
 export class MessagePage implements PageSource {
   readonly queue: string;
-  /** Lower bound of the message IDs in the page. */
   readonly baseId: number;
   liveCount = 0;
   readyCount = 0;
@@ -60,7 +59,7 @@ export class MessagePage implements PageSource {
   readonly index: PageIndex;
   /** Cluster time in ms since which the page has always had a ready message. 0: unknown. */
   #readySince = 0;
-  /** The page's timer on each clock. No message in the page is due before that time. */
+  /** The time of the page's timer on each clock. No message in the page is due before that time. */
   readonly #timerTimes: [number, number] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
   readonly #counts: StateCounts;
   /** All slots before this one hold removed messages. */
@@ -69,7 +68,7 @@ export class MessagePage implements PageSource {
   #readyCursor = 0;
   /** Number of messages that are neither new nor removed, and whose state bits must therefore be stored. */
   #nonDefaultCount = 0;
-  /** Slots in the stored bodies row, including a checkpoint in progress. 0: the page has no such row. */
+  /** Number of slots in the page's stored bodies row, counting a checkpoint in progress. 0: no row is stored. */
   #storedSlots = 0;
   #unstoredCount = 0;
   /** True if the page has a states row in the state store or in the checkpoint in progress. */
@@ -122,7 +121,7 @@ export class MessagePage implements PageSource {
     this.#markDirty();
   }
 
-  /** The page must have a ready message. */
+  /** Returns the slot of the first ready message, which must exist. */
   firstReadySlot(): number {
     return this.#readyCursor;
   }
@@ -135,7 +134,6 @@ export class MessagePage implements PageSource {
     return -1;
   }
 
-  /** Returns the slot of the message with this ID, or -1. */
   findSlot(id: number): number {
     const slot = this.index.find(id - this.baseId);
     return slot !== -1 && this.index.get(slot, STATE_BITS) !== REMOVED_BITS ? slot : -1;
@@ -414,7 +412,6 @@ export class MessagePage implements PageSource {
       this.#readyCursor = this.readyCount === 0 ? this.index.slotCount : this.nextReadySlot(slot);
   }
 
-  /** True if so few messages remain that the stored bodies row should be rewritten. */
   get #isSparse(): boolean {
     return this.#hasChangedStates && !this.isEvicted && this.liveCount < this.#storedSlots * SPARSE_PAGE_RATIO;
   }
@@ -471,7 +468,7 @@ function clockOf(state: number): TimerClock {
   return state === STATES.taken ? CLOCKS.counted : CLOCKS.date;
 }
 
-/** True if the one-bit format of the states row (new or removed) cannot represent the state. */
+/** True if a message is neither new nor removed, so that the one-bit format of the states row cannot store it. */
 function needsFullStateBits(bits: number): boolean {
   return bits !== REMOVED_BITS && bits !== NEW_BITS;
 }

@@ -15,7 +15,7 @@ function formatBacklogName(queue: string, priority: number): string {
   return priority === PRIORITY.normal ? queue : `${queue}${PRIORITY_SEPARATOR}${priority}`;
 }
 
-/** Throws if `name` is not a valid backlog name. */
+/** Splits a backlog name into its queue and priority. Throws if the name is invalid. */
 export function parseBacklogName(name: string): { readonly queue: string; readonly priority: number } {
   const separatorIndex = name.lastIndexOf(PRIORITY_SEPARATOR);
   if (separatorIndex === -1) return { queue: name, priority: PRIORITY.normal };
@@ -148,7 +148,7 @@ export class MessageQueue {
     location.backlog.setState(location, record);
   }
 
-  /** Returns false if the queue has no message with this ID. */
+  /** Removes a message. Returns false if the queue has no message with this ID. */
   remove(id: number): boolean {
     const location = this.find(id);
     if (location === undefined) return false;

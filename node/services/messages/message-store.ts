@@ -21,7 +21,7 @@ export const MESSAGES_TABLE = 'messages';
 
 /** Maximum number of bytes that one backlog prefetches before the next backlog is served. */
 const PREFETCH_SLICE_BYTES_MAX = 65_536;
-/** Empty queues that keep their memory, in addition to one per non-empty queue, because most are soon refilled. */
+/** Number of empty queues kept in memory, plus one per non-empty queue, because most are soon refilled. */
 const EMPTY_QUEUES_MAX = 256;
 /** Eviction frees this fraction of the memory limit in addition to the excess, so that it runs less often. */
 const EVICTION_HEADROOM_RATIO = 1 / 16;
@@ -48,7 +48,7 @@ export class MessageStore implements RowStore {
   /** The pages that the current checkpoint must write, sorted by key. */
   #checkpointPages: readonly MessagePage[] | undefined;
   #nextPageToWrite = 0;
-  /** Eviction is not retried until resident bodies exceed this size, because the last attempt fell short. */
+  /** After an eviction that freed too little, the next attempt waits until resident bodies exceed this size. */
   #evictionRetryBytes = 0;
 
   /** `readRow` reads an existing state store row by its key without the table name. `evictBodies` requires it. */
@@ -57,12 +57,12 @@ export class MessageStore implements RowStore {
     this.#context = new StoreContext(readRow ?? (() => undefined));
   }
 
-  /** Can return undefined for a queue that has no messages. */
+  /** Returns the named queue. Can return undefined if the queue has no messages. */
   find(queue: string): MessageQueue | undefined {
     return this.#queuesByName.get(queue);
   }
 
-  /** The result is valid only until the next call for another queue, which can discard empty queues. */
+  /** Returns the named queue. The result is valid only until a call for another queue, which can discard it. */
   getOrCreate(queue: string): MessageQueue {
     const existing = this.#queuesByName.get(queue);
     if (existing !== undefined) return existing;
@@ -73,7 +73,6 @@ export class MessageStore implements RowStore {
     return created;
   }
 
-  /** Yields the queues that have messages, in no particular order. */
   *nonEmptyQueues(): IterableIterator<MessageQueue> {
     for (const queue of this.#queuesByName.values()) if (queue.size > 0) yield queue;
   }

@@ -24,7 +24,7 @@ export class PageChanges {
   readonly #statesChange: PageRowChange;
   #capturedStates: Buffer | undefined;
 
-  /** If the bodies row is written, each of the `slotCount` slots must hold a message, and `bytes` is their total. */
+  /** If the bodies row is written, all `slotCount` slots must hold a message, and `bytes` is their total body size. */
   constructor(
     source: PageSource,
     slotCount: number,

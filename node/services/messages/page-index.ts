@@ -12,7 +12,7 @@ export const STATE_BITS = 3;
 export const DUE_TIME = 0;
 /** Optional 64-bit column: the session of an in-flight message, or the interval of a recurring message in ms. */
 export const HOLDER = 1;
-/** Optional 64-bit column: when an undelivered message expires, in ms (0: never). If recurring, each copy's TTL. */
+/** Optional 64-bit column: when an undelivered message expires (ms, 0: never), or the TTL of recurring copies. */
 export const EXPIRY = 2;
 
 export const ID_OFFSET_MAX = 0xffffffff;
@@ -23,14 +23,14 @@ type TimeColumn = typeof DUE_TIME | typeof HOLDER | typeof EXPIRY;
 
 const COLUMN_COUNT = 4;
 const TIME_COLUMN_COUNT = 3;
-/** Initial capacity in messages, which then doubles. V8 stores a typed array this small inline in its object. */
+/** Initial capacity of a page index, in messages. V8 stores a typed array this small inline in its object. */
 const SLOTS_MIN = 4;
 /** Compaction shrinks the arrays if their capacity is at least this multiple of the remaining messages. */
 const SHRINK_FACTOR = 4;
 const NO_COLUMNS = new Uint32Array(0);
 const NO_TIMES = new Float64Array(0);
 
-/** Slots are numbered from 0 in ascending ID order. Removed messages keep their slots until `compact` runs. */
+/** A page's message slots, numbered from 0 in ID order. Removed messages keep their slots until `compact` runs. */
 export class PageIndex {
   slotCount = 0;
   readonly #usage: { indexBytes: number };

@@ -9,7 +9,7 @@ import { isValidStateBits, NEW_BITS, REMOVED_BITS } from './state-bits.js';
 /** Synchronously reads a row from the state store. Returns undefined if the row does not exist. */
 export type ReadStoredRow = (key: Buffer) => Buffer | undefined;
 
-/** (backlog name, base ID of the page, kind of row). */
+/** The key of a message page's row: (backlog name, base ID of the page, kind of row). */
 export const PAGE_KEY = tupleKey('string', 'number', 'number');
 
 export const ROW_KIND = { bodies: 0, states: 1 } as const;
@@ -97,7 +97,7 @@ export class BodiesRow {
   }
 }
 
-/** Encodes the first `count` slots. If all are new or removed, uses the one-bit format that older releases read. */
+/** Encodes the states row for `count` slots, in the older one-bit format if all messages are new or removed. */
 export function encodeStatesRow(index: PageIndex, count: number): Buffer {
   let format = REMOVED_BITMAP_FORMAT;
   for (let slot = 0; slot < count; slot++) {

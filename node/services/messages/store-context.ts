@@ -18,7 +18,7 @@ export type TimerClock = (typeof CLOCKS)[keyof typeof CLOCKS];
 
 export class StoreContext<Page = unknown, Backlog = unknown> {
   readonly readRow: ReadStoredRow;
-  /** Counts checkpoints, starting at 1. */
+  /** The number of the current checkpoint interval, starting at 1. */
   generation = 1;
   /** Pages that have changed since the last checkpoint began, in no particular order. */
   dirtyPages = new Set<Page>();

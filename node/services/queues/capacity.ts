@@ -98,7 +98,7 @@ export class QueueCapacity {
   /** Checks the limit on the number of queues. `newQueues` counts other queues that the same command creates. */
   checkNewQueue(newQueues = 0): Outcome | undefined {
     const { queues_max } = this.#limits;
-    // Fast path: the first sum counts queues with both messages and waiters twice, but needs no scan.
+    // Fast path: this upper bound counts a queue with both messages and waiters twice, but needs no scan.
     if (
       this.#messages.nonEmptyQueueCount + this.#waiters.nameCount + newQueues < queues_max ||
       this.queueCount + newQueues < queues_max

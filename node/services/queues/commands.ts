@@ -39,10 +39,7 @@ export const INVALID_VISIBILITY_TIMEOUT = rejection(
 );
 /** The states that a purge removes by default: all except in-flight messages. */
 const DEFAULT_PURGE_MASK = STATE_MASKS.ready | STATE_MASKS.delayed | STATE_MASKS.blocked | STATE_MASKS.dead;
-/**
- * How long the handler of a removed job can keep blocking its message group after `queue.extend` has failed with
- * `NOT_FOUND`. The client may never settle such a delivery.
- */
+/** How long a removed job can block its message group after `queue.extend` fails, in case it is never settled. */
 const GROUP_HOLD_GRACE_MS = 30_000;
 
 export class QueueCommands {
@@ -60,7 +57,7 @@ export class QueueCommands {
     return outcome;
   }
 
-  /** Enqueues each message that fits, so that a client never has to retry part of a batch after its later commands. */
+  /** Enqueues each message that fits. Failing the whole batch would make the client retry it out of order. */
   produceBatch([bodies]: ArgumentOf<'queue.batch'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
     for (const body of bodies) {
       const tooBig = this.#lifecycle.capacity.checkBodySize(body);
@@ -264,7 +261,7 @@ export class QueueCommands {
     return encodeResult([ids.length, ids[limit - 1] ?? 0]);
   }
 
-  /** `allStates` is false for `queue.remove`, whose clients do not know the state `blocked`. */
+  /** Removes a message. `allStates` is false for `queue.remove`, whose clients do not know the state `blocked`. */
   remove(
     [id]: ArgumentOf<'queue.remove'>,
     { queue, at, serveWaiters }: QueueCommandContext,

@@ -40,7 +40,6 @@ export class DedupWindow {
   );
   readonly #expiryByQueue = new Map<string, number>();
 
-  /** `windowOf` returns the deduplication window of a queue, in ms. */
   constructor(tables: Tables, windowOf: (queue: string) => number) {
     this.#windowOf = windowOf;
     tables.add(DEDUP_IDS_TABLE, this.#ids);
@@ -80,7 +79,7 @@ export class DedupWindow {
     return messageId === 0 ? undefined : messageId;
   }
 
-  /** `dedupId` must not already be active in the queue's deduplication window. */
+  /** Adds a deduplication ID, which must not already be active in the queue's deduplication window. */
   add(queue: string, dedupId: string, id: number, time: number): void {
     const body = encodeDedupId(dedupId, time);
     this.#ids.getOrCreate(queue).append(id, body);
@@ -88,7 +87,7 @@ export class DedupWindow {
     if (!this.#expiryByQueue.has(queue)) this.updateExpiry(queue);
   }
 
-  /** Removes up to two expired IDs of any queue per added ID, then more of `queue` while it exceeds `bytes_max`. */
+  /** Removes two expired deduplication IDs per added ID, then more from `queue` while it exceeds `bytes_max`. */
   removeExpired(queue: string, time: number, addedCount: number, bytes_max: number): void {
     for (let remaining = 2 * addedCount; remaining > 0; ) {
       const [[expiresAt, oldestQueue]] = this.#queuesByExpiry.first() ?? [[Number.POSITIVE_INFINITY, '']];
@@ -131,7 +130,6 @@ export class DedupWindow {
     }
   }
 
-  /** Removes up to `limit` expired deduplication IDs from the front of a queue. Returns the number removed. */
   #removeExpiredFrom(queue: string, time: number, limit: number): number {
     const ids = this.#ids.find(queue);
     if (ids === undefined) return 0;

@@ -7,7 +7,6 @@ import type { Tables } from '../../engine/tables/tables.js';
 import { DELIVERIES_MAX, deliveriesOf, resetDeliveries } from '../messages/state-bits.js';
 
 export class DeliveryNumbers {
-  /** Number of wraps of the delivery counter, by (queue, message ID). */
   readonly #wrapCountByMessage: Table<TupleKey<readonly ['string', 'number']>, number>;
 
   constructor(tables: Tables) {

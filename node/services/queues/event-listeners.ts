@@ -27,7 +27,7 @@ export interface JobEventSource {
 const LISTENER_FIELDS = either(tuple(u53, u53, u53, u53, u32), tuple(u53, u53, u53, u53, u32, flag));
 const LISTENER_ROW: WaiterCodec<JobEventListener> = {
   since: 4,
-  // Only `queue.events` writes the longer format (rows version 5), and it is rejected before `RULES_V4`.
+  // Only `queue.events` writes the longer format (rows version 5), and that command is rejected before `RULES_V4`.
   pack: ({ session, lane, deadline, after, limit, allKinds }) =>
     allKinds ? [session, lane, deadline, after, limit, true] : [session, lane, deadline, after, limit],
   unpack(packed, [name, logIndex]) {
@@ -41,7 +41,7 @@ export class EventListeners {
   readonly #source: JobEventSource;
   /**
    * Queues whose first listener has unread events. `after` never decreases along a wait queue, so such listeners come
-   * first. This set decides when log entries are due, so it must always equal what `restored` would compute.
+   * first. This set decides when log entries are due, so it must always equal what `onRestored` would compute.
    */
   readonly #queuesWithUnread: SortedIndex<string, null> = createIndex(compareStrings);
 
@@ -130,7 +130,7 @@ export class EventListeners {
   }
 }
 
-/** Consecutive responses within one log entry. No event is recorded between them, so equal requests share a page. */
+/** Builds listener responses within one log entry. No event is added between them, so equal requests share a page. */
 class ResponseBatch {
   readonly #source: JobEventSource;
   readonly #at: Position;

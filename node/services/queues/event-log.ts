@@ -15,13 +15,13 @@ const COMPLETED_KIND = JOB_EVENTS.indexOf('completed');
 const DEAD_KIND = JOB_EVENTS.indexOf('dead');
 const PURGED_KIND = JOB_EVENTS.indexOf('purged');
 const REDRIVEN_KIND = JOB_EVENTS.indexOf('redriven');
-/** A range event covers jobs within one aligned span of this many IDs. A million jobs take about 1,000 events. */
+/** A range event (one event for many jobs) covers IDs within one aligned span of this size. */
 const IDS_PER_SPAN = 1024;
-/** The status shows the progress of this many jobs, from the last event and `PROGRESS_LOOKBACK` events before it. */
+/** The node status shows the progress of this many jobs, taken from the last `PROGRESS_LOOKBACK` + 1 events. */
 const PROGRESS_JOBS_MAX = 3;
 const PROGRESS_LOOKBACK = 50;
 const ENCODED_NUMBER_BYTES_MAX = 9;
-/** Consecutive job IDs that share a row of the last-event index. Jobs end roughly in order, so this saves most I/O. */
+/** Number of consecutive job IDs per row of the last-event index. Jobs end roughly in order, so this saves I/O. */
 const IDS_PER_BLOCK = 32;
 const EMPTY_BLOCK: readonly number[] = new Array(IDS_PER_BLOCK).fill(0);
 
@@ -49,7 +49,7 @@ interface EventSummary {
 const QUEUE_NUMBER_KEY = tupleKey('string', 'number');
 type QueueNumberKey = TupleKey<readonly ['string', 'number']>;
 
-/** (queue, kind of event, span of job IDs, event number). */
+/** The key of a range event: (queue, kind of event, span of job IDs, event number). */
 const RANGE_KEY = tupleKey('string', 'number', 'number', 'number');
 type RangeKey = TupleKey<readonly ['string', 'number', 'number', 'number']>;
 const RANGE_ROW: PagedRowCodec<RangeKey, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
@@ -98,7 +98,7 @@ export class JobEventLog {
     this.#summaryByQueue = openPagedV5(tables, 'queues.events.summaries', stringKey, SUMMARY_ROW, true);
   }
 
-  /** Returns each queue that has job events, with the wall-clock time of its oldest event. */
+  /** Restores the totals. Returns each queue that has job events, with the wall-clock time of its oldest event. */
   onRestored(): [queue: string, oldestTimestamp: number][] {
     const queues: [string, number][] = [];
     for (const [queue, { valueBytes, oldestTimestamp }] of this.#summaryByQueue.scan()) {
@@ -178,7 +178,7 @@ export class JobEventLog {
       });
   }
 
-  /** Finds a range event of `kind` after event `after` that covers a job. No span has enough purges to hit the cap. */
+  /** Finds a range event of `kind`, later than event `after`, that covers job `id`. The scan limit is never reached. */
   #findRange(queue: string, kind: number, id: number, after: number): StoredEvent | undefined {
     const span = spanOf(id);
     let scanned = 0;

@@ -46,7 +46,6 @@ const EVICTIONS_PER_EVENT_MAX = 8;
 /** The stored kind of a marker event that responses omit. It makes waiting listeners return and poll again. */
 const WAKE_UP_KIND = 255;
 
-/** The last event of a job, in its response format. */
 export type LastJobEvent = readonly [event: JobEventKind, ago_ms: number, value: Buffer | null];
 
 type EventRow = readonly [id: number, event: JobEventKind | undefined, ago_ms: number, value: Buffer | null];
@@ -75,7 +74,7 @@ export class JobEvents {
   readonly #listeners: EventListeners;
   readonly #limits: QueueLimits;
   // The fields below are derived from the tables, and are not stored.
-  /** Keys are (wall-clock time at which the queue's oldest job event expires, queue). */
+  /** The queues by the wall-clock time at which their oldest job event expires. */
   readonly #queuesByExpiry: SortedIndex<readonly [number, string], null> = createIndex(compareExpiryKeys);
   readonly #queuesByEventCount = new UsageRanking((queue) => {
     const { first, last } = this.#retentionByQueue.get(queue) ?? { first: 1, last: 0 };
@@ -115,7 +114,7 @@ export class JobEvents {
     return this.#retentionByQueue.size < this.#limits.queues_max || this.#retentionByQueue.get(queue) !== undefined;
   }
 
-  /** Event numbers continue after a change of the retention period, because clients may be listening. */
+  /** Sets the queue's retention period. Event numbers are not reset, because clients may be listening. */
   setRetention(queue: string, keep_ms: number, at: Instant): void {
     // Wake the listeners, which would otherwise learn only at their timeout that no more events will come.
     if (keep_ms === 0 && at.rules >= RULES_V4 && this.#listeners.hasListeners(queue))
@@ -194,7 +193,6 @@ export class JobEvents {
     return [event, Math.max(0, date - stored.timestamp), hasIdBitmap(event, stored.value) ? null : stored.value];
   }
 
-  /** Returns the latest progress percentages of the queue's jobs, newest first. */
   recentProgress(queue: string): number[] {
     const retention = this.#retentionByQueue.size === 0 ? undefined : this.#retentionByQueue.get(queue);
     return retention === undefined ? [] : this.#log.recentProgress(queue, retention.first);
@@ -276,7 +274,7 @@ export class JobEvents {
       : undefined;
   }
 
-  /** One large value can displace thousands of small events, so the limit can stay exceeded until `advance` runs. */
+  /** Evicts a few job events. The shard can stay over its limit until `advance` runs, if a large value was added. */
   #evict(): void {
     for (let i = 0; i < EVICTIONS_PER_EVENT_MAX; i++) {
       const queue = this.#chooseEvictionQueue();
@@ -290,7 +288,7 @@ export class JobEvents {
     this.#queuesByEventBytes.invalidate(queue);
   }
 
-  /** Returns false if the queue has no job events. */
+  /** Removes the queue's oldest job event. Returns false if it has none. */
   #removeOldest(queue: string): boolean {
     const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.first > retention.last) return false;
@@ -303,7 +301,7 @@ export class JobEvents {
     return true;
   }
 
-  /** Moves a queue within `byExpiry`. An undefined time means that the queue has no job events. */
+  /** Updates a queue's position in the expiry index. An undefined time means that the queue has no job events. */
   #updateExpiry(queue: string, oldExpiry: number | undefined, newExpiry: number | undefined): void {
     if (oldExpiry === newExpiry) return;
     if (oldExpiry !== undefined) this.#queuesByExpiry.delete([oldExpiry, queue]);

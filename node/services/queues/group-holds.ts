@@ -59,7 +59,7 @@ export class GroupHolds {
     return this.#table.size > 0 && this.#table.get([queue, id])?.delivery === delivery;
   }
 
-  /** Makes a hold expire at `expiresAt`, unless it already expires earlier. */
+  /** Makes a message group hold expire at `expiresAt`, unless it already expires earlier. */
   shorten(queue: string, id: number, expiresAt: number): void {
     const hold = this.#table.get([queue, id]);
     if (hold === undefined || hold.expiresAt <= expiresAt) return;

@@ -10,7 +10,7 @@ export class HashIndex {
   /** A value of 0 marks an empty slot. */
   #values = new Float64Array(SLOTS_MIN);
 
-  /** Returns the lowest matching value with this hash, or 0. Slot order depends on history, so it must not decide. */
+  /** Returns the lowest matching value with this hash, or 0. Not the first: slot order differs between replicas. */
   find(hash: number, matches: (value: number) => boolean): number {
     const hashes = this.#hashes;
     const values = this.#values;

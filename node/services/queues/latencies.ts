@@ -3,7 +3,7 @@ import { Histogram } from '../../../protocol/util/histogram.js';
 
 /** Number of messages that are timed concurrently, a power of two. With more messages, the metrics are a sample. */
 const SAMPLE_SLOTS = 8192;
-/** A measurement this old can be replaced, because its end may have been missed while the replica was elsewhere. */
+/** An older measurement can be replaced, because this node may have missed its end while it had no replica. */
 const SAMPLE_AGE_MS_MAX = 86_400_000;
 
 export class MessageLatencies {
@@ -16,7 +16,6 @@ export class MessageLatencies {
   readonly #ids = new Float64Array(SAMPLE_SLOTS);
   readonly #startTimes = new Float64Array(SAMPLE_SLOTS);
 
-  /** Starts timing a message that has become ready or was delivered. */
   startTiming(queue: string, id: number, time: number): void {
     const slot = id % SAMPLE_SLOTS;
     const isFree =

@@ -17,7 +17,7 @@ export interface QueueLimits {
   readonly full_queues_max: number;
   /** Maximum total size of deduplication IDs per queue. Further messages with such an ID get `QUEUE_FULL`. */
   readonly dedup_bytes_max: number;
-  /** Maximum deduplication IDs of recurring messages, or of all messages until the shard has wall-clock time. */
+  /** Maximum deduplication IDs of recurring messages (of all messages, until the shard uses wall-clock time). */
   readonly dedup_ids_max: number;
   /** Maximum number of stored failure reasons of dead letters. Further reasons are dropped. */
   readonly reasons_max: number;
@@ -32,7 +32,6 @@ export interface QueueLimits {
 
 const { limits } = QUEUE_SERVICE;
 
-/** The limits of a shard. */
 export const QUEUE_LIMITS: QueueLimits = {
   body_bytes_max: LIMITS.body_bytes_max,
   messages_max: limits.queue_messages_max.value,

@@ -49,7 +49,7 @@ export function purgeMessages(lifecycle: MessageLifecycle, queue: string, ids: r
   lifecycle.events.recordMany(queue, ids, 'purged', at);
 }
 
-/** Returns the message's previous state, or undefined if it is gone or only awaits the confirmation to be deleted. */
+/** Removes a message and returns its state, or undefined if it is missing or `reserved` (about to be deleted). */
 export function removeMessage(
   lifecycle: MessageLifecycle,
   queue: string,

@@ -1,4 +1,4 @@
-/** Message groups: their messages are delivered one at a time in ID order, each after the last is finished or dead. */
+/** Message groups: each message is delivered only after the previous one in its group is finished or dead-lettered. */
 import { list, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { PagedIndex, PagedRowCodec } from '../../engine/tables/paged-table.js';
@@ -61,7 +61,7 @@ const OVERFLOW_ROW: PagedRowCodec<OverflowKey, number> = {
 
 export class MessageGroups {
   readonly #members: PagedIndex<GroupMemberKey, GroupMember>;
-  /** Derived index. How IDs are split between it and `#overflow` depends on history and must affect no result. */
+  /** Derived index of blocked messages. Its split with `#overflow` differs between replicas and must not matter. */
   readonly #blockedLists: SortedIndex<GroupKey, BlockedList>;
   readonly #overflow: PagedIndex<OverflowKey, number>;
   /** Derived count of grouped messages per queue, so that queues without message groups never read the state store. */
@@ -110,7 +110,7 @@ export class MessageGroups {
     return this.#findMember(queue, id)?.group ?? '';
   }
 
-  /** Takes a removed message or new dead letter out of its group's order. Returns the ID that this unblocks, if any. */
+  /** Removes a deleted or dead-lettered message from its message group's order. Returns the unblocked ID, if any. */
   leave(queue: string, id: number, isRemoved: boolean): number | undefined {
     const member = this.#findMember(queue, id);
     if (member === undefined) return undefined;

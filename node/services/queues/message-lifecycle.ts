@@ -1,7 +1,4 @@
-/**
- * Owns the stores of a shard's queues, and performs the message state transitions that must keep them consistent.
- * Callers decide when a transition happens, and `QueueService` then serves the waiting consumers.
- */
+/** Changes message states consistently across a shard's queue stores. Callers must then serve waiting consumers. */
 
 import { RULES_V4 } from '../../engine/rules.js';
 import type { Instant } from '../../engine/service.js';
@@ -39,7 +36,7 @@ export interface NewMessage {
   readonly body: Buffer;
   readonly delay_ms: number;
   readonly priority: number;
-  /** 0: the message never expires. */
+  /** Time to live of the undelivered message. 0: the message never expires. */
   readonly expire_ms: number;
   /** The interval of a recurring message. 0: the message does not recur. */
   readonly every_ms: number;
@@ -247,7 +244,7 @@ export function dueTimeAfter({ date, rules }: Pick<Instant, 'date' | 'rules'>, m
   return Math.min(date + ms, rules >= RULES_V4 ? BLOCKED_DUE_TIME - 1 : BLOCKED_DUE_TIME);
 }
 
-/** Saturates because times are stored and sent as safe integers. */
+/** Adds a duration to a time, capped at 2^53 - 1 because times are stored and sent as safe integers. */
 function saturatingAdd(time: number, ms: number): number {
   return Math.min(time + ms, Number.MAX_SAFE_INTEGER);
 }

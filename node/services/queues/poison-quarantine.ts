@@ -11,7 +11,7 @@ import { comparePairs, type TupleKey, tupleKey } from '../../engine/tables/table
 import type { Tables } from '../../engine/tables/tables.js';
 
 const QUARANTINE_MS = 60_000;
-/** Each further crash with other messages in flight lengthens the quarantine, as a poison message can act slowly. */
+/** Factor by which each further worker crash lengthens a quarantine, because a poison message can act slowly. */
 const QUARANTINE_GROWTH = 4;
 const QUARANTINE_MS_MAX = 43_200_000;
 /**
@@ -28,7 +28,7 @@ export interface DeliveryRank {
   readonly priority: number;
   readonly id: number;
 }
-/** (queue, inverted priority, message ID). */
+/** The delivery order of quarantined messages: (queue, inverted priority, message ID). */
 const RANK_KEY = tupleKey('string', 'number', 'number');
 
 interface QuarantineRecord {
@@ -38,7 +38,7 @@ interface QuarantineRecord {
   /** Duration of the message's quarantine. 0: the message is not quarantined. */
   readonly quarantine_ms: number;
   readonly awaitsIdleSession: boolean;
-  /** The session that has the message in isolation and gets no other before `isolatedUntil` (cluster time), or 0. */
+  /** The session that is processing the message alone and gets no other until `isolatedUntil` (cluster time), or 0. */
   readonly session: number;
   readonly isolatedUntil: number;
 }
@@ -240,7 +240,6 @@ export class PoisonQuarantine {
   }
 }
 
-/** Inverts a priority, so that the highest priority sorts first. */
 function invertPriority(priority: number): number {
   return PRIORITY.highest - priority;
 }

@@ -17,7 +17,7 @@ type NewMessageTuple = ProduceArgument[0][number];
 
 const INVALID_PRIORITY = rejection('INVALID', `a message priority must be ${PRIORITY.lowest} to ${PRIORITY.highest}`);
 
-/** Returned only until the shard has switched to wall-clock time. */
+/** The error for too many deduplication IDs, used only until the shard has switched to wall-clock time. */
 const TOO_MANY_DEDUP_IDS = rejection(
   'QUEUE_FULL',
   'this shard has reached its limit of deduplication IDs: set a shorter dedup-window',
@@ -66,7 +66,7 @@ export class ProduceHandler {
     return priority > PRIORITY.highest ? INVALID_PRIORITY : this.#lifecycle.capacity.checkBodySize(body);
   }
 
-  /** Returns the ID of the duplicated message. A recurring one must also match in body, priority, interval and TTL. */
+  /** Returns the ID of an existing duplicate. A recurring one must also match in body, priority, interval and TTL. */
   #findDuplicate(queue: string, newMessage: NewMessageTuple, every_ms: number, at: Instant): number | undefined {
     const [body, , priority, dedupId, expire_ms] = newMessage;
     if (dedupId === '') return undefined;

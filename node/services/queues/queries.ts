@@ -71,7 +71,6 @@ export function getJobStatus(
   return [hasEnded, isOutdated ? null : lastEvent];
 }
 
-/** The current state of a queue, for the node status. */
 export interface QueueView {
   readonly name: string;
   readonly ready: number;
@@ -166,7 +165,7 @@ export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, 
   ];
 }
 
-/** The last field of `queue.list` and `queue.find`. Only under `RULES_V4`, because fenced reads store responses. */
+/** The blocked count of `queue.list` and `queue.find`. Omitted before `RULES_V4`, as responses can be replicated. */
 export function blockedCountField(lifecycle: MessageLifecycle, name: string, { rules }: Instant): number[] {
   return rules >= RULES_V4 ? [lifecycle.countInStates(name, STATE_MASKS.blocked)] : [];
 }
@@ -202,10 +201,7 @@ export function listSchedules(
   return page.rows;
 }
 
-/**
- * True for a fenced read, which runs as a log entry. Its response is replicated state, so it must not depend on data
- * that is local to this replica, such as which bodies are in memory or how long messages have been ready.
- */
+/** True for a fenced read, which runs as a log entry, so its response must not depend on replica-local data. */
 function isFencedRead(now: Instant): boolean {
   return 'index' in now;
 }

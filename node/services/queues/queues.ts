@@ -1,7 +1,4 @@
-/**
- * The queue service of a shard. It delivers messages to consumers, or makes them wait for the next message. A queue
- * consists only of its messages, waiters and settings, so nothing is stored for a queue that has none of these.
- */
+/** The queue service of a shard. A queue is only its messages, waiters and settings; without them it stores nothing. */
 
 import { encode } from '../../../protocol/encoding/codec.js';
 import { tuple, u53 } from '../../../protocol/encoding/fields.js';
@@ -106,7 +103,7 @@ const TIMERS_PER_ENTRY_MAX = 1000;
 /** Maximum number of waiters that are examined to find a recipient while messages are quarantined. */
 const SCANNED_WAITERS_MAX = 1000;
 
-/** Maximum number of queues that count as recently active after a start, so that the status has some to show. */
+/** Maximum number of queues marked as recently active at startup, so that the node status has queues to show. */
 const INITIAL_RECENT_QUEUES_MAX = 1000;
 
 const WAITER_FIELDS = tuple(u53, u53, u53);
@@ -232,7 +229,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     'queue.stacks': withQueueName((argument, queue) => getStackTraces(this.#lifecycle, queue, argument)),
   };
 
-  /** `messages` must be an empty store. */
+  /** `messages` must be an empty message store. */
   constructor(
     tables: Tables,
     messages = new MessageStore(),
@@ -251,7 +248,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   }
 
   onRestored(time: number): void {
-    // Before `RULES_V4`, the rate limiter reads this clock. The checkpoint's time is the closest known value.
+    // Before `RULES_V4`, the rate limiter reads the message store's time. The checkpoint's time is the best estimate.
     this.#messages.setTime(time);
     this.#waiters.onRestored();
     this.#unconfirmed.onRestored();
@@ -368,7 +365,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     const deliveries: DeliveryTuple[] = [];
     for (const [id, delivery] of toPairs(messages)) {
       const location = this.#messages.find(queue)?.find(id);
-      // Omit a message that the worker has permanently lost from the repeated response.
+      // When a response is rebuilt for a retry, omit the messages that this worker no longer holds and cannot regain.
       if (
         location === undefined ||
         (request.mode === CONSUME_MODES.work && !isCurrentDelivery(this.#lifecycle, queue, location, delivery))
@@ -460,7 +457,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     return queue;
   }
 
-  /** Wraps a command handler. The command can free workers, so they and event listeners are served afterwards. */
+  /** Wraps a command handler so that unblocked workers and job event listeners are served after it runs. */
   #wrapHandler<A>(handle: (argument: A, context: QueueCommandContext) => Outcome) {
     return (argument: A, command: Command, at: Position, effects: Effects): Outcome => {
       const queue = this.#prepareQueue(command, at);

@@ -17,7 +17,7 @@ const SECOND_US = 1_000_000;
 const BURST_ALLOWANCE_US = SECOND_US / 10;
 
 interface RateState {
-  /** Messages per second. */
+  /** The rate limit in messages per second. */
   readonly rate: number;
   /** The paced time of the next delivery, in µs of cluster time. A full sliding window postpones it. */
   readonly next_us: number;
@@ -37,7 +37,7 @@ const compareThrottleKeys = tupleKey('number', 'string').compare;
 
 export class RateLimiter {
   readonly #table: Table<string, RateState>;
-  /** Empty before `RULES_V4`. */
+  /** The sliding window of each rate-limited queue. Empty before `RULES_V4`. */
   readonly #windowByQueue: Table<string, RateWindow>;
   /**
    * Derived index of (time in ms at which the queue can deliver again, queue). It must contain exactly the queues whose
@@ -50,7 +50,7 @@ export class RateLimiter {
     this.#windowByQueue = tables.open('queues.rates.windows', stringKey, WINDOW_ROW);
   }
 
-  /** `time` is the cluster time of the last applied log entry, in ms. */
+  /** Rebuilds the index of throttled queues. `time` is the cluster time of the last applied log entry, in ms. */
   onRestored(time: number): void {
     for (const [queue, { next_us }] of this.#table.scan())
       if (earliestDeliveryTime(next_us) > time) this.#throttledQueues.put([earliestDeliveryTime(next_us), queue], null);

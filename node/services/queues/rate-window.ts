@@ -8,7 +8,7 @@ export const WINDOW_SLOTS_MAX = WINDOW_MS / SLOT_MS + 1;
 
 /** All deliveries in a slot count as made at `last_ms` (cluster time), so the rate limit is never exceeded. */
 type WindowSlot = readonly [last_ms: number, count: number];
-/** Sorted from the oldest slot to the newest. */
+/** A queue's recent deliveries per time slot, oldest slot first. */
 export type RateWindow = readonly WindowSlot[];
 
 export function countDeliveriesAt(window: RateWindow, time: number): number {

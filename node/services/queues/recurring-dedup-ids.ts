@@ -8,7 +8,7 @@ import type { Tables } from '../../engine/tables/tables.js';
 const DEDUP_KEY = tupleKey('string', 'string');
 type DedupKey = TupleKey<readonly ['string', 'string']>;
 const MESSAGE_KEY = tupleKey('string', 'number');
-/** (expiry in cluster time, queue, deduplication ID). */
+/** The key of the expiry index: (expiry in cluster time, queue, deduplication ID). */
 const EXPIRY_KEY = tupleKey('number', 'string', 'string');
 const DEDUP_ROW = { ...plainRow(tuple(u53, u53)), since: 3 };
 
@@ -35,7 +35,7 @@ export class RecurringDedupIds {
     return this.#table.size;
   }
 
-  /** Returns the ID of the message that was produced with this deduplication ID, unless the latter has expired. */
+  /** Returns the ID of the message that was produced with this deduplication ID, if that ID has not expired. */
   find(queue: string, dedupId: string, time: number): number | undefined {
     if (dedupId === '') return undefined;
     const [id, expiresAt = 0] = this.#table.get([queue, dedupId]) ?? [];

@@ -23,9 +23,9 @@ import type { Tables } from '../../engine/tables/tables.js';
 
 /** A run that is more overdue than this counts as missed: the cluster was down, or the shard had no leader. */
 const MISSED_AFTER_MS = 60_000;
-/** Runs up to this overdue are all produced, so a leader change loses none. Beyond it, one run replaces them all. */
+/** Runs that are at most this overdue are all produced, so a leader change loses none. Older runs merge into one. */
 export const CATCH_UP_MS = 5000;
-/** Shorter intervals never catch up on overdue runs, because that would delay the shard's other schedules. */
+/** Schedules with a shorter interval never catch up on overdue runs, because that would delay other schedules. */
 export const CATCH_UP_INTERVAL_MS_MIN = 1000;
 const NEVER_DUE = Number.MAX_SAFE_INTEGER;
 /** The due time of a cron schedule whose next run the leader has not computed yet. */
@@ -33,7 +33,7 @@ const UNPLANNED = 0;
 /** Limits on the schedules that one log entry runs, by count and body bytes. The next entry continues. */
 const RUNS_PER_ENTRY_MAX = 1000;
 const RUN_BYTES_PER_ENTRY_MAX = 4 << 20;
-/** Planning rewrites a schedule's body, so one log entry stops at this many bytes. The leader replans the rest. */
+/** Maximum message body bytes that one log entry rewrites to store next run times. The leader replans the rest. */
 const PLANNED_BYTES_MAX = 16 << 20;
 
 export interface StoredSchedule {
@@ -47,11 +47,11 @@ export interface StoredSchedule {
   readonly skipsMissed: boolean;
   /** Index of the log entry that last changed the schedule's timing. */
   readonly changedAtIndex: number;
-  /** Time of the next run on the Raft group's timeline, in ms, or `UNPLANNED` or `NEVER`. */
+  /** Time of the next run on the Raft group's timeline, in ms, or `UNPLANNED` or `NEVER_DUE`. */
   readonly due: number;
   /** For a cron schedule, the time of the next run by the wall clock, in ms since 1970. */
   readonly wallTime: number;
-  /** Set if the schedule is due at `wallTime` (0: never) instead of on the timeline. `due` is then `NEVER`. */
+  /** Set if the schedule is due by the wall clock at `wallTime` (0: never). `due` is then `NEVER_DUE`. */
   readonly wallPlan?: Pick<PlannedCron, 'last' | 'problem'> | undefined;
 }
 
@@ -149,7 +149,7 @@ export class Schedules {
   /** Derived index of the schedules that are due on the timeline, by (due time, queue, name). */
   readonly #byDueTime: PagedIndex<ScheduleDueKey, number>;
   readonly #unplannedIndex: PagedIndex<ScheduleKey, UnplannedSchedule>;
-  /** Derived index of the planned cron schedules, by the wall-clock time of their next run, or `NEVER`. */
+  /** Derived index of the planned cron schedules, by the wall-clock time of their next run, or `NEVER_DUE`. */
   readonly #byWallTime: PagedIndex<ScheduleDueKey, PlannedCron>;
   /** Derived count of schedules per queue, so that listing queues reads no message bodies. */
   readonly #countsByQueue: SortedIndex<string, number>;
@@ -198,7 +198,7 @@ export class Schedules {
     return undefined;
   }
 
-  /** Returns false if the schedule does not exist. */
+  /** Removes a schedule. Returns false if it does not exist. */
   remove(queue: string, name: string): boolean {
     const previous = this.#table.get([queue, name]);
     if (previous === undefined) return false;
@@ -259,7 +259,7 @@ export class Schedules {
     return true;
   }
 
-  /** `leaderWallTime` is the leader's wall clock at the moment when it computed the plans. */
+  /** Applies a `plan` entry. `leaderWallTime` is the leader's wall-clock time when it computed the next runs. */
   #applyTimelinePlans(leaderWallTime: number, plans: readonly PlannedRun[], { date, rules }: Instant): void {
     let bytes = 0;
     for (const [queue, name, made, next] of plans) {
@@ -337,7 +337,6 @@ export class Schedules {
     this.#table.put([queue, name], schedule);
   }
 
-  /** The schedule must not be in any index yet. */
   #addToIndexes(queue: string, name: string, schedule: StoredSchedule): void {
     const { due, changedAtIndex, cron, timezone, wallTime, wallPlan } = schedule;
     const last = lastRunOf(schedule);

@@ -42,7 +42,6 @@ const SETTINGS_ROW: RowCodec<unknown, RowSettings> = {
   },
 };
 
-/** The components of a shard that a change of queue settings affects. */
 interface SettingsDependents {
   readonly events: JobEvents;
   readonly rates: RateLimiter;
@@ -60,7 +59,7 @@ export class QueueSettingsStore {
     this.#dependents = dependents;
   }
 
-  /** Returns the queue's settings, except for `keep_ms` and `rate`. Does not allocate. */
+  /** Returns the queue's settings, except for `keep_ms` and `rate`, without allocating memory. */
   get(queue: string): RowSettings {
     return this.#table.size === 0 ? QUEUE_DEFAULTS : (this.#table.get(queue) ?? QUEUE_DEFAULTS);
   }
@@ -109,7 +108,7 @@ function nonDefaultEntries(settings: RowSettings): [string, unknown][] {
   return Object.entries(settings).filter(([name, value]) => value !== QUEUE_DEFAULTS[name as QueueSettingName]);
 }
 
-/** Nodes validate requests before proposing them, but a committed entry can come from a release that did not. */
+/** Checks the ranges of settings again, because a log entry can come from a release that did not validate them. */
 function checkBounds(change: QueueSettingsChange): Outcome | undefined {
   for (const [name, setting] of SETTING_ENTRIES) {
     const value = change[name];

@@ -25,7 +25,7 @@ export interface ReceiptStatus {
   readonly code: number;
   /** The number of the message's last delivery, or the receipt's number if the message is gone. */
   readonly delivery: number;
-  /** Absent if the message no longer exists, or if the receipt is stale or unknown. */
+  /** The message's location. Absent if the message no longer exists, or if the receipt is stale or unknown. */
   readonly location?: MessageLocation;
 }
 
@@ -39,7 +39,7 @@ const DEFAULT_REASONS: Readonly<Record<DeliveryFailureCause, FailureDetails>> = 
   lost: { reason: "the worker's session ended while this was its only message in flight", stack: '' },
 };
 
-/** The wording of release 0.2.0. Failure reasons are replicated state, so they can change only at a rules switch. */
+/** The default failure reasons of release 0.2.0. They are replicated state, so they change only with `RULES_V4`. */
 const DEFAULT_REASONS_V3: typeof DEFAULT_REASONS = {
   nack: DEFAULT_REASONS.nack,
   timeout: { reason: 'its worker did not say in time what became of it', stack: '' },
@@ -188,7 +188,7 @@ export function fireTimer(lifecycle: MessageLifecycle, { queue, id, overdue_ms }
   }
 }
 
-/** A recurring message stays delayed and adds a copy of itself, unless the queue is full. Missed runs are skipped. */
+/** Adds a copy of a recurring message, unless the queue is full, and reschedules it. Missed runs are skipped. */
 function produceRecurrence(
   lifecycle: MessageLifecycle,
   messageQueue: MessageQueue,

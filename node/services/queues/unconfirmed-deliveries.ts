@@ -23,7 +23,7 @@ export interface UnconfirmedDelivery {
   readonly request: ConsumeRequest;
   /** Flattened (message ID, delivery number) pairs. Empty if the command is waiting, or was already confirmed. */
   readonly messages: readonly number[];
-  /** True if the command waited. It is then confirmed individually, not by a cumulative confirmation. */
+  /** True if the command waited for messages. It is then confirmed individually, not by a cumulative confirmation. */
   readonly waited: boolean;
 }
 
@@ -53,7 +53,7 @@ const DELIVERY_ROW: RowCodec<unknown, UnconfirmedDelivery> = {
   since: 3,
 };
 
-/** Keyed by (session, sequence number). Bounded by the limit on a session's unconfirmed responses. */
+/** Unconfirmed deliveries by (session, sequence number). Bounded by each session's limit on such responses. */
 export class UnconfirmedDeliveries {
   readonly #table: Table<readonly [number, number], UnconfirmedDelivery>;
   /** Derived index: for each session, the ascending sequence numbers of its commands that did not wait. */
@@ -81,7 +81,7 @@ export class UnconfirmedDeliveries {
     if (this.#table.size > 0) this.#table.delete([session, lane]);
   }
 
-  /** Clears a confirmed command that did not wait. Its row stays, to distinguish it from one that got no messages. */
+  /** Empties the row of a confirmed command that did not wait. A missing row would mean that it got no messages. */
   markConfirmed(session: number, lane: number): void {
     this.#table.put([session, lane], CONFIRMED_PLACEHOLDER);
   }
@@ -101,7 +101,6 @@ export class UnconfirmedDeliveries {
     return deliveries;
   }
 
-  /** Removes and returns all unconfirmed deliveries of these sessions. */
   removeSessions(sessions: readonly number[]): UnconfirmedDelivery[] {
     // The index can still have sequence numbers whose rows were deleted, so check both.
     if (this.#table.size === 0 && this.#immediateBySession.size === 0) return [];

@@ -1,10 +1,7 @@
 import { createIndex, type SortedIndex } from '../../engine/tables/table.js';
 import { tupleKey } from '../../engine/tables/table-keys.js';
 
-/**
- * Finds the queue that uses the most of a resource, breaking ties by name. The result depends only on the current
- * usage, so a restored replica makes the same choice. The ranking is updated lazily, when a result is needed.
- */
+/** Lazily finds the queue that uses the most of a resource. Names break ties, so all replicas choose the same one. */
 export class UsageRanking {
   readonly #usageOf: (queue: string) => number;
   readonly #changedQueues = new Set<string>();
@@ -21,7 +18,7 @@ export class UsageRanking {
     this.#changedQueues.add(queue);
   }
 
-  /** Returns undefined if no queue uses the resource. */
+  /** Returns the queue with the highest usage, or undefined if no queue uses the resource. */
   largest(): string | undefined {
     for (const queue of this.#changedQueues) {
       const previous = this.#usageByQueue.get(queue) ?? 0;

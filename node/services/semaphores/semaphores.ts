@@ -39,7 +39,7 @@ export const SEMAPHORE_LIMITS: SemaphoreLimits = toLimitValues(SEMAPHORE_SERVICE
 
 export interface SemaphoreRow {
   limit: number;
-  /** Number of permits that are held, derived from the permits table. Can exceed `limit` after that was lowered. */
+  /** Number of held permits, derived from the permits table. Can exceed `limit` if the limit was lowered. */
   held: number;
 }
 
@@ -86,7 +86,6 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     'sem.find': ([name]) => this.#find(name),
   };
 
-  /** `clientOf` returns the client name of a session, for error messages and listings. */
   constructor(tables: Tables, clientOf: ClientNameLookup, limits: SemaphoreLimits = SEMAPHORE_LIMITS) {
     this.#semaphores = openSemaphores(tables);
     this.#permits = openPermits(tables);
@@ -191,7 +190,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     const { semaphores_max } = this.#limits;
     if (this.#semaphores.get(name) === undefined && limit > 0 && this.#semaphores.size >= semaphores_max)
       return rejection('LOCK_LIMIT', `semaphore limit reached (${semaphores_max} per cluster)`);
-    // Call `put` first, because the table allows a row to be modified only after that.
+    // Call `put` before changing `limit`, because a table row can be modified only after it is marked as changed.
     this.#semaphores.put(name, semaphore);
     semaphore.limit = limit;
     this.#rejectWaitersOverLimit(name, limit, effects);

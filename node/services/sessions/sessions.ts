@@ -148,7 +148,6 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
     return this.#table.get(id);
   }
 
-  /** Yields the open sessions in ascending order of ID. */
   *all(from = 0): IterableIterator<OpenSession> {
     for (const [, session] of this.#table.scan(from)) yield session;
   }
@@ -175,8 +174,7 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
       return rejection('OVERLOADED', `session limit reached (${this.#sessions_max} per cluster): close unused clients`);
     }
     this.#table.put(at.index, { id: at.index, client, ttl_ms, openedAt: at.time });
-    // Node caches of earlier releases do not send `CACHE_SESSION_MARKER`, so this check starts once all nodes are
-    // upgraded.
+    // Older node caches do not send `CACHE_SESSION_MARKER`, so this check starts once all nodes are upgraded.
     if (at.hasTimestamp && command.name !== CACHE_SESSION_MARKER && nodeOfCache(client) !== undefined)
       this.#cacheLookalikes.put(at.index, at.index);
     const { principal = '' } = command;

@@ -35,30 +35,29 @@ import { stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { SessionService } from '../sessions/sessions.js';
 
-/** Immutable: every change to a user creates a new object. */
+/** A user's permissions and secrets. Immutable: every change creates a new object. */
 export interface User {
   readonly rights: readonly Permission[];
   /** The SHA-256 hashes of the user's secrets, newest first. */
   readonly secretHashes: readonly Buffer[];
-  /** The ID of the certificate authority of each secret, in the order of `secrets`; null or missing if unknown. */
+  /** The ID of the certificate authority of each secret, in the order of `secretHashes`; null or missing if unknown. */
   readonly authorities?: readonly (Buffer | null)[];
   /** Cluster time at which the user expires, in ms. 0: never. */
   readonly expiresAt: number;
 }
 
-/** Reports that a user was created, changed or removed. */
 export interface UserChange {
   readonly user: string;
-  /** Null if the user has kept every permission. */
+  /** The user's remaining permissions and affected sessions, or null if the user has kept every permission. */
   readonly revocation: Revocation | null;
 }
 
-/** Called while a log entry is being applied, so it must only record the change. */
+/** Called for a user change while a log entry is being applied, so the callback must only record the change. */
 export type OnUserChange = (change: UserChange) => void;
 
 export type UserLimits = LimitValues<typeof USER_SERVICE.limits>;
 
-/** Release 0.2.0 stored `time + ttl_ms` even if the sum exceeded 2^53 - 1. */
+/** A stored expiry time. Capped when read, because release 0.2.0 could store a value above 2^53 - 1. */
 const EXPIRY_FIELD: Field<number> = {
   typeName: u53.typeName,
   check: (value) => u53.check(typeof value === 'number' ? clampToSafeInteger(value) : value),

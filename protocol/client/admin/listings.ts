@@ -5,7 +5,7 @@ import type { ResultOf } from '../../schema/operations.js';
 import { USER_SERVICE } from '../../schema/services/users.js';
 import type { CallOptions, CallResponse, Cluster } from '../types.js';
 
-/** Release 0.2.0 crashes on an oversized response. This page size fits even if all users have maximal permissions. */
+/** Users per page from release 0.2.0, which crashes on an oversized response. Fits even maximal permissions. */
 const LEGACY_USER_PAGE_ROWS = 16;
 
 type ClusterReader = Pick<Cluster, 'read'>;

@@ -7,7 +7,7 @@ import type { UserAuthorities } from '../../tls/authorities.js';
 import type { CallOptions, CallResponse, Cluster } from '../types.js';
 import { listUsers } from './listings.js';
 
-/** If `replaces` is true, the user loses an earlier secret for the same CA instead of the secret for another CA. */
+/** Adds a secret to a user. If `replaces` is true, it evicts a secret for the same CA, not one for another CA. */
 export async function addSecret(
   cluster: Cluster,
   { user, text, authorityId }: Secret,

@@ -38,20 +38,14 @@ import type { SessionInfo } from '../session/types.js';
 import { RecallWatch } from './recall-watch.js';
 import { TakeWindow } from './take-window.js';
 
-/**
- * How long `close` waits for the session to end. In an application, or if the Raft log accepts no writes, `close` first
- * waits up to the same time for the cache lines to be relinquished.
- */
+/** Timeout for ending the session. Also for relinquishing cache lines, in a near cache or if the log is unwritable. */
 const CLOSE_TIMEOUT_MS = 1000;
 /** How long `close` waits for the session to end if the Raft log accepts no writes. */
 const NO_WRITES_TIMEOUT_MS = 250;
 /** Limits of one command that relinquishes cache lines: their number, and the size of their keys and values. */
 const GIVE_LINES_MAX = 1000;
 const GIVE_BYTES_MAX = 500_000;
-/**
- * A closing cache relinquishes this many cache lines at a time, and more once fewer are in flight, so that a recalled
- * cache line is not queued behind all the others.
- */
+/** A closing cache relinquishes this many cache lines at a time, so that a recalled one is not queued behind all. */
 const CLOSE_BATCH_LINES = 2000;
 /** Maximum encoded size of a cache line, excluding its key and value. */
 const LINE_OVERHEAD_BYTES = 64;
@@ -107,7 +101,7 @@ export class CacheHost<R> implements ClientService {
   readonly #nodes: () => readonly string[];
   readonly #handlers: CacheHostHandlers<R>;
   readonly #session: Session;
-  /** A node's cache always keeps a session open, because it is the backup replica of other caches. */
+  /** True for a node's cache, which always keeps a session open because it is the backup replica of other caches. */
   readonly #isNode: boolean;
   readonly #recallWatchByShard = new Map<string, RecallWatch>();
   readonly #takeWindows = new Map<string, TakeWindow>();
@@ -170,7 +164,6 @@ export class CacheHost<R> implements ClientService {
     return result;
   }
 
-  /** Returns the reason why the key's shard is currently unreachable, or undefined. */
   sendBlockerForKey(key: string): SendBlocker | undefined {
     return this.links.sendBlockerFor(this.links.shards === 0 ? COORDINATION_GROUP : this.#shardNameOf(key));
   }
@@ -228,7 +221,7 @@ export class CacheHost<R> implements ClientService {
     } while (records.length > 0);
   }
 
-  /** As backup replica of `owner`, sends its records to each shard in sequential commands. `owner` keeps its keys. */
+  /** As backup replica of `owner`, writes the backed-up values to their shards. `owner` keeps its cache lines. */
   save(
     owner: number,
     backedUp: ReadonlyMap<string, LineRecord>,
@@ -302,10 +295,7 @@ export class CacheHost<R> implements ClientService {
     this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, () => done(result));
   }
 
-  /**
-   * Relinquishes all cache lines, ends the session and disconnects. A node's session is left to expire if no other
-   * cache is waiting for it.
-   */
+  /** Relinquishes all cache lines, ends the session and disconnects. A node lets an unneeded session expire. */
   close(done: () => void, policy: ClosePolicy = NEAR_CACHE_CLOSE_POLICY): void {
     const { isNeeded, isCutOff, timeout_ms } = policy;
     this.#isClosing = true;
@@ -455,7 +445,7 @@ export class CacheHost<R> implements ClientService {
     takeWindow.add(() => this.#sendTake(takeWindow, group, key, mode, backup));
   }
 
-  /** If a queued `line.take` ran in a later session, it would get a cache line that the controller does not expect. */
+  /** Discards queued cache line requests, because the controller would not expect their results in a later session. */
   #dropQueuedTakes(): void {
     for (const takeWindow of this.#takeWindows.values()) takeWindow.discardQueued();
     this.#takeWindows.clear();
@@ -497,7 +487,7 @@ export class CacheHost<R> implements ClientService {
     }
   }
 
-  /** Returns the trace of the first traced key, because a write without a backup replica waits for this flush. */
+  /** Returns the trace of the first traced key in a flush, which a write without a backup replica waits for. */
   #firstTrace(gives: readonly GiveAction[]): HopTracer | undefined {
     for (const { key } of gives) {
       const tracer = this.#handlers.traceFor?.(key);
@@ -558,7 +548,7 @@ export class CacheHost<R> implements ClientService {
     return true;
   }
 
-  /** If `isCutOff` is true, the Raft log accepts no writes, so the session probably cannot be ended. */
+  /** Ends the session and disconnects. `isCutOff` means that the Raft log accepts no writes, so that may fail. */
   #endSession(done: () => void, isCutOff: boolean): void {
     if (this.#isClosed) {
       done();

@@ -54,7 +54,8 @@ export async function* listKeys(
       const lastRow = page.at(-1);
       if (lastRow === undefined) return;
       const ownedKeys = page.flatMap(([key, exists]) => (exists === null ? [key] : []));
-      // Only the cache that owns a key knows if it has a value. If that cache is down, every page would time out.
+      // Only a key's owning cache knows if it has a value. Skip that query after a failure, or each page would time
+      // out.
       const existing =
         ownedKeys.length === 0 || incompleteShards.has(group)
           ? undefined
@@ -87,10 +88,7 @@ async function* mergeSorted(
 
 const KEY_CONCURRENCY = 256;
 
-/**
- * Calls `action` for each item with bounded concurrency, so that each call's timeout starts when it is sent. Rejects
- * with the first failure: calls in flight continue, and no others start.
- */
+/** Calls `action` with bounded concurrency, so a timeout excludes queueing. Rejects and stops at the first failure. */
 export async function forEachConcurrent<I>(
   items: Iterable<I>,
   action: (item: I) => Promise<unknown>,

@@ -40,7 +40,7 @@ export class KeyProbe {
     for (const node of this.#candidateNodes()) {
       const countBefore = unresolved.size;
       const probeOptions = { ...options, node, timeout_ms, onReceipt: undefined };
-      // An error that does not depend on the node, such as CANCELLED, occurs again below.
+      // Ignore this node's errors. One that does not depend on the node, such as CANCELLED, recurs in the final pass.
       await forEachConcurrent(unresolved, (key) =>
         probe(key, probeOptions, READ_FLAGS.noValue | READ_FLAGS.heldOnly),
       ).catch(() => this.#failedNodes.add(node));

@@ -173,7 +173,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     return () => this.#listeners.delete(wrapper);
   }
 
-  /** Limits that are omitted from the options keep their current values. */
+  /** Changes the near cache's size limits. An omitted limit keeps its current value. */
   resize(options: NearCacheOptions | undefined): void {
     const { lines, bytes } = parseSizeLimits(options);
     this.#host.withController((controller, now_ms) => controller.resize(lines ?? controller.lines_max, now_ms, bytes));
@@ -284,7 +284,7 @@ function decodeRecord({ value }: LineRecord): unknown {
   return decodeCacheValue(value);
 }
 
-/** Freezing does not protect a Date or a Map: a reader could still change it for all other readers. */
+/** True if the value contains a Date or a Map, which a reader could change for all others even if it is frozen. */
 function hasMutableParts(value: unknown): boolean {
   if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return false;
   return types.isDate(value) || types.isMap(value) || Object.values(value).some(hasMutableParts);

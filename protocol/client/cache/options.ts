@@ -22,7 +22,7 @@ const SET_ALIASES = {
   KEEPTTL: 'update()',
 };
 
-/** `entry` and the multi-key calls have no item here, because they pass their options to a single-key call. */
+/** The valid options of each cache call. `entry` and the multi-key calls use those of a single-key call. */
 export const CACHE_OPTIONS = {
   get: callOptionNames('cache.get'),
   set: new OptionNames('cache.set', SET_KEYS, SET_ALIASES),

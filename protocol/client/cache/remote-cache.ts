@@ -127,7 +127,7 @@ export class RemoteCache<T> implements Cache<T> {
     return this.#listenerCount > 0 && !options?.node && options?.fence === undefined;
   }
 
-  /** If `condition` is set, it replaces the `ifVersion` option. */
+  /** Sets or deletes a key. If `condition` is set, it replaces the `ifVersion` option. */
   async #write(
     key: string,
     value: () => Buffer | null,

@@ -6,7 +6,7 @@
 import { LIMITS } from '../../limits.js';
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 
-/** Half of the shard's limit, because the shard also counts completed commands until the client confirms them. */
+/** Half of a shard's limit on pending commands, because completed ones also count until the client confirms them. */
 const IN_FLIGHT_MAX = LIMITS.window_max / 2;
 /** The backoff after WAIT_LIMIT: long enough for the client to confirm the responses that have arrived. */
 const BACKOFF_MS = 25;
@@ -29,7 +29,7 @@ export class TakeWindow {
     this.#sendQueued();
   }
 
-  /** `isShardFull` is true if the shard rejected the request with WAIT_LIMIT. */
+  /** Frees a request's slot and sends the next. `isShardFull` is true if the shard responded with WAIT_LIMIT. */
   onResponse(isShardFull: boolean): void {
     this.#inFlight--;
     if (isShardFull && this.#backoffTimer.slot === UNSET_SLOT) this.#timers.set(this.#backoffTimer, BACKOFF_MS);
@@ -41,7 +41,6 @@ export class TakeWindow {
     this.#inFlight--;
   }
 
-  /** Discards the queued requests. */
   discardQueued(): void {
     this.#incoming = [];
     this.#outgoing = [];

@@ -49,7 +49,7 @@ interface UpdateEnv {
 
 /** One `update` call whose promise is not settled yet. */
 interface UpdateCall extends UpdateRequest {
-  /** Monotonic time. */
+  /** When the call times out, in monotonic ms. */
   readonly deadline_ms: number;
   /** True while a write with this call's result is in flight. */
   isWriting: boolean;
@@ -64,7 +64,7 @@ interface BatchResult {
   value: Buffer | undefined;
   expire_ms: number | undefined;
   readonly results: Map<UpdateCall, unknown>;
-  /** Errors of update functions whose input was an earlier function's result. Reported only if the write succeeds. */
+  /** Errors thrown by update functions that ran on an uncommitted value. Reported only if the write succeeds. */
   readonly errors: Map<UpdateCall, unknown>;
 }
 
@@ -108,7 +108,6 @@ class UpdateQueue {
   #batch = new Set<UpdateCall>();
   #deadline_ms = 0;
   #requestAbort: AbortController | undefined;
-  /** The number of consecutive attempts that were rejected. */
   #consecutiveRetries = 0;
   #endBackoff: (() => void) | undefined;
   #isClosed = false;
@@ -160,7 +159,7 @@ class UpdateQueue {
       const started_ms = timers.now();
       this.#beginBatch(started_ms);
       try {
-        // The cache that reports a conflict has just acquired the key, so an immediate retry has the best chance.
+        // The node cache that reported the conflict now owns the key, so an immediate retry has the best chance.
         const conflicting = this.#batch.size === 0 ? undefined : await this.#attemptBatch(undefined);
         if (conflicting !== undefined && this.#consecutiveRetries > 1) await this.#attemptBatch(conflicting);
       } catch (error) {

@@ -18,7 +18,7 @@ import { createResumableHasher, type FileHasher, FileUpload } from './upload.js'
 const BACKOFF_MIN_MS = 5;
 const BACKOFF_MAX_MS = 500;
 
-/** The file before an append: the hashes of its full chunks, the bytes after them, and the hash of the full chunks. */
+/** The file before an append: each full chunk's hash, the bytes after those chunks, and a hasher fed with them. */
 interface AppendBase {
   readonly hashes: readonly Buffer[];
   readonly tail: Buffer;
@@ -36,7 +36,7 @@ export class FileAppender {
   readonly #connection: ClusterConnection;
   readonly #chunkClient: () => ChunkClient;
   readonly #catalog: FileCatalog;
-  /** One limiter per path, so that this client's appends to the same file run one at a time. */
+  /** Runs this client's appends to the same file one at a time. */
   readonly #limiterByPath = new Map<string, ConcurrencyLimiter>();
 
   constructor(connection: ClusterConnection, nodes: () => ChunkClient, catalog: FileCatalog) {

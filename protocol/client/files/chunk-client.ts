@@ -221,7 +221,7 @@ export class ChunkClient {
   }
 
   async #requestAt<T>(node: string, options: ChunkOptions, message: QuerySpec['buildMessage']): Promise<T> {
-    // Marked as having an effect, so that a disconnect fails the request and the caller chooses the next node.
+    // `hasEffect` prevents an automatic retry, so that after a disconnect the caller chooses the next node.
     const kind = { hasEffect: true, responseKind: 'answer', group: '' } as const;
     return (await this.#request({ ...options, node }, kind, message)).value as T;
   }
@@ -245,7 +245,6 @@ export class ChunkClient {
   }
 }
 
-/** Resolves after `ms`, or as soon as `signal` is aborted. */
 export function abortableSleep(timers: TimerHeap, ms: number, signal: AbortSignal | undefined): Promise<void> {
   if (signal?.aborted === true) return Promise.resolve();
   return new Promise((resolve) => {

@@ -48,7 +48,7 @@ export interface UploadSource {
   close(): void;
 }
 
-/** @throws ConcordError INVALID, LOCAL_FILE */
+/** Opens a buffer, stream or local file for upload. @throws ConcordError INVALID, LOCAL_FILE */
 export async function openSource(source: FileSource): Promise<UploadSource> {
   // Copy the bytes now, because the application may modify its buffer during the upload.
   if (types.isUint8Array(source)) return { pieces: yieldOnce(Buffer.from(source)), total: source.length, close() {} };
@@ -87,7 +87,7 @@ function isHttpRequest(source: object): source is Readable {
   );
 }
 
-/** The request's socket also carries the response, so closing discards the unread body without destroying it. */
+/** Wraps an HTTP request body. Closing drains it instead of destroying it, as the socket also carries the response. */
 function openHttpRequest(request: Readable): UploadSource {
   suppressErrorEvent(request);
   const pieces = { [Symbol.asyncIterator]: () => request.iterator({ destroyOnReturn: false }) };
@@ -156,10 +156,7 @@ async function* verifyUnchanged(
   throw new ConcordError('LOCAL_FILE', `local file ${file} changed during the upload, so nothing was stored`);
 }
 
-/**
- * Opens a named pipe as a socket. Opening it as a file would block one of Node's few I/O threads until the pipe has a
- * writer, and the process could not exit until then.
- */
+/** Opens a named pipe as a socket. As a file, it would block an I/O thread and process exit until it has a writer. */
 async function openPipe(file: string): Promise<Readable> {
   const fd = await openFd(file, constants.O_RDONLY | constants.O_NONBLOCK);
   return new Socket({ fd, readable: true, writable: false });
@@ -196,15 +193,12 @@ export async function* untilAborted(
     }
   } finally {
     unlisten();
-    // Do not await this, because the source may never respond.
+    // Do not await `source.return()`, because the source may never respond.
     source.return?.().catch(() => {});
   }
 }
 
-/**
- * Splits a byte stream into non-empty chunks, of which only the last can be short. Each chunk is a copy, because a
- * source can reuse its buffer.
- */
+/** Splits a stream into non-empty chunks; only the last can be short. Copies, as a source can reuse its buffer. */
 export async function* splitIntoChunks(pieces: AsyncIterable<unknown>): AsyncGenerator<Buffer, void, undefined> {
   let parts: Buffer[] = [];
   let length = 0;

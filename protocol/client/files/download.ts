@@ -28,7 +28,6 @@ export async function fetchChunkHashes(
   return parseIndex((await fetchChunk(nodes, root, options)).bytes, size);
 }
 
-/** Fetches the chunks with read-ahead, and yields them in order. */
 export async function* fetchChunks(
   nodes: ChunkClient,
   hashes: readonly Buffer[],

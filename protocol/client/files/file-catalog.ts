@@ -99,7 +99,7 @@ export class FileCatalog {
     }
   }
 
-  /** @throws ConcordError CONFLICT, RESTAGE */
+  /** Creates a file version from replicated chunks. @throws ConcordError CONFLICT, or RESTAGE to replicate again */
   async put(
     { path, options, description }: FileWrite,
     { root, size, sha256, state }: Omit<UploadedFile, 'hashes'>,

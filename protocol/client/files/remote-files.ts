@@ -99,7 +99,7 @@ export class RemoteFiles implements Files, ClientService {
     try {
       const options: PutOptions = checkOptions(FILE_OPTIONS.append.check(rawOptions));
       const write = this.#prepareWrite(path, options, total);
-      // `AppendOptions` omits `contentType` and `metadata`, but JavaScript callers can pass one. Preserve the other.
+      // A JavaScript caller can pass `contentType` or `metadata` despite the type. Preserve the omitted one.
       const [, previous] = (write.description && (await this.#catalog.findWithDescription(path, 0, options))) ?? [];
       return await this.#appender.append({ ...write, description: mergeDescription(options, previous) }, pieces);
     } finally {
@@ -290,7 +290,7 @@ function metadataEntries(metadata: unknown): [string, unknown][] {
   return entries;
 }
 
-/** Throws TOO_BIG for an overlong string. `FILE_DESCRIPTION` must report it as INVALID, for committed log entries. */
+/** Throws TOO_BIG for an overlong string, which the schema must keep reporting as INVALID for old log entries. */
 function checkDescriptionLengths(contentType: unknown, entries: readonly [string, unknown][]): void {
   const check = (label: string, text: unknown, max: number) => {
     if (typeof text === 'string' && text.length > max)

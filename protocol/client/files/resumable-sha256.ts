@@ -8,7 +8,6 @@
 
 const BLOCK_BYTES = 64;
 const STATE_WORDS = 8;
-/** Size of a saved hash state, which consists of big-endian 32-bit words. */
 const STATE_BYTES = 4 * STATE_WORDS;
 
 /** The initial hash value and the round constants from FIPS 180-4. */

@@ -8,7 +8,7 @@ import { CHUNK_BYTES, computeRootHash, hashChunk, splitIntoChunks, untilAborted 
 import { ResumableSha256 } from './resumable-sha256.js';
 
 const CHUNKS_IN_FLIGHT_MAX = 8;
-/** A smaller chunk is sent directly, because first checking whether two nodes have it would take longer. */
+/** A chunk below this size is sent without first checking whether two nodes have it, which would take longer. */
 const PROBE_BYTES_MIN = 16_384;
 const FILE_BYTES_MAX = FILE_SERVICE.limits.file_bytes_max.value;
 
@@ -81,7 +81,7 @@ export class FileUpload {
     this.#onProgress = onProgress;
   }
 
-  /** @throws ConcordError, or the error of the source */
+  /** Uploads the source as chunks, without committing the file. @throws ConcordError, or the error of the source */
   async send(pieces: AsyncIterable<unknown>): Promise<UploadedFile> {
     const { signal } = this.#options;
     const inFlight = new Set<Promise<void>>();
@@ -144,7 +144,6 @@ export class FileUpload {
     await this.#chunkClient.withRetry(options, () => this.#storeOnTwoNodes(hash, data, options));
   }
 
-  /** Stores a chunk on any two nodes. */
   async #storeOnTwoNodes(hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
     const nodes = this.#chunkClient;
     for (let skipProbe = data.length < PROBE_BYTES_MIN; ; skipProbe = false) {

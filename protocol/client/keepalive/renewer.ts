@@ -21,7 +21,7 @@ export interface KeepaliveSession {
   readonly ways: readonly KeepaliveRoute[];
   /** How to verify the nodes' TLS certificates, or null without TLS. */
   readonly trust: TrustSettings | null;
-  /** `question` is the encoded `keepalive` frame. `yes` is the leader's response frame if the session is alive. */
+  /** `question` is the encoded `keepalive` frame. `yes` is the leader's response if the session is alive. */
   readonly question: Uint8Array;
   readonly yes: Uint8Array;
 }
@@ -50,7 +50,6 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
 
   interface Renewal {
     session: KeepaliveSession;
-    /** Consecutive keepalives without a response. */
     consecutiveMisses: number;
     /** The route of the last successful keepalive, or initially the first route. */
     bestRoute: KeepaliveRoute | undefined;
@@ -82,7 +81,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
     const handlers: SocketHandlers = {
       open(secret) {
         const hello = Buffer.from(route.hello);
-        // The hello contains the first secret. All of a user's secrets have the same length, so one can overwrite it.
+        // Replace the first secret in the `hello` frame with the chosen one. All of a user's secrets have equal length.
         const offset = hello.lastIndexOf(trust?.secrets?.[0]?.text ?? '');
         if (secret !== undefined && offset < 0) socket.destroy();
         else {

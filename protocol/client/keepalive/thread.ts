@@ -8,7 +8,7 @@ import { PROGRAM } from './thread-source.js';
 
 const { emitWarning } = process;
 
-/** undefined until the thread is needed. null if it could not be started or has failed. */
+/** The shared keepalive thread: undefined until it is needed, and null if it could not start or has failed. */
 let thread: Worker | null | undefined;
 let clientCount = 0;
 
@@ -33,7 +33,6 @@ function startThread(): Worker | null {
       thread = null;
       warnUnavailable(error);
     });
-    // The keepalive thread must not keep the process alive.
     worker.unref();
     return worker;
   } catch (error) {

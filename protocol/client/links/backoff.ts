@@ -15,7 +15,6 @@ export class Backoff {
     this.#ceiling_ms = initial_ms;
   }
 
-  /** Returns the next delay, in ms. */
   nextDelayMs(): number {
     const ceiling_ms = this.#ceiling_ms;
     this.#ceiling_ms = Math.min(ceiling_ms * 2, this.#max_ms);

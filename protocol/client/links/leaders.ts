@@ -13,7 +13,6 @@ interface KnownLeader {
 export class LeaderTable {
   readonly #leaderByGroup = new Map<string, KnownLeader>();
 
-  /** Returns the node id of the Raft group's leader, or '' if none is known. */
   leaderOf(group: string): string {
     return this.#leaderByGroup.get(group)?.node ?? '';
   }
@@ -40,7 +39,7 @@ export class LeaderTable {
       this.#leaderByGroup.set(group, { term, node, isHint: false, epoch: 1 });
       return true;
     }
-    // If no leader is known, accept a report from an older term too: at worst, that node rejects the request.
+    // If no leader is known, accept a leader of an older term too: at worst, that node rejects the request.
     if (known.node !== '' && (term < known.term || (term === known.term && !known.isHint))) return false;
     const confirmsHint = known.isHint && known.node === node;
     const isNew = !confirmsHint && (known.node !== node || term > known.term);
@@ -51,7 +50,7 @@ export class LeaderTable {
     return isNew || confirmsHint;
   }
 
-  /** Records that `sender` is not the leader and suggests `hint` ('' for none). Keeps any other known leader. */
+  /** Records a redirect from `sender` to the leader `hint` ('' for none). Ignored if another leader is known. */
   recordRedirect(group: string, sender: string, hint: string): void {
     const known = this.#leaderByGroup.get(group);
     const node = hint === sender ? '' : hint;

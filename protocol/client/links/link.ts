@@ -13,9 +13,8 @@ import { RequestTable } from './request-table.js';
 const REDIAL_MS_MIN = 50;
 const REDIAL_MS_MAX = 1500;
 /**
- * While a connection attempt gets no response, hedged attempts start at this interval, because TCP's own retries back
- * off. The first attempt stays open, in case the node is only slow. The longer interval applies until an attempt has
- * timed out, so that many reconnecting clients do not multiply the handshakes of a busy node.
+ * Interval of extra (hedged) connection attempts while the first is open but unanswered, because TCP's own retries back
+ * off. It is longer until an attempt has timed out, so that reconnecting clients do not overload a busy node.
  */
 const HEDGE_INTERVAL_MS = 1000;
 const HEDGE_INITIAL_INTERVAL_MS = 2000;
@@ -26,7 +25,7 @@ const CONNECT_STALLED_MS = 100;
 /** A connection that lasted this long resets the reconnect backoff. */
 const STABLE_CONNECTION_MS = 1000;
 const IDLE_CHECK_INTERVAL_MS = 1000;
-/** Default number of consecutive idle checks after which a connection is dropped. A ping is sent after the first. */
+/** By default, a connection is dropped after this many checks in a row find it idle. A ping follows the first. */
 const IDLE_CHECKS_MAX = 3;
 const SLOW_LINK_IDLE_FACTOR = 3;
 /** If an idle check runs this late, this process was paused, so the silence does not count against the node. */
@@ -53,7 +52,7 @@ export type NodeResponse = MessageOf<'reply'> | MessageOf<'failure'> | MessageOf
 /** Messages that a node sends without a request. */
 export type PushMessage = MessageOf<'leaders'> | MessageOf<'outcome'> | MessageOf<'status'> | MessageOf<'recalls'>;
 
-/** A request on a link. For each send, exactly one of its methods is called, unless the request is forgotten. */
+/** A request on a link. Each send ends in `onResponse` or `onLost`, unless the sender calls `Link.forget`. */
 export interface LinkRequest {
   onResponse(response: NodeResponse, link: Link): void;
   /** The connection closed. The request may have run, unless `flushCount` is unchanged since the request was sent. */
@@ -63,9 +62,9 @@ export interface LinkRequest {
 export interface LinkOwner {
   /** Builds the hello for a new connection. `to` is the member to be relayed to, or '' for a direct connection. */
   buildHello(to: string): MessageOf<'hello'>;
-  /** Returns an address that can relay to the link's member, or '' if there is none. Rotates with `attempt`. */
+  /** Returns the address of a node that can relay to the link's member, or ''. Each `attempt` picks the next one. */
   relayAddress(link: Link, attempt: number): string;
-  /** Returns the error with which the client refuses the node's welcome, or undefined to accept it. */
+  /** Validates a node's handshake response. Returns the error with which to refuse the node, or undefined. */
   checkWelcome(welcome: MessageOf<'welcome'>): ConcordError | undefined;
   /** Called after the handshake. Returns false if the node already has a connection, which closes the new link. */
   onLinkUp(link: Link, welcome: MessageOf<'welcome'>): boolean;
@@ -84,11 +83,10 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** The node id, or '' until the node's welcome or a member list provides it. */
   node: string;
   readonly isSeed: boolean;
-  /** The cluster name from the node's welcome. */
   cluster = '';
   /** The ID of the node's data directory, from the last welcome. '' before the first welcome. */
   incarnation = '';
-  /** True if the node's welcome is out of date. The link then reconnects as soon as no request is in flight. */
+  /** True if the node's handshake response is out of date. The link reconnects once no request is in flight. */
   isOutdated = false;
   /** The instance ID of the node's process, from the last welcome, or '' if the node sent none. */
   instanceId = '';
@@ -111,7 +109,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   );
   readonly #hedgeTimer = new CallbackTimer(() => this.#startHedge());
   readonly #requests = new RequestTable<LinkRequest>();
-  /** Callbacks to call, in order, when the link can accept requests again. */
   readonly #drainCallbacks = new Set<() => void>();
   #connection: Connection | undefined;
   #hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
@@ -134,7 +131,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #idleChecks = 0;
   readonly #idleChecks_max: number;
 
-  /** `idleChecks_max` is the number of consecutive idle checks after which a connection to a 0.2.0 node is dropped. */
+  /** A connection to a node of release 0.2.0 is dropped after `idleChecks_max` checks in a row find it idle. */
   constructor(
     env: Env,
     timers: TimerHeap,
@@ -161,7 +158,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return this.#isUp;
   }
 
-  /** True if the current connection is relayed through another member. */
   get isRelayed(): boolean {
     return this.#directFailure !== undefined;
   }
@@ -170,7 +166,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return this.#dialRoute;
   }
 
-  /** Connects immediately, unless the link is already connected or connecting. */
   connect(): void {
     if (this.#isClosed || this.#connection !== undefined || this.#secretRefresh !== undefined) return;
     this.#timers.clear(this.#redialTimer);
@@ -346,7 +341,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     connection?.end();
   }
 
-  /** This method and the public methods below it are callbacks that only the connection calls. */
+  /** From here on, the public methods are callbacks that only the link's `Connection` calls. */
   onReady(connection: Connection, welcome: MessageOf<'welcome'>): void {
     if (connection === this.#hedge?.connection) this.#promoteHedge(connection, this.#hedge.route);
     if (connection !== this.#connection) return;
@@ -447,7 +442,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#timers.setAligned(this.#idleTimer, IDLE_CHECK_INTERVAL_MS);
   }
 
-  /** A raised limit applies only to older nodes, which do not acknowledge received bytes during a slow upload. */
+  /** `idleChecks_max` applies only to older nodes, which do not acknowledge received bytes during a slow upload. */
   #idleCheckLimit(): number {
     if (this.#connection?.isSlow) return Math.max(this.#idleChecks_max, SLOW_LINK_IDLE_FACTOR * IDLE_CHECKS_MAX);
     return this.hasFeature('receipts') ? IDLE_CHECKS_MAX : this.#idleChecks_max;

@@ -10,7 +10,7 @@ import { LeaderTable } from './leaders.js';
 import { Link, type LinkOwner, type PushMessage } from './link.js';
 import type { Member } from './member.js';
 
-/** In the worst case, a client knows two addresses for each member. */
+/** Allows two links per member, because a client can know both a seed address and the member's own address. */
 const LINKS_MAX = 2 * LIMITS.members_max;
 const NO_LINKS: ReadonlySet<Link> = new Set();
 const NO_GROUPS: readonly string[] = [];
@@ -29,7 +29,7 @@ export interface LinksWatcher {
   onMemberRemoved?(node: string): void;
 }
 
-/** Why a command cannot be sent to the leader. */
+/** The reason why a command cannot be sent to its Raft group's leader, as an error code and message. */
 export interface SendBlocker {
   readonly code: ErrorCode;
   readonly message: string;
@@ -48,12 +48,9 @@ export class LinkPool implements LinkOwner {
   /** Raft groups for which some node has reported that it has no replica. */
   readonly #partlyHostedGroups = new Set<string>();
   #shards = 0;
-  /** In order of preference: the seed addresses, then the members in the order of their discovery. */
+  /** The links in order of preference: to the seed addresses, then to the members in order of discovery. */
   readonly #links: Link[] = [];
-  /**
-   * The addresses from `connect()`. They are kept for the client's lifetime and are not tied to a member, because a
-   * load balancer, tunnel or DNS name can lead to a different node each time.
-   */
+  /** The addresses from `connect()`. Never dropped or tied to a member: a proxy or DNS name can lead to any node. */
   #seeds: readonly string[] = [];
   readonly #addressByMember = new Map<string, string>();
   /** The log index of the newest cluster map that a node has reported, or 0. The member list comes from that map. */
@@ -68,7 +65,6 @@ export class LinkPool implements LinkOwner {
     this.#idleChecks_max = options.idleChecks_max;
   }
 
-  /** Watchers are notified in registration order. */
   watch(watcher: LinksWatcher): void {
     this.#watchers.push(watcher);
   }
@@ -90,7 +86,6 @@ export class LinkPool implements LinkOwner {
     if (this.firstAvailable() === undefined) this.#dialSeeds();
   }
 
-  /** The client's credentials, if the cluster requires authentication. */
   get identity(): ClientIdentity | undefined {
     return this.#env.network.identity;
   }
@@ -116,18 +111,16 @@ export class LinkPool implements LinkOwner {
     return this.#addressByMember.has(node);
   }
 
-  /** Returns the link to `node` if that link is up. */
   connectedLink(node: string): Link | undefined {
     return this.#links.find((link) => link.isUp && link.node === node);
   }
 
-  /** Returns the link to the Raft group's leader, if the leader is known and its link is up. */
   leaderLink(group: string): Link | undefined {
     const node = this.#leaders.leaderOf(group);
     return node === '' ? undefined : this.connectedLink(node);
   }
 
-  /** Returns the leader's link if some node lacks a replica of `group`. If undefined, a read can use any link. */
+  /** Returns the leader's link if some node lacks a replica of `group`. If undefined, any link can serve a read. */
   readLink(group: string): Link | undefined {
     return this.#partlyHostedGroups.has(group) ? this.leaderLink(group) : undefined;
   }
@@ -137,7 +130,7 @@ export class LinkPool implements LinkOwner {
     return this.#leaders.leaderOf(group);
   }
 
-  /** If this value changes, the commands that were sent to the leader of `group` must be resent. */
+  /** Counts the leader changes of `group`. After a change, the commands in flight to the group must be resent. */
   leaderEpoch(group: string): number {
     return this.#leaders.epoch(group);
   }
@@ -300,7 +293,7 @@ export class LinkPool implements LinkOwner {
 
   onLinkDown(link: Link, wasUp: boolean, reason: CloseReason): void {
     if (this.#isClosed || !this.#links.includes(link)) return;
-    // The client dropped the connection itself to get a new welcome. Watchers are notified if the reconnect fails.
+    // An outdated link was closed only to repeat its handshake. Watchers are notified if the reconnect fails.
     if (link.isOutdated) link.isOutdated = false;
     else for (const watcher of this.#watchers) watcher.onLinkDown?.(link, wasUp, reason);
     if (wasUp) this.#dialMissingMembers();
@@ -308,7 +301,7 @@ export class LinkPool implements LinkOwner {
   }
 
   onPush(link: Link, push: PushMessage): void {
-    // The node was bootstrapped after its welcome. Only a new welcome provides the cluster's full name.
+    // The node was bootstrapped after this link's handshake. Only a new handshake provides the full cluster name.
     if (push.kind === 'leaders' && push.map > 0 && !isBootstrapped(link.cluster)) link.isOutdated = true;
     const changed = push.kind === 'leaders' ? this.#applyLeaders(link, push) : NO_GROUPS;
     for (const watcher of this.#watchers) watcher.onPush?.(link, push);
@@ -336,7 +329,7 @@ export class LinkPool implements LinkOwner {
     return changed;
   }
 
-  /** Ignores a report from an older cluster map, which can list removed members and omit new ones. */
+  /** Updates the member list, unless the report is from an older cluster map, whose members can be out of date. */
   #applyMembers(members: MessageOf<'leaders'>['members'], mapIndex: number): void {
     if (mapIndex < this.#mapIndex) return;
     for (const [id, address] of members) this.#addMember(id, address);

@@ -1,11 +1,8 @@
-/**
- * A link's requests by correlation id, in a ring buffer. A `Map` would be simpler, but it discards its old table each
- * time it grows, and under load the garbage collector copies all those tables and everything they reference.
- */
+/** A link's requests by correlation id, in a ring buffer, because a growing `Map` slows garbage collection. */
 
 /** Keeps correlation ids within V8's small-integer range. */
 const CORRELATION_ID_MAX = 2 ** 30 - 1;
-/** Must be a power of 2. */
+/** The initial size of the ring buffer, which must be a power of 2. */
 const SLOTS_MIN = 64;
 
 /** The table has no size limit, so its users must limit the number of entries. */

@@ -12,7 +12,7 @@ interface DeferredGrant {
   fail(error: ConcordError): void;
 }
 
-/** Needs no size limit, because there is at most one deferred grant per acquire command. */
+/** The deferred grants of a session. The set needs no size limit, because each acquire command adds at most one. */
 export class DeferredGrants {
   readonly #timers: TimerHeap;
   readonly #grants = new Set<DeferredGrant>();

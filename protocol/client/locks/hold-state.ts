@@ -3,10 +3,10 @@ import { setMaxListeners } from 'node:events';
 import { ConcordError } from '../../errors.js';
 import type { Hold } from './types.js';
 
-/** After a loss for this reason, calls on the handle fail with FORBIDDEN, like all other calls on that name. */
+/** If a hold is lost for this reason, calls on its handle fail with FORBIDDEN, like other calls on that lock. */
 export const PERMISSION_LOST_REASON = "the user's permission was revoked";
 
-/** Checks the clock each time the state is read, because timers fire late after the process has stalled. */
+/** Reading the state of a hold checks the session's lease, because timers fire late after the process has stalled. */
 export class HoldState {
   readonly #label: string;
   readonly #checkLease: () => void;
@@ -48,7 +48,7 @@ export class HoldState {
     if (state === 'released') throw new ConcordError('NOT_HOLDER', `${this.#label} was already released`);
   }
 
-  /** Does not abort the signal, because all holds that are lost together must be marked before listeners run. */
+  /** Does not abort `signal` yet, because all holds that are lost together must be marked before listeners run. */
   markLost(reason: string): ConcordError {
     this.#isForbidden ||= this.#lostError === undefined && reason === PERMISSION_LOST_REASON;
     this.#lostError ??= new ConcordError('LOCK_LOST', `${this.#label} is lost: ${reason}`);
@@ -69,10 +69,7 @@ export class HoldState {
   }
 }
 
-/**
- * Makes `signal.aborted` and `throwIfAborted()` call `check` first, so that they are correct even if timers could not
- * run or the process was paused. Listeners of the abort event are notified when the next timer fires.
- */
+/** Makes `aborted` and `throwIfAborted()` call `check` first, so that they are correct even if timers are late. */
 function checkOnRead(signal: AbortSignal, check: () => void): void {
   const isAborted = (): boolean => {
     check();

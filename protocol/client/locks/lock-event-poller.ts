@@ -6,7 +6,7 @@ import type { CallResponse } from '../session/types.js';
 import type { LockEvent } from './types.js';
 
 const POLL_WAIT_MS = 60_000;
-/** The client never times out a poll, because waiting is free and another poll would have to follow. */
+/** The client never times out a lock event poll, because waiting is free and another poll would have to follow. */
 const POLL_TIMEOUT_MS = 2 ** 31 - 1;
 const RETRY_DELAY_MS = 1000;
 
@@ -21,7 +21,6 @@ export class LockEventPoller {
   readonly #onForbidden: (owner: number, name: string, token: number) => void;
   readonly #retryTimer = new CallbackTimer(() => this.start());
   #isPolling = false;
-  /** The sequence number of the latest lock event in this session. */
   #lastEventSequence = 0;
 
   constructor(

@@ -30,7 +30,7 @@ export interface LockHandleOwner {
 export class LockHandle implements Lock, HoldHandle {
   hold: LockHold;
   readonly holdState: HoldState;
-  /** The token at the time of the grant. An event with a lower token is about an earlier hold of the same lock. */
+  /** The fencing token at the time of the grant. An event with a lower token is about an earlier hold of the lock. */
   readonly grantedToken: number;
   readonly #owner: LockHandleOwner;
   #releasePromise: Promise<void> | undefined;

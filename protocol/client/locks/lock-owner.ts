@@ -39,11 +39,10 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   readonly #holdByLock = new Map<string, LockHold>();
   readonly #handles = new Set<LockHandle>();
   #requestsInFlight = 0;
-  /** By lock, the token of a hold that ended during a request. The end of a grant can be reported before the grant. */
+  /** The fencing token of each lock lost during a request, because the loss can be reported before the grant. */
   #revokedTokenByLock: Map<string, number> | undefined;
-  /** The owner's age from the last DEADLOCK error, or 0. Reset once a later acquire succeeds and all is released. */
+  /** The owner's age from the last DEADLOCK error, or 0. Reset once a retry has succeeded and released its locks. */
   #deadlockAge = 0;
-  /** True from a DEADLOCK error until the next successful acquire. */
   #isDeadlockRetry = false;
 
   constructor(owner: number, sessionHolds: SessionHolds, activeOwners: Map<number, ClientLockOwner>) {
@@ -156,7 +155,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     this.#sessionHolds.sendInBackground('lock.release', [this.owner, handle.name, 0, 1]);
   }
 
-  /** Handles the cluster's report that it has ended the hold with this token. */
+  /** Handles the cluster's report that this owner's hold of lock `name` with fencing token `token` has ended. */
   onHoldEnded(name: string, token: number, reason: string): void {
     if (this.#requestsInFlight > 0) {
       this.#revokedTokenByLock ??= new Map();
@@ -239,10 +238,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     if (hold !== undefined) this.#revertUpgrade(hold, grant);
   }
 
-  /**
-   * Reverts an upgrade that was granted after its caller cancelled. If the owner has other requests in flight, keeps
-   * the stronger mode, because one of them may rely on it.
-   */
+  /** Reverts a cancelled lock upgrade, unless the owner has other requests in flight, which may rely on the mode. */
   #revertUpgrade(hold: LockHold, { mode, token }: LockGrant): void {
     if (this.#holdByLock.get(hold.name) !== hold || LOCK_MODES[mode] <= LOCK_MODES[hold.mode]) return;
     const grant = { name: hold.name, mode: this.#requestsInFlight === 0 ? hold.mode : mode, token };

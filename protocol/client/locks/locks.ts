@@ -10,7 +10,7 @@ import { createSemaphore } from './semaphore.js';
 import { type HoldHandle, SessionHolds } from './session-holds.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './types.js';
 
-// Capture the global now, because an application's tests may replace it with a fake.
+// Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
 
 const LISTENERS_MAX = 1024;
@@ -123,7 +123,6 @@ export class LockService implements ClientService {
     this.#emit(event);
   }
 
-  /** Handles a lock or permits that the cluster revoked because the user lost the permission. */
   #onPermissionRevoked(owner: number, name: string, token: number): void {
     const permits = this.#permitsByOwner.get(owner);
     if (permits !== undefined) this.#sessionHolds.markLost([permits], PERMISSION_LOST_REASON);
@@ -141,7 +140,7 @@ export class LockService implements ClientService {
     }
   }
 
-  /** Listeners run application code, so call them in a microtask, after the abort signals. */
+  /** Calls the listeners in a microtask, after the locks' signals are aborted, because they run application code. */
   #emit(event: LockEvent): void {
     for (const listener of this.#listeners)
       queueMicrotask(() => {

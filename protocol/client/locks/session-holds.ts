@@ -7,7 +7,7 @@ import type { CallOptions, CallResponse } from '../session/types.js';
 import { DeferredGrants } from './deferred-grants.js';
 import { type HoldState, PERMISSION_LOST_REASON } from './hold-state.js';
 
-// Capture the global now, because an application's tests may replace it with a fake.
+// Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
 
 const HOLDS_MAX = 1 << 18;
@@ -96,7 +96,6 @@ export class SessionHolds {
     return this.#connection.run(name, argument, options, toResult, { mustRun: true, onLateResult: toResult });
   }
 
-  /** Implements the public `release()` of a lock or of permits. */
   async release<N extends OperationName>(
     handle: HoldHandle,
     name: N,
@@ -140,7 +139,6 @@ export class SessionHolds {
     this.#listener.onHeld(handle);
   }
 
-  /** `reason` appears in the LOCK_LOST error of each handle. */
   markLost(handles: readonly HoldHandle[], reason: string): void {
     for (const handle of handles) {
       handle.holdState.markLost(reason);
@@ -163,7 +161,6 @@ export class SessionHolds {
     this.#listener.onLost(handles);
   }
 
-  /** Delivers the grants that were deferred while the session was suspended. */
   onSessionRenewed(): void {
     this.#deferredGrants.deliverAll();
   }

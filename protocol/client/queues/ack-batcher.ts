@@ -22,17 +22,14 @@ const ACKS_PER_COMMAND_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value
 export class AckBatcher {
   readonly #inFlight: InFlightMessages;
   readonly #target: RequestDestination;
-  /** Sets how long callers wait (undefined: the default timeout). The command is retried until it has a response. */
+  /** Sets how long callers wait for an ack (undefined: the default). The ack is retried until it gets a response. */
   readonly #options: CallOptions | undefined;
   #pending: PendingAck[] = [];
   #commandsInFlight = 0;
   readonly #isOrdered: boolean;
   #cancelReservation: (() => void) | undefined;
 
-  /**
-   * If `isOrdered` is true, later commands to the queue cannot overtake an ack. The application's own acks need that. A
-   * worker's acks are unordered, because each of its fetches would otherwise flush the batch.
-   */
+  /** If `isOrdered`, later commands cannot overtake an ack. Workers pass false, or each fetch would flush the batch. */
   constructor(inFlight: InFlightMessages, target: RequestDestination, isOrdered: boolean, options?: CallOptions) {
     this.#isOrdered = isOrdered;
     this.#inFlight = inFlight;

@@ -4,7 +4,7 @@ import { checkDuration, checkName, describeValue, throwInvalid } from '../sessio
 
 const { messages_per_command_max, visibility_ms_max } = QUEUE_SERVICE.limits;
 
-/** Returns 0, which selects the queue's own setting, if the value is omitted. @throws ConcordError INVALID */
+/** Validates `visibility_ms`. Returns 0 (use the queue's setting) if it is omitted. @throws ConcordError INVALID */
 export function checkVisibility(value: number | null | undefined): number {
   return checkDuration('visibility_ms', value, visibility_ms_max.value);
 }
@@ -14,7 +14,7 @@ export function checkPriority(value: number | null | undefined): number {
   return checkInteger('`priority`', value ?? PRIORITY.normal, PRIORITY.lowest, PRIORITY.highest);
 }
 
-/** Accepts '' for no deduplication. @throws ConcordError INVALID */
+/** Validates a deduplication id, where '' means no deduplication. @throws ConcordError INVALID */
 export function checkDedupId(value: unknown): string {
   return value === '' ? '' : checkName('`dedup`', value);
 }

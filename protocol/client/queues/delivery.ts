@@ -45,14 +45,10 @@ export class Delivery<Job> implements Message<Job> {
   readonly failures: number;
   /** `done`: acked. `back`: nacked or rejected. `lost`: redelivered or removed. Unset until the cluster responds. */
   finalState: 'done' | 'back' | 'lost' | undefined;
-  /** The message's new state, if this client nacked or rejected it. */
   outcome: NackResult | undefined;
   /** True once the application has acked, nacked or rejected. The command is sent even if no caller awaits it. */
   isDecided = false;
-  /**
-   * The pending ack, nack or reject, or undefined if there is none. A failure that the caller ignored stays here, so
-   * that a worker does not ack a job after a failed `nack`.
-   */
+  /** The pending ack, nack or reject. An ignored failure stays, so that a worker never acks after a failed nack. */
   settling: Promise<unknown> | undefined;
   readonly #context: QueueContext;
   readonly #deliveryKey: DeliveryKey;
@@ -113,7 +109,7 @@ export class Delivery<Job> implements Message<Job> {
         );
       if (error === undefined || error === null || release === true) return await nack();
       const argument: ArgumentOf<'queue.fail'> = [this.id, this.deliveries, delay, ...describeError(error)];
-      // Release 0.1.0 stores no failure reason.
+      // Fall back to a plain nack on release 0.1.0, which stores no failure reason.
       return await withFallback(this.#runCommand('queue.fail', argument, options, ACK_POLICY, decode), nack);
     });
   }
@@ -148,7 +144,6 @@ export class Delivery<Job> implements Message<Job> {
     return this.#settle('done', () => this.#sendResult(result, options));
   }
 
-  /** Called just before an acknowledgement, nack or rejection is submitted. */
   protected beforeSettling(): void {}
 
   /** Wraps the promise that `method` returns, so that ignored failures cause one process warning per message. */
@@ -191,7 +186,7 @@ export class Delivery<Job> implements Message<Job> {
     return { late: isLateAck(result) };
   }
 
-  /** Avoids the cost of `warnIfIgnored` on this hot path. An ignored failure only causes a redelivery. */
+  /** Acks without the cost of `warnIfIgnored`, as this is a hot path. An ignored failure only causes a redelivery. */
   #ackInBatch(): Promise<{ readonly late: boolean }> {
     const send = () =>
       new Promise<{ readonly late: boolean }>((resolve, reject) =>

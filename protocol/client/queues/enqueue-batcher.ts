@@ -27,7 +27,6 @@ interface EnqueueBatch {
 
 export class EnqueueBatcher {
   readonly #connection: ClusterConnection;
-  /** The unsent batch of each queue, by queue name. */
   readonly #unsentBatchByQueue = new Map<string, EnqueueBatch>();
   /** Until this monotonic time, each message is sent in its own command. */
   #unbatchedUntil_ms = 0;
@@ -96,8 +95,8 @@ export class EnqueueBatcher {
   }
 
   /**
-   * For clusters with nodes of release 0.2.0 or earlier. If the whole batch does not fit, its messages are retried one
-   * by one, unless a later command to the queue has been issued: the retries would then run out of order.
+   * Sends an all-or-nothing batch, for releases up to 0.2.0. If the queue has no room for the whole batch, its messages
+   * are retried one by one, unless that would reorder them with a later command to the queue.
    */
   #sendAtomic(batch: EnqueueBatch, start_ms: number): void {
     const { target, pending } = batch;

@@ -9,10 +9,9 @@ import { fullResponse } from '../session/results.js';
 
 export type DeliveryKey = readonly [id: number, delivery: number];
 
-/** Bounds memory if the application never settles its messages. Older ones are left to their visibility timeout. */
+/** Bounds memory if the application never acks. Older messages are redelivered after their visibility timeout. */
 const TRACKED_MESSAGES_MAX = 10_000;
 
-/** The methods through which a client notifies its workers. */
 export interface WorkerHooks {
   /** Called when the session has ended or may have ended. */
   onSessionLost(): void;
@@ -25,7 +24,6 @@ export interface WorkerHooks {
 export class InFlightMessages implements ClientService {
   readonly connection: ClusterConnection;
   readonly workers = new Set<WorkerHooks>();
-  /** Ack batchers that have acks waiting to be sent. */
   readonly unflushedAckBatchers = new Set<{ flush(): void }>();
   readonly #queueByDelivery = new Map<DeliveryKey, RequestDestination>();
 
@@ -61,7 +59,7 @@ export class InFlightMessages implements ClientService {
     for (const worker of [...this.workers]) worker.close();
   }
 
-  /** Requeues the unsettled messages before the session ends, because its end would count as a failure of each. */
+  /** Requeues the unacked messages before the session ends, which would count as a failed attempt for each message. */
   onDraining(): void {
     for (const acks of this.unflushedAckBatchers) acks.flush();
     if (!this.connection.session.isOpen) return;

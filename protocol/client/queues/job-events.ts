@@ -50,7 +50,7 @@ export class JobEventSubscription {
   readonly #connection: ClusterConnection;
   readonly #target: RequestDestination;
   readonly #onIdle: () => void;
-  /** Indexed by job ID, so that purging many jobs does not call every waiting `result()` once per job. */
+  /** Listeners by job ID, so that purging many jobs does not call every waiting `result()` once per job. */
   readonly #listenersByJob = new Map<number, Set<JobListener>>();
   /** The sequence number of the last event received. Undefined while there are no listeners. */
   #lastSequence: number | undefined;
@@ -117,7 +117,7 @@ export class JobEventSubscription {
     }, id);
     const removeAbortListener = onAbort(signal, () => settle(abandonedQueryError('CANCELLED', true)));
     this.#connection.timers.set(waitTimer, wait);
-    // The job may have ended before the subscription began.
+    // Check the job again, because it may have ended before the subscription began.
     void recheck();
     try {
       const outcome = await settled;
@@ -175,7 +175,8 @@ export class JobEventSubscription {
           if (!hasIdBitmap(kind, value)) this.#emit(decodeJobStatus(wireEvent));
           else {
             for (const id of decodeIdBitmap(first, value)) this.#emit(decodeJobStatus([id, kind, ago_ms, null]));
-            // One response can cover a million jobs. Let the listeners run before more calls are queued.
+            // One response can cover a million jobs, so yield to let the listeners run before more microtasks are
+            // queued.
             await undefined;
             if (signal.aborted) return;
           }

@@ -5,7 +5,7 @@ import type { RetentionCheck } from './retention-check.js';
 /** If more progress reports than this are waiting to be sent, only the latest is sent. */
 const PENDING_REPORTS_MAX = 8;
 
-/** Must submit the command before it returns, so that a later acknowledgement cannot overtake the report. */
+/** Sends a progress report. It must submit the command synchronously, so that the job's ack cannot overtake it. */
 export type SendProgress = (value: Buffer, options: CallOptions | undefined) => Promise<void>;
 
 interface PendingReport {

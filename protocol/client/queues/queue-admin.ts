@@ -152,7 +152,6 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     }
   }
 
-  /** Purges a queue on release 0.2.0, which has no `blocked` state. */
   async #purgeLegacy(state: MessageState | '', options: CallOptions): Promise<number> {
     if (state === 'blocked') return 0;
     for (let count = 0; ; ) {
@@ -210,7 +209,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     );
   }
 
-  /** Reads page by page, because a response can hold fewer messages than requested if they are large. */
+  /** Peeks at messages page by page, because a response can hold fewer than requested if they are large. */
   async #peekRows(rawOptions: PeekOptions | undefined): Promise<PeekedRow[]> {
     const { state, n, after, ...options } = checkOptions(rawOptions);
     const limit = checkInteger('`n`', n ?? DEFAULT_PEEK_COUNT, 1, U32_MAX);
@@ -248,7 +247,7 @@ export function decodeSummary(summary: WireQueueSummary) {
   };
 }
 
-/** Reads one page of messages, with an operation that supports the requested state and that the cluster knows. */
+/** Reads one page of a queue's messages, with an operation that supports `state` in the cluster's release. */
 export function peekPage(
   [state]: ArgumentOf<'queue.peek'>,
   read: (name: 'queue.peek' | 'queue.look') => Promise<PeekedRow[]>,

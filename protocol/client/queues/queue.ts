@@ -55,7 +55,7 @@ export class QueueService {
   readonly #subscriptionByQueue = new Map<string, JobEventSubscription>();
   /** Until this monotonic time, `dequeue` avoids `queue.take`, because a node runs a release that lacks it. */
   #avoidTakeUntil_ms = 0;
-  /** The handle of the queue `ensureDefaultQueue`, cached because most applications request it repeatedly. */
+  /** The handle of the default queue, cached because most applications request it repeatedly. */
   #defaultQueue: { readonly target: RequestDestination; readonly queue: Queue } | undefined;
 
   constructor(connection: ClusterConnection) {
@@ -64,7 +64,6 @@ export class QueueService {
     this.enqueueBatcher = new EnqueueBatcher(connection);
   }
 
-  /** Returns the job event subscription that all listeners of a queue share. */
   subscriptionFor(target: RequestDestination): JobEventSubscription {
     const existing = this.#subscriptionByQueue.get(target.name);
     if (existing !== undefined) return existing;
@@ -83,13 +82,13 @@ export class QueueService {
       : new QueueHandle(() => this.targetOf(name), this);
   }
 
-  /** Returns the shard and name of a queue. '' selects the queue `ensureDefaultQueue`. @throws ConcordError INVALID */
+  /** Returns the shard and name of a queue. '' selects the default queue. @throws ConcordError INVALID */
   targetOf(name: string): RequestDestination {
     if (name === DEFAULT_QUEUE || name === '') return this.#ensureDefaultQueue().target;
     return routeQueue(checkName('the queue name', name), this.connection.links.shards);
   }
 
-  /** Dequeues a message, which stays reserved until this client confirms receipt. Earlier releases just remove it. */
+  /** Dequeues a message, which the shard reserves until this client confirms receipt. Older releases just remove it. */
   async dequeue<T>(
     target: RequestDestination,
     argument: ArgumentOf<'queue.dequeue'>,

@@ -20,7 +20,6 @@ export class RemovalPoller<Job> {
   readonly #context: QueueContext;
   readonly #running: ReadonlySet<WorkerTask<Job>>;
   readonly #timer = new CallbackTimer(() => void this.#poll());
-  /** The tasks that were running when the timer was set. */
   #tasksAtIntervalStart: WorkerTask<Job>[] = [];
   #isPolling = false;
   #isStopped = false;
@@ -73,7 +72,7 @@ export class RemovalPoller<Job> {
       }
   }
 
-  /** False once the handler has settled the job, because the handler's own ack also removes the message. */
+  /** True if the handler is running and has not acked, nacked or rejected its job. An ack also removes the message. */
   #isActive(task: WorkerTask<Job>): boolean {
     const isSettled =
       task.isDecided || task.settling !== undefined || task.finalState === 'done' || task.finalState === 'back';

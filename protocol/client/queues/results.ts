@@ -9,7 +9,7 @@ import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 
 const VALUE_BYTES_MAX = QUEUE_SERVICE.limits.job_value_bytes_max.value;
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
-/** The MessagePack ext 16 header consists of this byte, two length bytes and the extension type. */
+/** The first byte of a MessagePack ext 16 header. Two length bytes and the extension type follow. */
 const EXT_16 = 0xc8;
 const HEADER_BYTES = 4;
 const RESULT_ERROR_TYPE = 1;

@@ -31,7 +31,6 @@ export class ShutdownSignals {
   readonly #process: SignalProcess;
   readonly #exitGrace_ms: number;
   readonly #listeners = new Set<() => void>();
-  /** Set when the first signal arrives. */
   #shutdownRequest: ShutdownRequest | undefined;
 
   constructor(process: SignalProcess, exitGrace_ms = EXIT_GRACE_MS) {
@@ -39,10 +38,7 @@ export class ShutdownSignals {
     this.#exitGrace_ms = exitGrace_ms;
   }
 
-  /**
-   * Calls `onShutdown` at the first signal, or soon if a signal has already arrived. Returns a function that the caller
-   * must call when its work has finished.
-   */
+  /** Calls `onShutdown` at the first signal, or soon if it is past. Call the returned function when work has ended. */
   listen(onShutdown: () => void): () => void {
     if (this.#shutdownRequest !== undefined) {
       // A late listener has nothing to finish, so the exit does not wait for it. Notify it from the event loop, because

@@ -15,14 +15,14 @@ import { ProgressReporter } from './progress-reporter.js';
 import { checkJobValueSize, encodeResultError } from './results.js';
 import type { Task } from './types.js';
 
-/** The visibility timeout of a job without `limit_ms`. The delivery still ends with the handler or the session. */
+/** The visibility timeout of a job without `limit_ms`. The job is still released when its handler or session ends. */
 const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;
 /** The fraction of the visibility timeout after which the worker extends it. */
 const EXTEND_FRACTION = 1 / 3;
 const EXTEND_RETRY_MS = 3000;
 /** If the session may have ended, the handler is aborted unless the cluster confirms the delivery within this time. */
 const RECONFIRM_TIMEOUT_MS = 30_000;
-/** The client reports a job timeout itself. If it is too busy, the cluster fails the job after this extra margin. */
+/** A worker reports a job timeout itself. If the worker is too busy, the cluster fails the job after this margin. */
 const TIMEOUT_MARGIN = { fraction: 0.05, ms: 1000 };
 
 /** Returns the visibility timeout to request for a job timeout of `limit_ms` (0: no limit), in ms. */
@@ -185,7 +185,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     this.#setTimer(Math.min(left_ms, VISIBILITY_MS_MAX * EXTEND_FRACTION));
   }
 
-  /** Checks with the cluster immediately, because the message may have been redelivered if the session has ended. */
+  /** Asks the cluster immediately if this worker still has the job, which is redelivered if the session has ended. */
   onSessionLost(): void {
     if (!this.#shouldExtend) return;
     this.#reservedUntil_ms = Math.min(
@@ -221,7 +221,8 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
       return;
     }
     try {
-      // Try even after the visibility timeout: that succeeds unless the message was redelivered. The job timeout stays.
+      // An extension succeeds even after the visibility timeout, unless the job was redelivered. `limit_ms` still
+      // applies.
       const left_ms = this.#limit_ms === 0 ? VISIBILITY_MS_MAX : Math.ceil(this.#jobDeadline_ms - now_ms);
       await this.extendVisibility(left_ms, { timeout_ms: Math.max(this.#reservedUntil_ms - now_ms, EXTEND_RETRY_MS) });
     } catch (error) {

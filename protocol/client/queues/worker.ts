@@ -1,4 +1,4 @@
-/** A worker fetches a queue's messages and runs a handler for each. No message is lost if either of them fails. */
+/** A worker fetches a queue's messages and runs a handler for each. No message is lost if worker or handler fails. */
 
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
@@ -24,11 +24,10 @@ import { shutdownSignals } from './shutdown-signals.js';
 import type { Handler, WorkFailure, WorkOptions, WorkProgress } from './types.js';
 import { visibilityFor, WorkerTask } from './worker-task.js';
 
-// Capture the real function, because an application's tests may replace the global with a fake.
+// Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
 
 const LONG_POLL_MS = 30_000;
-/** Backoff after a failure to fetch messages. */
 const FETCH_BACKOFF_MS = { first: 100, last: 5000 };
 const DEFAULT_DRAIN_MS = 25_000;
 const JOB_TIMEOUT_MS_MIN = 1000;
@@ -47,20 +46,17 @@ export class QueueWorker<Job> {
   readonly #limit_ms: number;
   readonly #acks: AckBatcher;
   readonly #drain_ms: number;
-  /** If true, SIGTERM and SIGINT shut the worker down gracefully before they end the process. */
   readonly #handlesSignals: boolean;
   readonly #onProgress: ((progress: WorkProgress) => void) | undefined;
   readonly #onFailure: (failure: WorkFailure<Job>) => void;
   /** All messages in flight, including those whose handler has returned but whose ack is pending. */
   readonly #tasks = new Set<WorkerTask<Job>>();
   readonly #running = new Set<WorkerTask<Job>>();
-  /** Aborted when the worker must stop fetching messages. */
   readonly #fetchAbort = new AbortController();
   readonly #backoff: Backoff;
   readonly #removalPoller: RemovalPoller<Job>;
   readonly #backoffTimer = new CallbackTimer(() => this.#fetchOrEnd());
   readonly #drainTimer = new CallbackTimer(() => this.#onDrainTimeout());
-  /** The permanent error with which the cluster rejected a fetch. */
   #fatalFetchError: ConcordError | undefined;
   #resolveRun: (() => void) | undefined;
   #isFetching = false;
@@ -127,7 +123,7 @@ export class QueueWorker<Job> {
     for (const task of this.#tasks) task.onSessionLost();
   }
 
-  /** The closing client requeues the messages of running handlers. The worker ends once the others are acked. */
+  /** Called when the client closes and requeues the running jobs. The worker ends once its finished jobs are acked. */
   close(): void {
     this.#fetchAbort.abort();
     const running = [...this.#running];
@@ -157,7 +153,7 @@ export class QueueWorker<Job> {
     void this.#fetchMessages(capacity);
   }
 
-  /** Defers `advance` to the end of the loop iteration, so that one fetch serves all handlers that end in it. */
+  /** Defers `#fetchOrEnd` to the end of the loop iteration, so that one fetch serves all handlers that end in it. */
   #scheduleFetch(): void {
     if (this.#isFetchScheduled) return;
     this.#isFetchScheduled = true;

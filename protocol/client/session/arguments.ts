@@ -10,10 +10,9 @@ import { redactSecrets } from '../../secrets/secret-text.js';
 import { HopTracer } from './hop-tracer.js';
 import type { CallOptions, CallResponse } from './types.js';
 
-/** About 24 days, which is the longest delay of a Node.js timer. */
+/** The longest timeout of a call: about 24 days, which is the longest delay of a Node.js timer. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
-/** The options of a call, validated and with defaults applied. */
 export interface ResolvedOptions {
   readonly timeout_ms: number;
   readonly signal: AbortSignal | undefined;
@@ -111,7 +110,7 @@ function checkSignal(signal: AbortSignal | null | undefined): AbortSignal | unde
   );
 }
 
-/** `label` is the subject of the error message, such as "the lock name". @throws ConcordError INVALID */
+/** Validates a name. `label` describes it in errors, such as "the lock name". @throws ConcordError INVALID */
 export function checkName(label: string, name: unknown): string {
   const { name_length_max } = LIMITS;
   if (typeof name !== 'string') return throwInvalid(`${label} must be a string, got ${describeValue(name)}`);

@@ -11,7 +11,7 @@ export function abandonedCallError(
   blocker: SendBlocker | undefined,
 ): ConcordError {
   const definite = call.isDefinite;
-  // Include the code of a rejection even if an earlier attempt may have run.
+  // Include the error code of a node's rejection, even if an earlier attempt of the command may have run.
   const details = call.rejection === undefined ? withheldDetails(call) : { refused: call.rejection.code };
   if (reason !== 'DEADLINE')
     return new ConcordError(reason, formatCallError(call, ABANDON_MESSAGES[reason]), { definite, details });
@@ -35,7 +35,7 @@ export function formatCallError(
   return `${withSubject(subject, problem)}; ${describeEffect(isDefinite, releasesLateResult)}`;
 }
 
-/** Error details with the message, if any, that was withheld from the caller and is redelivered to another worker. */
+/** Returns error details with the queue message, if any, that the caller did not get and that will be redelivered. */
 export function withheldDetails({ withheldMessage }: Pick<Call, 'withheldMessage'>): ErrorDetails {
   return withheldMessage === undefined ? {} : { message: withheldMessage };
 }

@@ -47,7 +47,7 @@ export interface CommandSpec extends CommandPolicy {
   /** The queue, lock or key that the command applies to, or '' for none. */
   readonly name: string;
   readonly body: Buffer;
-  /** Re-encodes an argument with remaining times for each attempt. The result must be about as long as `body`. */
+  /** Re-encodes `body` for each attempt, to update the remaining times in it. The length must stay about the same. */
   readonly encodeBodyAt?: ((now_ms: number) => Buffer) | undefined;
   /** The fencing token as `lock:token`, or '' if the command is not fenced. */
   readonly fence: string;
@@ -90,19 +90,17 @@ export class Call implements HeapTimer, LinkRequest {
   readonly releasesLateResult: boolean;
 
   stage: CallStage = 'waiting';
-  /** The call's sequence number in its lane, or 0 if none is assigned yet. */
   sequence = 0;
   /** The correlation id of the attempt in flight, or 0 if there is none. */
   correlation = 0;
-  /** The last attempt confirmed the responses to all sequence numbers up to this one. */
+  /** The last attempt confirmed receipt of the lane's responses up to this sequence number. */
   confirmedUpTo = 0;
-  /** The link of the last attempt. */
   link: Link | undefined;
   /** True if an attempt ended without a response, so the command may have run. */
   isInDoubt = false;
   readonly tracer: HopTracer | undefined;
   hop: TraceHop | undefined;
-  /** True once the call is abandoned and `lane.void` is sent in its place. */
+  /** True once the call is abandoned and the no-op command `lane.void` is sent in its place. */
   isVoided = false;
   /** The command's rejection, which is held back from the caller until it is certain that the command did not run. */
   rejection: ConcordError | undefined;
@@ -146,7 +144,7 @@ export class Call implements HeapTimer, LinkRequest {
     return new Promise((resolve) => this.setCallbacks(resolve, createRejecter(resolve)));
   }
 
-  /** Exactly one of the two callbacks is called, and only once. */
+  /** Sets the callbacks that settle the call. Exactly one of them is called, and only once. */
   setCallbacks(resolve: (value: unknown) => void, reject: (error: Error) => void): void {
     this.#resolve = resolve;
     this.#reject = reject;
@@ -166,7 +164,7 @@ export class Call implements HeapTimer, LinkRequest {
     return !this.isInDoubt && this.correlation === 0 && this.stage !== 'pending' && !this.mustRun;
   }
 
-  /** True if the call can be resent in the next session. To bound retries, only `spansSessions` allows this twice. */
+  /** True if the call can be resent in the next session. To bound retries, only `spansSessions` calls move twice. */
   get canChangeSession(): boolean {
     if (this.spansSessions) return true;
     return this.isDefinite && !this.isInternal && !this.isSettled && !this.#hasChangedSession;
@@ -194,7 +192,7 @@ export class Call implements HeapTimer, LinkRequest {
     this.sequence = 0;
   }
 
-  /** Resolves the call, or reports a late result if it is settled. Returns true if the caller got the result. */
+  /** Resolves the call, or calls `onLateResult` if it is already settled. Returns true if the caller got the result. */
   resolve(response: CallResponse): boolean {
     if (this.isSettled) {
       this.#deliverLateResult(response);
@@ -289,7 +287,6 @@ export function subjectOf({ operation, name, body }: Pick<CommandSpec, 'operatio
   return subjectName ? `${kind === 'line' ? 'key' : kind} ${subjectName}` : '';
 }
 
-/** Returns the first string in nested arrays, depth first. */
 function findFirstString(value: unknown): string | undefined {
   if (typeof value === 'string') return value;
   if (!Array.isArray(value)) return undefined;

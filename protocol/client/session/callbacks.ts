@@ -18,11 +18,11 @@ export function emitErrorWarning(prefix: string, error: unknown): void {
   emitWarning(`${prefix}: ${describeError(error)}`, { type: 'ConcordWarning' });
 }
 
-/** Applications can throw anything, including objects that cannot be converted to a string. */
+/** Formats any thrown value, including an object that cannot be converted to a string. */
 function describeError(error: unknown): string {
   try {
     if (!(error instanceof ConcordError)) return String(error);
-    // These error messages state the limit that was exceeded, and the error code's generic hint may name another limit.
+    // Omit the generic hint for INVALID and TOO_BIG: the message states the limit, and the hint may name another.
     return error.code === 'INVALID' || error.code === 'TOO_BIG' ? error.message : `${error.message}. ${error.hint}`;
   } catch {
     return 'a value that cannot be converted to a string';

@@ -48,14 +48,13 @@ const FATAL_CONNECT_CODES: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 export interface ClientSettings extends SessionSettings {
-  /** The seed addresses. */
+  /** The seed addresses: the nodes that the client dials first. */
   readonly nodes: readonly string[];
   readonly cluster: string;
   /** The timeout of calls that do not set their own. */
   readonly timeout_ms: number;
 }
 
-/** The connection events that a service (locks, queues, cache or files) can handle. */
 export interface ClientService extends LinksWatcher, SessionWatcher {
   /** Called after the cluster has removed this client's user and released everything that the client held. */
   onUserRemoved?(error: ConcordError): void;
@@ -121,7 +120,6 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     }
   }
 
-  /** Runs a command in the coordination group. */
   run<T, N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
@@ -204,11 +202,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     );
   }
 
-  /**
-   * Validates a call's options, and that the client is open. While the client is closing, only a call with `isAck` is
-   * allowed: one that reports a decision about a delivery.
-   * @throws ConcordError
-   */
+  /** Validates a call's options, and that the client is open (or closing, if `isAck`). @throws ConcordError */
   checkCall(options: CallOptions | null | undefined, isAck = false): ResolvedOptions {
     if (this.#isClosed || (this.#closing !== undefined && !isAck))
       throw new ConcordError('CLOSED', 'the client is closed', { definite: true });
@@ -229,7 +223,6 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     return lane;
   }
 
-  /** Closes the current session, or a session that an earlier process left open. */
   closeSession(session: number, timeout_ms: number, done: () => void): void {
     const operation = OPERATIONS['session.close'].number;
     const spec: CommandSpec = { operation, name: '', body: encode([session]), fence: '', toResult: fullResponse };
@@ -245,7 +238,6 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     return this.#closing;
   }
 
-  /** Fails all calls and queries with CLOSED. */
   abandonAll(message: string): void {
     for (const lane of this.#laneByGroup.values()) lane.failAll('CLOSED', message);
     this.queries.abandonAll();

@@ -53,7 +53,7 @@ export class HopTracer {
     hop.isWaiting = response.kind === 'pending';
   }
 
-  /** Records the outcome of a command that was in a wait queue. */
+  /** Records the final result of a command that had to wait, for example for a lock. */
   recordOutcome(hop: TraceHop | undefined, outcome: MessageOf<'outcome'>): void {
     if (hop === undefined || hop.ended !== null) return;
     hop.heldBy = formatHolders(decodeReply(outcome, hop.node));

@@ -7,7 +7,7 @@ import type { WireMessage } from '../../wire/messages.js';
 import type { KeepaliveRoute, KeepaliveSession, KeepaliveThread } from '../keepalive/renewer.js';
 import type { Queries } from './query.js';
 
-/** The clocks' resolution. To be safe, a keepalive from the keepalive thread counts as sent this much earlier. */
+/** The uptime clock's resolution. To be safe, the keepalive thread's renewals count as sent this much earlier. */
 const CLOCK_RESOLUTION_MS = 10;
 /** A constant id is enough, because each connection of the keepalive thread carries only one request. */
 const CORRELATION_ID = 1;
@@ -68,7 +68,7 @@ export class KeepaliveBridge {
     this.#refreshSecret(sent_ms);
   }
 
-  /** Open connections survive a CA change, but the keepalive thread always reconnects and needs the new secret. */
+  /** Reloads the secret, because the keepalive thread always reconnects and needs a new secret after a CA change. */
   #refreshSecret(now_ms: number): void {
     if (
       !this.#isActive ||

@@ -36,7 +36,7 @@ export class Lane implements CallOwner {
   #confirmedUpTo = 0;
   #submitBatch: (() => void) | undefined;
   #batchQueue = '';
-  /** The listeners of `beforeNextCommand`, by the part of their queue's name that selects the shard. */
+  /** The listeners of `beforeNextCommand`, by shard key: the part of a queue's name that selects the shard. */
   readonly #nextCommandListeners = new Map<string, Set<() => void>>();
   /** Calls whose message is held back, because the session may have expired and the message been redelivered. */
   readonly #withheldDeliveries = new Map<Call, () => void>();
@@ -54,7 +54,6 @@ export class Lane implements CallOwner {
     });
   }
 
-  /** The number of unsent calls. While no session is open, all calls are unsent. */
   get unsentCount(): number {
     return this.#pipeline.sendQueue.size;
   }
@@ -91,10 +90,7 @@ export class Lane implements CallOwner {
     queueMicrotask(() => this.#flushBatch());
   }
 
-  /**
-   * Reserves the current position in a queue's command order: calls `listener` once, before the next command to that
-   * queue or to a queue with the same part in braces. Returns a function that cancels the reservation.
-   */
+  /** Calls `listener` once, before the next command to a queue with the same shard key. Returns a cancel function. */
   beforeNextCommand(queue: string, listener: () => void): () => void {
     const shardKey = hashedPart(queue);
     if (this.#submitBatch !== undefined && hashedPart(this.#batchQueue) === shardKey) this.#flushBatch();
@@ -169,7 +165,6 @@ export class Lane implements CallOwner {
     this.#failAndReset([...this.#pipeline.sendQueue.clear(), ...this.#pipeline.window.clear()], code, message);
   }
 
-  /** Fails the given calls and all pending calls, and resets the lane. */
   #failAndReset(failed: readonly Call[], code: ErrorCode, message: string): void {
     const calls = [...failed, ...this.#pipeline.pending.values()];
     this.#pipeline.reset();
@@ -229,7 +224,7 @@ export class Lane implements CallOwner {
       if (outcome.lane < this.#pipeline.window.next) this.#unconfirmedOutcomes.add(outcome.lane);
       return;
     }
-    // The `lane.void` command in flight will requeue the message.
+    // Ignore the delivery to an abandoned call, because the `lane.void` command in flight will requeue the message.
     if (call.isVoided && call.reservesMessages && outcome.ok) return;
     this.#pipeline.abandonAttempt(call);
     call.isInDoubt = true;
@@ -377,7 +372,7 @@ export class Lane implements CallOwner {
     call.isInDoubt = true;
     call.withheldMessage ??= call.peekResult(response);
     this.#withheldDeliveries.set(call, () => this.#deliver(call, response));
-    // As a side effect, this asks the cluster whether the session is still alive.
+    // `canSend` is called for its side effect: it asks the cluster whether the session is still alive.
     this.#session.canSend();
   }
 
@@ -480,7 +475,7 @@ export class Lane implements CallOwner {
   #complete(call: Call): void {
     if (call.stage === 'pending') this.#pipeline.pending.delete(call.sequence);
     else this.#pipeline.window.remove(call);
-    // If a lost response was PENDING, this response was the outcome, which the Raft group keeps until confirmed.
+    // If the call waited or lost a response, the Raft group may keep its outcome until the client confirms receipt.
     if ((call.stage === 'pending' || call.isInDoubt) && !call.confirmsEagerly)
       this.#unconfirmedOutcomes.add(call.sequence);
     call.stage = 'done';

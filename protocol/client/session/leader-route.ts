@@ -58,7 +58,6 @@ export class LeaderRoute {
     return true;
   }
 
-  /** Returns the link on which `call` can be sent now, or undefined if there is none. */
   chooseLink(call: Call): Link | undefined {
     if (!call.isLibraryOwned) {
       const chosen =
@@ -90,7 +89,7 @@ export class LeaderRoute {
     else this.#timers.set(this.#backoffTimer, 0);
   }
 
-  /** Moves on from a node with no replica and no known leader. Backs off only after all nodes were probed. */
+  /** Tries the next node, after one that has no replica and knows no leader. Backs off once all nodes were tried. */
   probeNextNode(): void {
     this.refreshLeader();
     if (this.#probesLeft > 0) this.#canProbe = true;

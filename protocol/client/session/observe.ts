@@ -34,7 +34,6 @@ interface ObservedNode {
 export class NodeObservers implements ClientService {
   readonly #connection: ClusterConnection;
   readonly #listeners = new Set<NodeListener>();
-  /** The latest known state of each member, by node id. */
   readonly #observedByNode = new Map<string, ObservedNode>();
   /** The update interval that was requested from the nodes, or 0 if there are no listeners. */
   #interval_ms = 0;

@@ -21,9 +21,9 @@ export const CALL_KEYS: KeysOf<CallOptions> = {
 /** Names that other libraries use for the options in `CALL_KEYS`. */
 const CALL_ALIASES = { abortSignal: 'signal', commandTimeout: 'timeout_ms' };
 
-/** Bounds memory use if an application keeps passing objects with new keys. */
+/** Limits the unknown option keys that cause a warning, to bound memory if an application keeps passing new keys. */
 const WARNED_KEYS_MAX = 100;
-/** A longer key is not a misspelling of an option. */
+/** An unknown key that is longer than this is not checked for being a misspelt option. */
 const KEY_LENGTH_MAX = 32;
 /** The keys that any call accepts. They never count as typos, because applications share options between calls. */
 const keysOfAllCalls = new Set<string>();
@@ -101,7 +101,7 @@ function normalizeKey(key: string): string {
   return words.replace(/[_-](in[_-])?(ms|millis|milliseconds|s|secs?|seconds|minutes)$/, '').replace(/[_\- ]/g, '');
 }
 
-/** Unrelated short words can differ by one character (`date`, `rate`), so short names must share the first one. */
+/** True if `typed` misspells `name`. Short names must share the first letter, so `date` is no typo of `rate`. */
 function isTypo(typed: string, name: string): boolean {
   if (name.length < 4 || (name.length < 6 && typed[0] !== name[0])) return false;
   return typed === `${name}ms` || editDistance(typed, name) <= (name.length < 8 ? 1 : 2);

@@ -18,7 +18,7 @@ export class CommandPipeline {
   readonly route: LeaderRoute;
   readonly sendQueue = new SendQueue();
   readonly window = new SendWindow();
-  /** Calls that got a PENDING response and are waiting for their outcome, by sequence number. */
+  /** Calls that wait in the cluster, for example for a lock, and get their outcome later, by sequence number. */
   readonly pending = new Map<number, Call>();
   /** The current session id, or 0 if no session is open, in which case nothing is sent. */
   sessionId = 0;
@@ -28,7 +28,6 @@ export class CommandPipeline {
   readonly #rejectCall: (call: Call, error: ConcordError) => void;
   /** Calls to resend out of order: pending calls, and the `lane.void` of abandoned calls that may hold a message. */
   readonly #resends = new Set<Call>();
-  /** The next sequence number to send. All lower numbers are in flight or have a response. */
   #nextSequenceToSend = 1;
   /** A call that was sent to a node that may not be the leader. Nothing else is sent until its response arrives. */
   #barrier: Call | undefined;
@@ -99,7 +98,7 @@ export class CommandPipeline {
     else if (call.stage === 'numbered') this.#nextSequenceToSend = Math.min(this.#nextSequenceToSend, call.sequence);
   }
 
-  /** Replaces an abandoned call with a `lane.void` command. */
+  /** Replaces an abandoned call with the no-op command `lane.void`, which consumes its sequence number. */
   voidCall(call: Call): void {
     if (call.stage === 'pending') {
       call.convertToVoid();
@@ -128,7 +127,7 @@ export class CommandPipeline {
     this.#barrier = undefined;
   }
 
-  /** The node did not respond in time, so the barrier call and all later calls go to the leader instead. */
+  /** Resends the call that blocks the lane to the leader, because the node that received it did not respond in time. */
   #onBarrierTimeout(): void {
     const call = this.#barrier;
     if (call === undefined) return;

@@ -27,7 +27,6 @@ const AT_MOST_ONCE_RETRY_MS = 45_000;
 /** The wire format stores a deadline in 32 bits. */
 const DEADLINE_MS_MAX = 2 ** 32 - 1;
 
-/** A query's request, routing rules and callbacks. */
 export interface QuerySpec {
   /** The node that must respond, or '' for any node. */
   readonly node: string;
@@ -68,7 +67,7 @@ export class Queries {
     for (const query of [...this.inFlight]) query.wake();
   }
 
-  /** A failed connection attempt can mean that the only node able to serve a query is gone, so wake the queries. */
+  /** Wakes the queries after a failed connection attempt, because the only node that can serve a query may be gone. */
   onLinkDown(_link: Link, wasUp: boolean): void {
     if (!wasUp) this.onLinksChanged();
   }
@@ -100,9 +99,8 @@ export class Query implements HeapTimer, LinkRequest {
     if (this.#correlation === 0 && this.#queries.inFlight.has(this)) this.#trySend();
   };
   readonly #started_ms: number;
-  /** Links that were tried since the last backoff. */
   readonly #triedLinks = new Set<Link>();
-  /** True right after a backoff, when a query that needs an unknown leader can try any node. */
+  /** True right after a backoff. If the leader is unknown, the query can then try any node to find it. */
   #canProbe = false;
   #leaderHint = '';
   #lastLink: Link | undefined;
@@ -117,7 +115,6 @@ export class Query implements HeapTimer, LinkRequest {
   /** True if an earlier attempt may have run without returning a response. */
   #isInDoubt = false;
 
-  /** Sends the first attempt immediately. */
   constructor(queries: Queries, spec: QuerySpec, timeout_ms: number) {
     this.#queries = queries;
     this.#spec = spec;
@@ -157,7 +154,6 @@ export class Query implements HeapTimer, LinkRequest {
     this.#trySend();
   }
 
-  /** Fails the query, unless it has already ended. */
   abandon(reason: 'CANCELLED' | 'CLOSED'): void {
     if (this.#queries.inFlight.has(this)) this.#fail(abandonedQueryError(reason, this.#isDefinite));
   }

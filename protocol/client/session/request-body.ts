@@ -40,7 +40,6 @@ function isSingleBuffer(argument: unknown): argument is readonly [Buffer] {
   return Array.isArray(argument) && argument.length === 1 && Buffer.isBuffer(argument[0]);
 }
 
-/** A faster equivalent of `encode([bytes])`. */
 function encodeSingleBufferFast(bytes: Buffer): Buffer {
   return new MsgpackWriter(Buffer.allocUnsafe(1 + bytesSize(bytes))).array(1).bytes(bytes).view();
 }

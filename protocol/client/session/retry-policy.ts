@@ -19,7 +19,7 @@ const RETRY_ACTIONS: Partial<Record<ErrorCode, RetryAction>> = {
   LANE_GAP: 'again',
   OVERLOADED: 'again',
   WINDOW_FULL: 'again',
-  // The node does not know whether the command ran. If it did, the retry gets the cached response.
+  // After TIMEOUT the command may have run. A retry is safe, because it then gets the cached response.
   TIMEOUT: 'again',
   SESSION_EXPIRED: 'ended',
   LANE_FORGOTTEN: 'forgotten',
@@ -32,8 +32,8 @@ const NOT_RUN_CODES: ReadonlySet<string> = new Set(['RETRY', 'LANE_GAP', 'WINDOW
 const PERMANENT_CODES: ReadonlySet<ErrorCode> = new Set(['FORBIDDEN', 'INVALID', 'TOO_BIG', 'NO_SPACE']);
 
 /**
- * A `mustRun` operation up to this version releases a hold that the cluster granted, so the cluster supports it.
- * UNKNOWN_COMMAND then only means that the leader has not had contact with all members yet.
+ * The last entry format version whose `mustRun` operations only release what the cluster granted. The cluster supports
+ * these operations, so UNKNOWN_COMMAND only means that the leader has not reached all members yet.
  */
 const HOLD_OPERATIONS_VERSION = 2;
 

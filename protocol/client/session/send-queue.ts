@@ -35,7 +35,6 @@ export class SendQueue {
     return undefined;
   }
 
-  /** Removes the call that `peek` returned. */
   removePeeked(): void {
     const call = this.#calls[this.#head];
     if (call === undefined) return;
@@ -63,7 +62,7 @@ export class SendQueue {
     return calls;
   }
 
-  /** Compacts the array once half of its entries are dead, so that each call is moved at most once or twice. */
+  /** Compacts the array once half of its calls are sent or abandoned, so that each call is moved at most twice. */
   #onRemoved(bytes: number): void {
     this.#liveCount--;
     this.#bytes -= bytes;

@@ -17,7 +17,7 @@ export class SendWindow {
     return this.#next;
   }
 
-  /** All sequence numbers up to this one have a response. */
+  /** The highest sequence number up to which all commands have a response. */
   get confirmedUpTo(): number {
     return this.#first - 1;
   }

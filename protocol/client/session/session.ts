@@ -61,7 +61,6 @@ export class Session {
   #id = 0;
   #leaseEnd_ms = 0;
   #state: SessionInfo['state'] = 'none';
-  /** Progress of the check whether a suspended session has ended. */
   #expiryCheckState: 'none' | 'asked' | 'unanswered' = 'none';
 
   constructor(queries: Queries, settings: SessionSettings, keepaliveThread?: KeepaliveThread) {
@@ -72,7 +71,6 @@ export class Session {
     this.#timers = queries.timers;
   }
 
-  /** Watchers are notified in registration order. */
   watch(watcher: SessionWatcher): void {
     this.#watchers.push(watcher);
   }
@@ -151,17 +149,16 @@ export class Session {
     return this.#state === 'open' && this.#timers.now() >= Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms);
   }
 
-  /** The end of the lease according to the keepalives of the keepalive thread. */
   get #threadLeaseEnd_ms(): number {
     return this.keepaliveBridge.threadRenewed_ms + this.#leaseDuration_ms;
   }
 
-  /** The lease's duration from when a keepalive is sent. This is safe because the leader counts from its arrival. */
+  /** The lease's duration from when a keepalive is sent: safe, because the leader counts the TTL from arrival. */
   get #leaseDuration_ms(): number {
     return discountClockDrift(this.#settings.ttl_ms);
   }
 
-  /** If a response is lost, the retry may open a second session. The first session then expires unused. */
+  /** Opens a session. If a response is lost, the retry may open a second session, and the first expires unused. */
   #open(tracer?: HopTracer): void {
     const { clientId, ttl_ms, follow, purpose: name = '' } = this.#settings;
     const body = encode([clientId, ttl_ms]);
@@ -230,7 +227,7 @@ export class Session {
     this.#sendKeepalive(interval_ms, () => {});
   }
 
-  /** Asks the leader to extend the session by one TTL. Calls `onUnconfirmed` if that fails or it stays suspended. */
+  /** Asks the leader to renew the session. Calls `onUnconfirmed` if that fails or the session stays suspended. */
   #sendKeepalive(timeout_ms: number, onUnconfirmed: () => void): void {
     const session = this.#id;
     new Query(

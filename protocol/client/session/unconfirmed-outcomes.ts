@@ -8,7 +8,7 @@ import type { CommandSpec } from './call.js';
 
 const CONFIRM_DELAY_MS = 20;
 
-/** Outcomes beyond this limit are never confirmed, so the Raft group keeps them until the session ends. */
+/** The client confirms no outcomes beyond this backlog, so the Raft group keeps them until the session ends. */
 const UNCONFIRMED_OUTCOMES_MAX = 65_536;
 
 /** Whether a later command has implicitly confirmed a response. `soon`: a command in flight may confirm it. */

@@ -18,11 +18,10 @@ export interface TracedEntry {
   readonly leader: string;
   readonly times: EntryTimings;
   readonly memberDuration: DiskTimeLookup;
-  /** For an entry that ended another command's wait: the sending client and its command. Otherwise ''. */
+  /** If the entry ended another command's wait, describes the client and command that sent it. Otherwise ''. */
   readonly sender: string;
 }
 
-/** Returns the timings of a log entry, or undefined if no node reported them. */
 export type EntryLookup = (group: string, index: number) => TracedEntry | undefined;
 
 /** An interval of a traced call. Segments that are not concurrent cover the whole call without gaps. */
@@ -134,7 +133,7 @@ class PathBuilder {
     return [...waits.slice(0, -1), { ...last, ...waitDetails }];
   }
 
-  /** Splits time in a wait queue into the wait for another client's command and that command's commit. */
+  /** Splits the time in a wait queue into the wait for another client's command, and the commit of that command. */
   #waitQueueSegments(
     where: string,
     { group, endedBy, heldBy }: TraceHop,

@@ -65,7 +65,7 @@ export class CallTrace extends HopTracer implements Trace {
     });
   }
 
-  /** `waiterIndex` is the log index of the command whose wait this entry ended, if any. */
+  /** Fetches a log entry's timings. `waiterIndex` is the index of the command whose wait the entry ended, if any. */
   async #fetchEntry(
     leader: string,
     group: string,
@@ -120,7 +120,7 @@ export class CallTrace extends HopTracer implements Trace {
     return row.client.replace(/^cache:/, 'the cache of ');
   }
 
-  /** Returns undefined if the admin request fails, for example because it is forbidden or unsupported. */
+  /** Sends an admin request to `node`. Returns undefined if it fails, for example as forbidden or unsupported. */
   async #queryAdmin<T>(node: string, word: string, argument: object): Promise<T | undefined> {
     const options = { timeout_ms: QUERY_TIMEOUT_MS, signal: undefined, node, fence: '', onReceipt: undefined };
     const buildMessage = (correlation: number, deadline_ms: number) =>

@@ -24,7 +24,7 @@ export const identifier = (name: string, field: Field<number>): Field<number> =>
 export const clamped = (name: string, field: Field<number>, max: number, min = 0): Field<number> =>
   withFullRange(name, field, `treated as at most ${max}`, min);
 
-/** Declares a count or duration that costs no work or memory, and whose sums saturate or fit in stored rows. */
+/** Declares a count or duration that needs no limit: it costs no work or memory, and its sums cannot overflow. */
 export const quantity = (name: string, field: Field<number>): Field<number> => withFullRange(name, field);
 
 /** Declares bytes that nodes store and return without interpreting them. */

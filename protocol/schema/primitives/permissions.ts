@@ -1,4 +1,4 @@
-/** User permissions and the access that requests require, by the names of queues, locks, semaphores, keys and files. */
+/** Defines user permissions and the access that requests require, both based on resource names. */
 
 export const RESOURCE_KINDS = ['queue', 'lock', 'sem', 'key', 'file'] as const;
 export type ResourceKind = (typeof RESOURCE_KINDS)[number];
@@ -28,7 +28,7 @@ export type AccessRequirement =
   /** The session must belong to the user. */
   | { readonly session: number };
 
-/** For operations that every authenticated user may run. */
+/** The empty list of requirements, for operations that every authenticated user may run. */
 export const NO_PERMISSION: readonly AccessRequirement[] = [];
 export const OPERATE_ACCESS: readonly AccessRequirement[] = [{ level: 'operate' }];
 export const BACKUP_ACCESS: readonly AccessRequirement[] = [{ level: 'backup' }];

@@ -3,7 +3,7 @@
 export const REPLICAS_DEFAULT = 3;
 export const REPLICAS_MAX = 9;
 
-/** Matches Kubernetes label values, so that `topology.kubernetes.io/zone` can be used unchanged. */
+/** Accepts Kubernetes label values, so that `topology.kubernetes.io/zone` can be used as a zone name. */
 export const ZONE_PATTERN = /^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$/;
 export const ZONE_RULE = '1 to 63 letters, digits, dots, underscores or hyphens, starting with a letter or digit';
 export const ZONE_LENGTH_MAX = 63;
@@ -15,7 +15,7 @@ export const NO_ZONES: ZoneLookup = () => '';
 
 /** A node's failure domain is its zone. A node without a zone is a failure domain of its own. */
 export function failureDomainOf(node: string, zoneOf: ZoneLookup): string {
-  // The leading space avoids a collision, because no zone name contains a space.
+  // The leading space keeps a node ID distinct from any zone name, because zone names have no spaces.
   return zoneOf(node) || ` ${node}`;
 }
 
@@ -29,7 +29,7 @@ export function domainSizes(nodes: readonly string[], zoneOf: ZoneLookup): numbe
   return [...sizes.values()].sort((a, b) => b - a);
 }
 
-/** The number of replicas in each failure domain, largest first, if they are spread as evenly as `sizes` allow. */
+/** Spreads replicas evenly over failure domains of `sizes` nodes. Returns the count per domain, largest first. */
 export function spreadEvenly(sizes: readonly number[], replicas: number): number[] {
   const counts = sizes.map(() => 0);
   let remaining = Math.min(replicas, sum(sizes));
@@ -46,7 +46,7 @@ export function majorityOf(voters: number): number {
   return Math.floor(voters / 2) + 1;
 }
 
-/** How many failure domains can fail, in the worst case, with `needed` nodes remaining. `sizes`: largest first. */
+/** How many failure domains (`sizes`: largest first) can fail while at least `needed` nodes remain. */
 export function domainFailureTolerance(sizes: readonly number[], needed = majorityOf(sum(sizes))): number {
   let remaining = sum(sizes);
   let failures = 0;

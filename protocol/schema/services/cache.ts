@@ -40,13 +40,10 @@ const limits = {
   sharers_max: limit(1000, 'Caches that share one cache line. Further readers get the value but cannot cache it.'),
 };
 
-/** Joiners within emoji (👨‍👩‍👧) or Persian text. Elsewhere they would only make identical-looking keys differ. */
+/** Zero-width joiners in emoji or Persian text. Keys reject any others, which make equal-looking keys differ. */
 const ALLOWED_JOINERS = /(?<=[^\p{ASCII}\p{Cf}])[\u200c\u200d](?=[^\p{ASCII}\p{Cf}])/gu;
 
-/**
- * The naming rule for keys. Queue and lock names are stricter: joiners in them have been rejected since the first
- * release, and replicas that apply the same log must agree.
- */
+/** Unlike keys, queue and lock names cannot allow joiners: replicas of older releases reject them and must agree. */
 export const KEY_NAMING: NamingRule = {
   isValid: (name) => name !== '' && isPrintable(name.replace(ALLOWED_JOINERS, '')),
   rule: 'a key must have 1 to 255 characters, and no control or invisible characters',
@@ -74,16 +71,13 @@ export type LineEvent = 'read' | 'write' | 'share' | 'invalidate' | 'flush' | 'e
  */
 export type LineChangeCause = LineEvent | 'expire' | 'end';
 
-/** A cache line's ownership in its shard. An orphan's owner has ended, so its backup replica must recover it. */
+/** A shard's view of who holds a cache line. `orphan`: the owner's session ended, so the line needs recovery. */
 export const LINE_OWNERSHIP = { free: 0, shared: 1, owned: 2, orphan: 3 } as const;
 
-/** Client name prefixes of node caches and near caches. If another client closes such a session, it ends by TTL. */
+/** Client name prefixes of node caches and near caches. Closed by another client, their sessions end only by TTL. */
 export const CACHE_CLIENT_PREFIX = { node: 'cache:', near: 'near:' } as const;
 
-/**
- * The session TTL of a cache. If a cache crashes, others wait this long for its cache lines. If its node led `c`, the
- * TTL restarts after the election, and both together take less than 5 s.
- */
+/** How long a crashed cache blocks its cache lines. An election in `c` restarts the TTL; the total is under 5 s. */
 export const CACHE_SESSION_TTL_MS = 2500;
 
 export function isCacheClient(name: string): boolean {
@@ -114,13 +108,13 @@ const key = text(LIMITS.name_length_max);
 const value = orNull(opaque('value', limits.value_bytes_max.value));
 const { lines_per_command_max, sharers_max } = limits;
 const version = identifier('version', u53);
-// A cache acknowledges a write before it flushes the record, so a record must accept every TTL that a write accepts.
+// Cache writes are acknowledged before they are flushed, so a flushed record must accept any TTL that a write does.
 const expire_ms = quantity('expire_ms', u53);
 const pageSize = clamped('limit', u32, lines_per_command_max.value);
 
 /**
  * [value or null, version, remaining TTL in ms or 0 for none, list]. The list was meant for the last writes of clients.
- * Shards store it unchanged, and caches send it empty or with `SAME_EXPIRY`.
+ * Shards store it unchanged, and caches send it empty or with `KEEP_EXPIRY_MARKER`.
  */
 const CACHE_RECORD = tuple(
   value,

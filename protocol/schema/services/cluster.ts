@@ -1,7 +1,4 @@
-/**
- * Declares the cluster map: the members, and the intended nodes of each shard. The voters of a Raft group are in that
- * group's configuration, which follows the map (node/docs/design/raft.md).
- */
+/** Declares the cluster map: the members and each shard's intended nodes, which its Raft configuration follows. */
 
 import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';

@@ -67,7 +67,7 @@ export const HASH_FIELD: Field<Buffer> = {
 /** The client name prefix of connections that transfer file chunks, both from nodes and from applications. */
 export const FILE_CLIENT_PREFIX = 'files:';
 
-/** The nodes that must store a file before it is committed: a majority (at least two, if there are two), or all. */
+/** Who must store a file before it is committed: a majority of nodes (both, if there are two), or all nodes. */
 export const FILE_DURABILITY_LEVELS = ['quorum', 'all'] as const;
 
 const path = named('path', withMaxLength(text(Number.POSITIVE_INFINITY), limits.path_bytes_max.value, 'BAD_PATH'));

@@ -7,7 +7,6 @@ import { limited } from '../primitives/metric.js';
 import { NO_PERMISSION } from '../primitives/permissions.js';
 import { command, limit } from './service.js';
 
-/** The maximum number of sequence numbers that the log view shows for a `lane.confirm`. */
 const SHOWN_SEQUENCE_NUMBERS_MAX = 16;
 
 export const LANE_SERVICE = {

@@ -209,7 +209,7 @@ export const LOCK_SERVICE = {
     }),
     'lock.release': command(33, {
       since: 1,
-      // A release affects and reveals only a hold of the caller's own session.
+      // No permission is needed, because a release affects and reveals only a hold of the caller's own session.
       needs: NO_PERMISSION,
       argument: tuple(ownerArg, name, tokenArg, quantity('times', u32)),
       takes: 'invalid argument for lock.release: expected [owner, lock, token, times]',
@@ -222,7 +222,7 @@ export const LOCK_SERVICE = {
     'lock.convert': command(34, {
       lasting: ['wait', 'hold'],
       since: 1,
-      // Converting to shared mode can only weaken a hold of the caller's own session.
+      // Converting to shared mode needs no permission, because it can only weaken the caller's own hold.
       needs: ([, lockName, newMode]) => (newMode === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', lockName)]),
       argument: tuple(ownerArg, name, modeArg, wait_ms, birth),
       takes: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',

@@ -47,7 +47,6 @@ export const QUEUE_NAMING: NamingRule = {
   rule: 'a queue name must not contain control characters',
 };
 
-/** Envelopes use '' for the default queue. */
 const queueOrDefault = (name: string) => (name === '' ? DEFAULT_QUEUE : name);
 const QUEUE_READ_ACCESS = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
 const QUEUE_WRITE_ACCESS = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
@@ -547,7 +546,7 @@ export const QUEUE_SERVICE = {
       since: 3,
       about: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
-      // While disks are nearly full, a worker can still store the reason why a larger result was rejected.
+      // A short result is accepted even if disks are nearly full, so a worker can record why a larger one was rejected.
       grows: (argument) => argument.length > 1024,
       argument: tuple(id, delivery, jobValue),
       result: tuple(u32, delivery),
@@ -708,7 +707,7 @@ export const QUEUE_SERVICE = {
     'queue.missing': read(141, {
       since: 4,
       about: QUEUE_NAMING,
-      // A worker that has lost the write permission has also lost its messages, and learns that from the rejection.
+      // This read needs write permission, so that a worker that has lost it learns that its messages are lost too.
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(list(id, batchLimit.value)),
       result: list(id, batchLimit.value),
@@ -722,7 +721,6 @@ export const QUEUE_SERVICE = {
 /** The last byte of a `queue.ack` argument that has no follow-up messages: an empty MessagePack array. */
 const EMPTY_ARRAY_TAG = 0x90;
 
-/** True if the encoded argument of a `queue.ack` has follow-up messages to produce. */
 export function hasFollowUps(argument: Buffer): boolean {
   return argument[argument.length - 1] !== EMPTY_ARRAY_TAG;
 }

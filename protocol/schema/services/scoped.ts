@@ -11,7 +11,7 @@ import { USER_SERVICE } from './users.js';
 
 const NAME_PATTERNS = list(text(LIMITS.name_length_max), USER_SERVICE.limits.rights_max.value);
 
-/** The extra declaration of a scoped listing, which is restricted to the names that a user may read. */
+/** Links a scoped listing, which returns only the names that a user may read, to its unrestricted operation. */
 export interface ListingScope {
   /** The operation number of the unrestricted listing that the scoped listing replaces. */
   readonly replaces: number;

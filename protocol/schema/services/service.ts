@@ -10,10 +10,9 @@ import type { AccessRequirement, AccessRule } from '../primitives/permissions.js
 /** A `command` goes through the Raft log. A `read` is served after obtaining a read index. */
 export type OperationKind = 'command' | 'read';
 
-/** What can outlast a command's permission check: its wait for an outcome, or a hold that it acquires. */
+/** What a command leaves active after its permission check: a wait for its result, or a hold that it acquired. */
 export type LastingEffect = 'wait' | 'hold';
 
-/** The rule for valid names of one kind of resource, such as queues or keys. */
 export interface NamingRule {
   isValid(name: string): boolean;
   /** The rule as text, for error messages. */
@@ -37,17 +36,14 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
   readonly argument: Field<A>;
   /** True if any body is accepted, because the handler never reads it. */
   readonly ignoresArgument?: true;
-  /**
-   * The error message for a malformed argument; new operations need none. It is stored with the cached response, but
-   * replica comparison ignores it, so releases can word it differently.
-   */
+  /** The error message for a malformed argument; new operations need none. Replica comparison ignores its text. */
   readonly takes?: string;
   readonly result: Field<R>;
   /** The log entry version that introduced the operation (node/docs/design/storage.md, "Formats"). */
   readonly since: number;
   /** Returns the access that the caller must have. @throws if `body` is not a valid argument */
   needs(body: Buffer, name: string): readonly AccessRequirement[];
-  /** The waits and holds (claims) that must end if the caller's permission is revoked. Default: none. */
+  /** What the command leaves active (a wait, a hold), which must end if the user loses permission. Default: none. */
   readonly lasting?: readonly LastingEffect[];
   /** True if this argument adds data. Such a command is rejected while too few members have free disk space. */
   readonly grows: (argument: Buffer) => boolean;
@@ -59,7 +55,6 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
   explain(argument: unknown, name: string, lane: number): string;
 }
 
-/** The input from which `command` and `read` build an operation. */
 export interface OperationSpec<A, R>
   extends Pick<
     Operation<A, R>,

@@ -17,7 +17,7 @@ const limits = {
 const client = text(LIMITS.name_length_max);
 const session = named('session', u53);
 
-/** The envelope name with which a cache marks its `session.open`. */
+/** A cache sets this `name` in the envelope of its `session.open`, to identify itself as a cache. */
 export const CACHE_SESSION_MARKER = 'cache';
 
 export const SESSION_SERVICE = {

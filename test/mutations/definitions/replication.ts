@@ -67,8 +67,8 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
         before: 'advanceCommit(s, Math.min(message.commit, verified));',
         after: 'advanceCommit(s, Math.min(message.commit, s.log.last));',
       },
-      // This edit is harmless alone, because a leader may probe further back than necessary. Without it, the leader
-      // finds the exact point where the logs diverge, which hides the bug.
+      // This edit is harmless alone, because a leader may probe further back than necessary. Without this edit, the
+      // leader finds the exact point where the logs diverge, which hides the bug.
       {
         file: REPLICATION_FILE,
         before: 'sendProbe(s, from, possibleMatch + 1);',

@@ -21,22 +21,26 @@ export interface AccessAttempt {
   readonly code: string;
   /** A coordination group log index that every node able to serve the request had applied before the request began. */
   readonly fromIndex: number;
-  /** Like `from`, but as of before the client connected, because a failed login makes all further calls fail. */
+  /**
+   * An index of the coordination group that the nodes had applied before the client connected. It is the lower bound
+   * for LOGIN_FAILED, because a failed login makes all further calls fail.
+   */
   readonly connectedIndex: number;
   /** The commit index of the coordination group when the request completed. */
   readonly toIndex: number;
   /** True for a blocking command. If its user is removed, it can fail with FORBIDDEN before the connection closes. */
   readonly canWait?: boolean;
   /**
-   * For a blocking consume that received a message: like `from`, but as of before the message was sent. If the
-   * permission was revoked by then, the message must not be delivered, even if the consume began earlier.
+   * For a blocking consume that received a message: an index of the coordination group that the nodes had applied
+   * before the message was sent. If the permission was revoked by then, the message must not be delivered, even if the
+   * consume began earlier.
    */
   readonly sentIndex?: number;
 }
 
 /**
  * Checks a request's outcome against `grants`, which are in log order. Returns true if only one outcome was correct.
- *  @throws BrokenPromise
+ * @throws InvariantViolation
  */
 export function checkAccessAttempt(grants: readonly PermissionGrant[], attempt: AccessAttempt): boolean {
   const { description, required, code, toIndex } = attempt;

@@ -6,7 +6,7 @@ import { InvariantViolation } from '../invariant-violation.js';
 /**
  * Checks one restored shard. `logged` lists the shard's writes in log order, `acknowledged` the writes to any shard
  * that were acknowledged before the backup began, and `restored` the writes in the restored shard.
- *  @throws BrokenPromise
+ * @throws InvariantViolation
  */
 export function checkRestoredPrefix(
   group: string,

@@ -22,7 +22,10 @@ const QUEUE_NAMES = ['default', 'd', 'b', 'e'] as const;
 const QUEUE_SETTINGS = { rate: 7, keep_ms: 60_000, concurrency: 3 };
 const LOCK_NAME = 'guard';
 const KEY_PREFIX = 'write:';
-/** INVALID means that the node dropped the backup, because it restarted or waited too long for the next request. */
+/**
+ * Errors that a backup request may return. INVALID means that the node dropped the backup, because it restarted or
+ * waited too long for the next request.
+ */
 const ALLOWED_BACKUP_ERRORS: ReadonlySet<string> = new Set([...ALLOWED_ERRORS, 'INVALID']);
 
 interface CompletedBackup {
@@ -122,7 +125,9 @@ export class BackupWorkload implements ClientWorkload {
     await this.#write(client, undefined, { fence: lock.fence });
   }
 
-  /** Takes a backup with the requests that `concord backup` sends. The command itself cannot run on simulated time. */
+  /**
+   * Takes a backup with the same requests as `concord backup`, because that CLI command cannot run on simulated time.
+   */
   async #backUp(client: Cluster): Promise<void> {
     const { cluster } = this.#context;
     const acknowledged = new Set(this.#acknowledgedWrites);
@@ -205,7 +210,7 @@ export class BackupWorkload implements ClientWorkload {
 
 /**
  * Checks that the restored cluster has one member and everything that `prepare` created.
- *  @throws BrokenPromise
+ * @throws InvariantViolation
  */
 async function checkConfiguration(client: Cluster): Promise<void> {
   const { rate, keep_ms, concurrency } = await client.queue('configured').settings();

@@ -4,7 +4,7 @@ import { InvariantViolation } from '../invariant-violation.js';
 /** One recorded call of `enqueue`. */
 export interface EnqueueCall {
   readonly client: string;
-  /** Unique among all calls. */
+  /** The message body: a number that is unique among all enqueue calls. */
   readonly body: number;
   /** The message ID that the call returned, 'rejected' for a definite error, or 'unknown' in any other case. */
   outcome: number | 'rejected' | 'unknown';
@@ -12,7 +12,7 @@ export interface EnqueueCall {
 
 /**
  * Checks `calls`, which are in call order, against the messages that the Raft log stored in the queue.
- *  @throws BrokenPromise
+ * @throws InvariantViolation
  */
 export function checkEnqueues(
   calls: readonly EnqueueCall[],

@@ -8,7 +8,9 @@ import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 
 const QUEUE_NAME = 'batched';
 const BURST_CALLS_MAX = 12;
-/** Upper bound of the clients' default timeout, in ms. It applies to batched calls, because they have no options. */
+/**
+ * Upper bound of the clients' default timeout. Batched enqueues always use the default, because they have no options.
+ */
 const DEFAULT_TIMEOUT_MS_MAX = 3000;
 
 export class BatchWorkload implements ClientWorkload {
@@ -55,7 +57,7 @@ export class BatchWorkload implements ClientWorkload {
       for (const [i, body] of argument[0].entries()) stored.push([Number(decode(body)), result[i] ?? 0]);
       context.recordCoverage('batch of enqueues');
     }
-    // A batch returns the id 0 for a message that did not fit.
+    // `queue.batch` returns the ID 0 for a message that did not fit into the queue.
     checkEnqueues(
       this.#enqueues,
       stored.filter(([, id]) => id > 0),
@@ -64,7 +66,7 @@ export class BatchWorkload implements ClientWorkload {
 
   async #enqueueBurst(client: Cluster): Promise<void> {
     const { dice } = this.#context;
-    // A call with options is sent separately, between two batches.
+    // An enqueue with an explicit timeout is not batched: the client sends it separately, between two batches.
     const enqueue = () => this.#enqueue(client, dice.happens(0.15) ? DEFAULT_TIMEOUT_MS_MAX : undefined);
     const codes = await Promise.all(Array.from({ length: 2 + dice.below(BURST_CALLS_MAX - 1) }, enqueue));
     if (codes.includes('ok') && codes.includes('QUEUE_FULL'))

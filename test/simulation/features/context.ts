@@ -18,7 +18,7 @@ export interface FeatureCallOutcome<T> {
   readonly value: T | undefined;
 }
 
-/** The limits of a call. */
+/** The time limits and allowed errors of a checked client call. */
 export interface FeatureCallLimits {
   /** The call's timeout, in ms. Default: random. */
   readonly timeout_ms?: number | undefined;
@@ -41,7 +41,7 @@ export class FeatureContext {
     this.#limits = limits;
   }
 
-  /** Makes a call, and checks its error code and its duration. @throws BrokenPromise */
+  /** Makes a call, and checks its error code and its duration. @throws InvariantViolation */
   async call<T>(
     client: Cluster,
     description: string,

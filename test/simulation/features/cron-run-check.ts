@@ -17,7 +17,9 @@ interface TrackedSchedule {
   skipsMissed: boolean;
   /** The time of the next planned run, in ms since 1970. 0 if no run is planned. */
   nextRunAt: number;
-  /** The wall-clock time up to which all runs are accounted for. 0 if unknown. */
+  /**
+   * The wall-clock time up to which every run of the schedule was produced or replaced by a later run. 0 if unknown.
+   */
   coveredUntil: number;
 }
 
@@ -35,7 +37,7 @@ export class CronRunChecker {
 
   /**
    * Checks a log entry that `machine` has just applied and that added `jobs` jobs to the queue.
-   *  @throws BrokenPromise
+   * @throws InvariantViolation
    */
   checkEntry(jobs: number, index: number, machine: GroupMachine): void {
     const wall = machine.timeline.wallAt(machine.time);

@@ -33,9 +33,9 @@ interface LoggedEvent {
   readonly key: string;
   readonly at: LogPoint;
   /**
-   * True if a listener may skip the event silently. This applies to a failure, because the command succeeds without an
-   * event if the visibility timeout has passed. It also applies to all but the first job of a range event, because a
-   * missed range counts once.
+   * True if a listener may miss the event without a `missed` count. This applies to a `failed` event, because
+   * `queue.fail` succeeds without an event after the visibility timeout. It also applies to all but the first job of an
+   * event that covers a range of jobs, because a missed range counts as one event.
    */
   readonly isOptional: boolean;
 }
@@ -44,7 +44,10 @@ interface LoggedEvent {
 export class ExpectedJobEvents {
   readonly #queue: string;
   readonly #events: LoggedEvent[] = [];
-  /** Positions in `#events`, by event key. Only failures and redrives can repeat, because they have no unique value. */
+  /**
+   * Positions in `#events`, by event key. Only the keys of failures and redrives can repeat, because they contain no
+   * unique value.
+   */
   readonly #positionsByKey = new Map<string, number[]>();
   /** The last event of each job that has left the queue. `delivery` is 0 unless the job was completed. */
   readonly #finalEventByJob = new Map<number, LoggedEvent & { readonly delivery: number }>();
@@ -80,7 +83,10 @@ export class ExpectedJobEvents {
     }
   }
 
-  /** Checks that a listener received each event once and in order, or a count of those missed. @throws BrokenPromise */
+  /**
+   * Checks that a listener received each event once and in order, or a count of those missed.
+   * @throws InvariantViolation
+   */
   checkSubscription({ client, from, events }: EventSubscription): void {
     const violation = (problem: string) =>
       new InvariantViolation(`Job events: a listener of ${client} on ${this.#queue} ${problem}`);
@@ -107,14 +113,15 @@ export class ExpectedJobEvents {
       const skipped = this.#events.slice(next, position).filter(({ at, isOptional }) => at.index > from && !isOptional);
       if (skipped.length > missed)
         throw violation(`skipped ${skipped.length} events before "${key}", and ${missed} were reported as missed`);
-      // A repeated key may have matched too early a position, so some of the missed events can still lie ahead.
+      // If the event key occurs more than once in the log, the match may be too early, so carry the rest of the
+      // `missed` count forward.
       [next, missed] = [position + 1, positions.length > 1 ? missed - skipped.length : 0];
     }
   }
 
   /**
    * Checks that a result lookup returned a logged event, and returned the completion during its retention period.
-   *  @throws BrokenPromise
+   * @throws InvariantViolation
    */
   checkLookup({ id, from, wallTime, report }: ResultLookup, keep_ms: number): void {
     const key = report && eventKeyOfReport(report);
@@ -133,7 +140,7 @@ export class ExpectedJobEvents {
 
   /**
    * If this delivery completed its job, checks that the logged result is the handler's return value.
-   *  @throws BrokenPromise
+   * @throws InvariantViolation
    */
   checkHandler(id: number, delivery: number, returned: string): void {
     const completed = this.#finalEventByJob.get(id);

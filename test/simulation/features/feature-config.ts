@@ -1,6 +1,6 @@
 /**
- * Generates a seed's configuration for the feature workloads. It uses its own random stream, so other seeds are
- * unaffected.
+ * Generates a seed's configuration for the feature workloads. It uses a separate random stream, so seeds with other
+ * workloads are unaffected.
  */
 import { QUEUE_LIMITS } from '../../../node/services/queues/limits.js';
 import { drawSkew, SKEW_FAULTS } from '../clock-faults.js';

@@ -7,7 +7,7 @@ import type { CompletedCommand } from './command-replay.js';
  * Checks the delivery order within message groups. `commands` are those of one queue, in which only `reject`
  * dead-letters a job. `affected` lists the jobs of each removal, purge and redrive; the order of redriven jobs is not
  * checked. Returns the number of deliveries that had later jobs of their message group waiting.
- *  @throws BrokenPromise
+ * @throws InvariantViolation
  */
 export function checkMessageGroups(
   commands: readonly CompletedCommand[],
@@ -40,7 +40,8 @@ export function checkMessageGroups(
     if (operation !== 'queue.consume') continue;
     for (const [id] of result) {
       const unfinished = byJob.get(id);
-      // Timers run before an entry's command, so they can deliver a job that the command then removes.
+      // A state machine fires its timers before it runs an entry's command, so one entry can deliver a job and then
+      // remove it.
       if (unfinished === undefined || removedAt.get(id) === at.index) continue;
       const [first] = unfinished;
       if (first !== id)

@@ -18,8 +18,8 @@ const SESSION_TTL_MS = 300_000;
 /** The delay, TTL or period of the timers under test, in ms. */
 const TIMER_MS = 3000;
 /**
- * Maximum lateness of a timer, in ms. Allows for slow disks, and for wall-clock time that runs 20 % slow until the
- * clocks catch up.
+ * Maximum lateness of a timer, in ms. Allows for slow disks, and for the Raft group's wall-clock time running 20 % slow
+ * until the nodes' clocks catch up with it.
  */
 const LATE_MS_MAX = 2500;
 const POLL_INTERVAL_MS = 100;
@@ -28,7 +28,7 @@ const POLL_INTERVAL_MS = 100;
 interface TimerProbe {
   /** Describes the timer. Also used as the name of its queue or key. */
   readonly label: string;
-  /** When each firing is due after `arm`, ms. */
+  /** For each firing of the timer, the time at which it is due, in ms after `arm` was called. */
   readonly due_ms: readonly number[];
   /** How much earlier than `due_ms` a firing can be due, ms. Default: 0. */
   readonly slack_ms?: number;
@@ -85,7 +85,7 @@ const TIMER_PROBES: readonly TimerProbe[] = [
     disarm: unschedule,
   },
   {
-    // Enough runs that losing every other run exceeds the allowed lateness.
+    // The probe waits for seven cron runs, so that losing every second run would exceed `LATE_MS_MAX`.
     label: 'cron schedule',
     due_ms: [1000, 2000, 3000, 4000, 5000, 6000, 7000],
     slack_ms: 1000,
@@ -111,7 +111,7 @@ const TIMER_PROBES: readonly TimerProbe[] = [
 
 /**
  * Runs all timer probes. The cluster must be healthy and have no other running client.
- *  @throws BrokenPromise
+ * @throws InvariantViolation
  */
 export async function checkIdleTimers(cluster: SimulatedCluster): Promise<void> {
   const client = await cluster.result(cluster.client(CLIENT_NAME, { ttl_ms: SESSION_TTL_MS, timeout_ms: 30_000 }));

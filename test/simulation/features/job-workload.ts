@@ -23,7 +23,7 @@ const HANDLER_LIMIT_MS = 2000;
 const LISTENER_LIFETIME_MS_MAX = 60_000;
 const POLL_INTERVAL_MS = 200;
 
-/** What the clients observed on one queue. */
+/** The job events, results and handler outcomes that the clients observed on one queue. */
 class QueueObservations {
   readonly name: string;
   readonly keep_ms: number;
@@ -55,7 +55,7 @@ export class JobFeatureWorkload implements ClientWorkload {
   constructor(context: FeatureContext) {
     this.#context = context;
     this.calls = context.calls;
-    // With the shorter retention, a listener that stalls misses events.
+    // Retention period of job events on the 'jobs' queue. It is short, so that a stalled listener misses events.
     const keep_ms = context.dice.pick([500, 2000]);
     this.#queues = [new QueueObservations('limited', 600_000), new QueueObservations('jobs', keep_ms)];
   }
@@ -225,7 +225,7 @@ export class JobFeatureWorkload implements ClientWorkload {
     queue.lastId = message.id;
     await this.#simulateWork(client, queue, message);
     const roll = dice.fraction();
-    // In the remaining cases the visibility timeout passes.
+    // In the remaining 8 % of cases, the message is left unacknowledged until its visibility timeout expires.
     if (roll < 0.7) await call('ack', (options) => message.ack({ ...options, result: value }));
     else if (roll < 0.85) await call('nack', (options) => message.nack({ ...options, error: value, delay_ms: 50 }));
     else if (roll < 0.92) await call('reject', (options) => message.reject(value, options));

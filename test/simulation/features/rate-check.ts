@@ -1,7 +1,7 @@
 /**
  * Checks the rate limit of a queue. No second of cluster time contains more than `rate` deliveries, and deliveries are
- * spread evenly: `t` ms contain at most `rate * (t + 100) / 1000 + 1`. Under rules before `RULES_V4`, only the second
- * bound holds.
+ * spread evenly: `t` ms contain at most `rate * (t + 100) / 1000 + 1`. Under rules before `RULES_V4`, only the
+ * even-spread bound holds.
  */
 import { RULES_V4 } from '../../../node/engine/rules.js';
 import { InvariantViolation } from '../invariant-violation.js';
@@ -14,7 +14,7 @@ const ROUNDING_MS = 1e-6;
 
 /**
  * Checks the commands of one queue. Returns the number of deliveries that were at the rate limit.
- *  @throws BrokenPromise
+ * @throws InvariantViolation
  */
 export function checkRateLimit(commands: readonly CompletedCommand[]): number {
   let rate = 0;

@@ -15,8 +15,8 @@ export type AffectedJobs = ReadonlyMap<CompletedCommand, readonly number[]>;
 export type WorkEndIndexes = ReadonlyMap<string, number>;
 
 /**
- * How long after a delivery an overlap is a violation, in ms. Less than the workers' `limit_ms`, which also ends a
- * delivery.
+ * For this long after a job's delivery, its handler must not overlap the next job of its message group. Less than the
+ * workers' `limit_ms`, which also ends a delivery.
  */
 const OVERLAP_WINDOW_MS = 1500;
 
@@ -49,7 +49,7 @@ export class RemovalChecker {
 
   /**
    * Replay callback that checks the commands of this queue.
-   *  @throws BrokenPromise
+   * @throws InvariantViolation
    */
   readonly visit: ReplayVisitor = (_, commands, machine) => {
     for (const command of commands) if (command.name === this.#queue) this.#checkCommand(command, machine);

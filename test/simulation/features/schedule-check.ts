@@ -7,7 +7,8 @@ import type { LogPoint } from './command-replay.js';
 /** A scheduled run that is later than this counts as missed, in ms. */
 export const MISSED_RUN_THRESHOLD_MS = 60_000;
 /**
- * Under the new rules version, every run up to this late is still produced, in ms. Intervals below a second are exempt.
+ * Since `RULES_V4`, every scheduled run that is at most this late is still produced, unless its interval is below a
+ * second.
  */
 export const CATCH_UP_WINDOW_MS = 5000;
 
@@ -51,7 +52,7 @@ export class ScheduleChecker {
 
   /**
    * Checks that the log entry `at` was right to produce `runs` jobs. Call this before `set` for the same entry.
-   *  @throws BrokenPromise
+   * @throws InvariantViolation
    */
   checkEntry(runs: number, at: LogPoint, hasRulesV4 = false): void {
     const timing = this.#timing;
@@ -73,7 +74,7 @@ export class ScheduleChecker {
       throw violation(`ran ${(this.#earliestRunAt - createdAt).toFixed(0)} ms early, or twice`);
     this.runCounts[isCron ? 'cron' : 'interval'] += runs;
     if (isCron) {
-      // Under the new rules version, `CronRunChecker` checks the exact sequence of runs.
+      // Since `RULES_V4`, `CronRunChecker` checks the exact sequence of cron runs, so a loose bound is enough here.
       const lag_ms = this.#lag_ms + (hasRulesV4 ? CATCH_UP_WINDOW_MS : 0);
       const planned = Math.max(this.#earliestRunAt, (createdAt ?? Number.NEGATIVE_INFINITY) - lag_ms);
       this.#earliestRunAt = nextMultiple(planned, period_ms);

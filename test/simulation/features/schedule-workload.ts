@@ -39,7 +39,8 @@ export class ScheduleWorkload implements ClientWorkload {
   constructor(context: FeatureContext, { astray }: SeedConfig) {
     this.#context = context;
     this.calls = context.calls;
-    // If one node's clock is unknown and another is slow, the leader uses the slow clock.
+    // Allow for a skewed clock: if one node's clock reading is unknown and another node's clock is slow, the leader
+    // uses the slow clock.
     this.#clockLag_ms = EARLY_MS_MAX + (astray === '' ? 0 : SKEW_MS_MAX);
   }
 

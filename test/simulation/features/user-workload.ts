@@ -24,10 +24,11 @@ const RESOURCES: readonly [Resource, ...Resource[]] = [
   { kind: 'key', names: 'conf' },
 ];
 /**
- * The queue on which users block. It is mostly empty, because only the operator sends to it, once after each change.
+ * Permission for the queue on which users wait with blocking dequeues. The queue is mostly empty, because only the
+ * operator enqueues to it, once after each permission change.
  */
 const INBOX_PERMISSION: Permission = { level: 'write', kind: 'queue', names: 'inbox' };
-/** Probability that an action is a blocking dequeue on `INBOX`. */
+/** Probability that an action is a blocking dequeue on the inbox queue. */
 const WAIT_PROBABILITY = 0.05;
 const DEQUEUE_WAIT_MS = 3000;
 /** Probability that an action is a permission change by the operator. */
@@ -48,7 +49,7 @@ export class UserWorkload implements ClientWorkload {
   readonly #appliedIndexes = new Map<string, number>();
   /** For each node, the simulated time at which it last ran. */
   readonly #lastRunAt = new Map<string, number>();
-  /** For each message in `INBOX`, the time and the nodes' applied indexes just before it was sent. */
+  /** For each message sent to the inbox queue, the time and the nodes' applied indexes just before it was sent. */
   readonly #sentMessages = new Map<unknown, readonly [startedAt: number, progress: AppliedIndexes]>();
   /** Users whose removal was ever requested. */
   readonly #removedUsers = new Set<string>();

@@ -1,4 +1,7 @@
-/** Pools of operations that the search has not linearized yet, which yield the candidates for the next position. */
+/**
+ * Pools of operations that the linearizability search has not ordered yet. They yield the candidates for the next
+ * position.
+ */
 import { groupByKey, type HistoryOperation, type OkOperation } from './history.js';
 
 /** An operation and its index in a candidate pool. */
@@ -101,8 +104,8 @@ export class CompletedPool<I, O> implements CandidatePool<OkOperation<I, O>> {
     while (this.#emptyWordsStart > 0 && this.#wordAt(this.#emptyWordsStart - 1) === 0) this.#emptyWordsStart--;
   }
 
-  // Encode only the words that are neither full nor empty, as UTF-16. Their number is bounded by the concurrent
-  // operations.
+  // Encodes only the bit set's words between the full and the empty ones, as UTF-16. Their number is bounded by the
+  // concurrent operations.
   takenKey(): string {
     let text = String.fromCharCode(this.#fullWordsEnd, this.#emptyWordsStart);
     for (let word = this.#fullWordsEnd; word < this.#emptyWordsStart; word++)

@@ -157,7 +157,7 @@ export class HistoryRecorder<Input, Output> {
 }
 
 /**
- * Completes an operation with an unknown outcome whose effect `observer` saw. It must have taken effect before
+ * Infers the completion of an operation with an unknown outcome: `observer` saw its effect, so it took effect before
  * `observer` returned.
  */
 export function deduced<Input, Output>(

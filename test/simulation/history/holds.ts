@@ -19,9 +19,9 @@ export type HoldOutput = number | boolean;
 export type HoldOperation = HistoryOperation<HoldInput, HoldOutput>;
 
 /**
- * Drops the operations of owners that never received a response. Nothing shows that they held the lock, and the other
- * owners' operations remain possible without them, because tokens need not be consecutive. This keeps the verdict and
- * saves the search hundreds of `end` operations with an unknown outcome.
+ * Drops the operations of lock owners that never received a response. Nothing shows that they held the lock, and the
+ * other owners' operations remain possible without them, because tokens need not be consecutive. The linearizability
+ * verdict is unchanged, and the search avoids hundreds of `end` operations with an unknown outcome.
  */
 export function dropUnobservedOwners(operations: readonly HoldOperation[]): readonly HoldOperation[] {
   const owners = new Set(operations.filter(isOk).map(({ input }) => input.owner));

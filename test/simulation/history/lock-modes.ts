@@ -22,7 +22,7 @@ interface ModeHolder {
 }
 
 interface MultiModeLockState {
-  /** How many of the tokens that appear in responses have been issued so far. */
+  /** How many of the fencing tokens that clients received in the history the model has issued so far. */
   readonly knownIssued: number;
   /** The current holders, sorted by owner. */
   readonly holders: readonly ModeHolder[];

@@ -22,7 +22,7 @@ export interface LockModelOptions {
 }
 
 export interface LockModelState {
-  /** How many of the tokens that appear in responses have been issued so far. */
+  /** How many of the fencing tokens that clients received in the history the model has issued so far. */
   readonly knownIssued: number;
   /** The last issued token, or its lowest possible value if unknown. The next token is higher. */
   readonly lastToken: number;

@@ -23,7 +23,8 @@ export interface SequentialModel<State, Input, Output> {
   /**
    * Returns true if `goal`, which is impossible in `state`, may become possible after this operation. `output` is
    * undefined if the outcome is unknown. The search postpones operations that enable neither `goal` nor a read-only
-   * operation, so they must remain possible later. Without this method, the search tries all operations.
+   * operation, so the model must keep those operations possible later. Without this method, the search tries all
+   * operations.
    */
   canEnable?(state: State, input: Input, output: Output | undefined, goal: SearchGoal<Input, Output>): boolean;
   /**

@@ -13,7 +13,7 @@ import {
 import type { SequentialModel } from './model.js';
 
 interface MutexState {
-  /** How many of the tokens that appear in responses have been issued so far. */
+  /** How many of the fencing tokens that clients received in the history the model has issued so far. */
   readonly knownIssued: number;
   /** The current owner, or '' if the mutex is free. */
   readonly owner: string;

@@ -5,8 +5,8 @@ import { isOk } from './history.js';
 import type { QueueInput, QueueOperation } from './queue-facts.js';
 
 /**
- * Returns one line for each response that violates the bounds. `operations` must come from `gather`. An empty result
- * does not prove that the history is linearizable.
+ * Returns one line for each response that contradicts the possible enqueue and dequeue counts. `operations` must come
+ * from `analyzeQueueHistory`. An empty result does not prove that the history is linearizable.
  */
 export function findCountViolations(operations: readonly QueueOperation[]): string[] {
   const completed = operations.filter(isOk);

@@ -47,7 +47,7 @@ function createQueueModel(facts: QueueFacts, redelivers: boolean): QueueModel {
     key: ({ first, next, unconfirmed }) => `${first},${next},${unconfirmed}`,
     isReadOnly: ({ op }, output) => op === 'size' || (op === 'dequeue' && output === null),
     canEnable,
-    // The bodies of enqueues whose outcome stays unknown were never observed, so those enqueues are interchangeable.
+    // Enqueues whose outcome stays unknown are interchangeable, because no client ever received their bodies.
     effectKey: ({ op }) => op,
     formatOperation,
     formatState: (state) => formatState(facts, state),
@@ -90,9 +90,9 @@ function step(
   }
 }
 
-// Enqueues and dequeues can wait until a response requires them. A dequeue that keeps a redelivered message only
-// shrinks the queue, so it can always wait. A dequeue whose message is requeued cannot, because the final receiver may
-// be next.
+// The search can postpone an enqueue or a dequeue until a response requires it. A dequeue that keeps a redelivered
+// message only shrinks the queue, so it can always be postponed. A dequeue whose message is later requeued cannot,
+// because the dequeue that finally keeps the message may come next.
 function canEnable(
   state: QueueModelState,
   { op }: QueueInput,
@@ -128,9 +128,10 @@ function stateAfterDelivery(
   return { first, next, unconfirmed: returns ? unconfirmed : unconfirmed.filter((other) => other !== id) };
 }
 
-// Returns true if an enqueue with an unknown outcome and an unobserved body can have this ID. The ID must appear in no
-// response. Above the highest known ID, only a size response could reveal the message. Without one, all such messages
-// and their unknown dequeues can be omitted: no other ID changes, and the queue is still empty whenever it was.
+// Returns true if an enqueue with an unknown outcome, whose body no client received, can have been given this message
+// ID. The ID must appear in no response. Above the highest known ID, only a size response could reveal the message.
+// Without a size response, the search can omit all such messages and their unknown dequeues: no other ID changes, and
+// the queue is still empty whenever it was.
 function canBeUnobserved({ bodies, highestId, hasSizeResponse }: QueueFacts, id: number): boolean {
   return !bodies.has(id) && (id < highestId || hasSizeResponse);
 }

@@ -35,8 +35,8 @@ interface SearchPrefix<State, Op> {
 }
 
 /**
- * Why the search tries an operation: it is the next to have returned, it enables that operation, or it enables a
- * read-only one.
+ * Why the search tries an operation: it is the remaining operation that returned first ('due'), it makes that operation
+ * possible ('helps'), or it makes a read-only operation possible.
  */
 type CandidateReason = 'due' | 'helps' | 'helps a read';
 
@@ -136,8 +136,8 @@ class LinearizationSearch<State, Input, Output> {
         const state = this.#applyOperation(prefix.state, entry.operation);
         if (state === undefined) continue;
         pool.take(entry);
-        // A read-only operation that fits now can be moved to the front of any continuation, so no alternative has to
-        // be tried.
+        // A read-only operation that is possible in this state can go first in any linearization of the rest, so the
+        // search need not try alternatives.
         if (pool === this.#reads) prefix.passIndex = this.#passes.length;
         if (this.#markVisited(state)) {
           const completedCount = prefix.completedCount + (entry.operation.ending === 'ok' ? 1 : 0);
@@ -174,7 +174,7 @@ class LinearizationSearch<State, Input, Output> {
     return after === state ? undefined : after;
   }
 
-  // No pool key is a prefix of another, so the pool keys and the state key can be concatenated.
+  // No pool's `takenKey` is a prefix of another, so concatenating them with the model's state key is unambiguous.
   #markVisited(state: State): boolean {
     let key = '';
     for (const pool of this.#pools) key += pool.takenKey();

@@ -16,7 +16,10 @@ export type VersionedKeyInput =
   | RegisterInput
   /** Writes `value` if the key still has the value of version `at`. */
   | { readonly op: 'cas'; readonly expected: RegisterValue; readonly at: number; readonly value: RegisterValue }
-  /** Reverts to the value of version `former` under the new number `version`. All writes in between are lost. */
+  /**
+   * Reverts the key to the value of the older version `former`, under the new version number `version`. All writes in
+   * between are lost.
+   */
   | { readonly op: 'reset'; readonly value: RegisterValue; readonly former: number; readonly version: number };
 
 /** Maximum number of contradictions that an explanation lists. */
@@ -111,8 +114,8 @@ interface WriteEvidence {
   readonly version: number;
 }
 
-// An unknown write whose value was observed took effect and created that version. For a compare-and-set, so did the
-// preceding write.
+// If a client observed the value of a write with an unknown outcome, that write took effect and created the observed
+// version. If it was a compare-and-set, the write of its expected value also took effect.
 function reduceHistory(
   history: readonly VersionedKeyOperation[],
 ): ReducedHistory<VersionedValue, VersionedKeyInput, VersionedValue> {

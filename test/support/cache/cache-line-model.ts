@@ -4,8 +4,8 @@
  */
 
 /**
- * A cache's grant. `recalled` is null if no recall is pending, 1 if the cache can keep a copy, and 0 if it must
- * invalidate.
+ * A cache's right to hold the key. `recalled` is null if no recall is pending, 1 if the recall lets the cache keep a
+ * copy, and 0 if it must invalidate its copy.
  */
 interface CacheGrant {
   readonly session: number;
@@ -51,8 +51,8 @@ export class CacheLineModel {
   #moved = 0;
 
   /**
-   * Starts the log entry at `index` and applies expiry first. Copies granted before index `moved` may have too long a
-   * TTL.
+   * Starts applying the log entry at `index`, and first expires the value if it is due. A copy that was granted before
+   * log index `moved` may have too long a TTL, so expiry must recall it.
    */
   beginEntry(index: number, time: number, moved = 0): void {
     this.#index = index;
@@ -88,7 +88,9 @@ export class CacheLineModel {
     return true;
   }
 
-  /** The backup replica persists a write of an owner that may still be alive. */
+  /**
+   * Stores a write that the backup replica sends for an owner that may still be alive. Returns 1 if it was stored, else 0.
+   */
   save(session: number, owner: number, record: ValueAndVersion): number {
     if (!this.isExclusive || this.backup !== session || this.holds[0]?.session !== owner) return 0;
     if (record[1] <= this.version) return 0;
@@ -97,7 +99,10 @@ export class CacheLineModel {
     return 1;
   }
 
-  /** The backup replica recovers the cache line of a failed owner, possibly before the shard knows of the failure. */
+  /**
+   * Frees the cache line of a failed owner on behalf of its backup replica, even before the shard knows of the failure.
+   * Returns 1 if `record` was newer, else 0.
+   */
   recover(session: number, owner: number, record: ValueAndVersion | null): number {
     if (!this.isExclusive || this.backup !== session || this.holds[0]?.session !== owner) return 0;
     const isNewer = record !== null && record[1] > this.version;

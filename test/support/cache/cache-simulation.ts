@@ -13,7 +13,7 @@ import { FakeCacheShard, type ShardMessage } from './fake-cache-shard.js';
 /** A read or write in flight. */
 interface CacheRequest {
   readonly key: string;
-  /** null for a read. */
+  /** The change that a write makes, or null if the request is a read. */
   readonly change: CacheWrite | null;
   /** The highest version of the key that had been returned to any caller when the request began. */
   readonly minVersion: number;
@@ -50,8 +50,8 @@ export interface CacheSimulationOptions {
   /** If true, caches can crash or lose their sessions. */
   readonly failures: boolean;
   /**
-   * If true, a backup replica acknowledges writes. It tolerates one failure at a time, so each failure waits for
-   * recovery from the last.
+   * If true, each write is acknowledged by a backup replica. That tolerates only one failure at a time, so the
+   * simulation waits for recovery between failures.
    */
   readonly backups?: boolean;
   /** Maximum number of caches that share a key. Further caches get the value but no copy. */
@@ -75,14 +75,16 @@ export class CacheSimulation {
   readonly #options: CacheSimulationOptions;
   readonly #random: () => number;
   readonly #keys: string[];
-  /** Sessions that have ended but that the shard has not swept yet. */
+  /** Sessions that have ended, but whose state the shard has not removed yet. */
   readonly #endedSessions = new Set<number>();
-  /** The highest version returned to any caller, by key. `#values` has the value of each returned version. */
+  /** The highest version of each key that was returned to any caller. */
   readonly #highestVersions = new Map<string, number>();
   readonly #valuesByKeyAndVersion = new Map<string, string>();
   /** Messages between owners and backup replicas, delivered in random order. */
   readonly #backupMessages: BackupMessage[] = [];
-  /** True if no state depends on a failed cache. */
+  /**
+   * True if neither the shard nor any cache still depends on a failed cache, so that the next failure can be injected.
+   */
   #isRecovered = true;
   failureCount = 0;
   #lastSessionId = 0;
@@ -197,7 +199,7 @@ export class CacheSimulation {
     });
   }
 
-  /** Announces a command in flight to the shard ahead of time. The command may never arrive. */
+  /** Makes the shard send the recalls for an in-flight request before the request arrives, which it may never do. */
   #sendEarlyRecalls({ session, toShard }: SimulatedCache): void {
     const command = this.#pickRandom(toShard)?.command;
     if (command?.kind === 'take') this.shard.recallEarly(session, command.key, command.mode);
@@ -274,7 +276,7 @@ export class CacheSimulation {
     return this.#isRecovered;
   }
 
-  /** Makes a random other cache the backup replica, even one that has failed undetected. */
+  /** Gives a cache a random other cache as its backup replica, even one whose failure is still undetected. */
   #chooseBackupReplica(cache: SimulatedCache): void {
     const other = this.#pickRandom(this.caches.filter((item) => item !== cache));
     this.#runAndExecute(cache, () => cache.controller.setBackupReplica(other?.session ?? 0, this.#localTime(cache)));

@@ -5,7 +5,7 @@ import type { LineGrant, TakeMode } from '../../../protocol/coherence/actions.js
 export interface VersionedValue {
   readonly value: Buffer | null;
   readonly version: number;
-  /** Remaining TTL, or 0 if the value never expires. */
+  /** Remaining TTL in ms, or 0 if the value never expires. */
   readonly expire_left_ms: number;
 }
 

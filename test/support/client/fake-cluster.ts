@@ -50,7 +50,10 @@ export class FakeCluster {
   inFlightPolicy: 'carry' | 'lose' | 'random' = 'random';
   readonly proposals: FakeProposal[] = [];
 
-  /** Every node has a replica of `c`. By default, there is one shard, which also has a replica on every node. */
+  /**
+   * Every node has a replica of the coordination group `c`. By default there is one shard, also with a replica on every
+   * node.
+   */
   constructor(
     env: FakeEnv,
     size = 3,
@@ -97,8 +100,8 @@ export class FakeCluster {
   }
 
   /**
-   * Makes node `id` ('' for none) the leader of Raft group `name` in a new term. Stopped and mute nodes do not learn of
-   * it.
+   * Makes node `id` ('' for none) the leader of Raft group `name` in a new term. Paused nodes do not learn of the new
+   * leader.
    */
   elect(name: string, id: string): void {
     const group = this.group(name);

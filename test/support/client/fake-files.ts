@@ -44,7 +44,7 @@ export class FakeFiles {
   readonly isolatedNodes = new Set<string>();
   /** The data of every `file_append` request that clients have sent. */
   readonly appended: string[] = [];
-  /** The number of upcoming puts to reject with RESTAGE. */
+  /** The number of upcoming puts to reject with RESTAGE, the error that makes the client upload its chunks again. */
   restagesLeft = 0;
   readonly #cluster: FakeCluster;
   #lastVersion = 0;
@@ -113,7 +113,7 @@ export class FakeFiles {
       }
       this.#afterDiskDelay(() => {
         this.#writesInFlight--;
-        // The node failed before it replicated the chunk.
+        // A closed connection means that the node failed before it replicated the chunk.
         if (!connection.isOpen) return;
         for (const { id } of this.#cluster.nodes) this.disk(id).set(name, bytes);
         connection.send({ kind: 'answer', correlation, value: true });

@@ -1,4 +1,7 @@
-/** The replicated state of one Raft group in a fake cluster: lanes, sessions, fencing tokens, locks and queues. */
+/**
+ * The replicated state of one Raft group in a fake cluster: sessions with their cached responses, fencing tokens, locks
+ * and queues.
+ */
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { parseFence } from '../../../protocol/schema/fence.js';
 import { DEFAULT_QUEUE, findOperation, OPERATIONS } from '../../../protocol/schema/operations.js';
@@ -51,7 +54,7 @@ export class FakeGroup {
   readonly enqueued: unknown[] = [];
   /** [operation name, session, sequence number] of every executed command, including `lane.void` and `lane.confirm`. */
   readonly executed: [string, number, number][] = [];
-  /** The fence of each executed command, or '' if it had none. */
+  /** The lock name and fencing token (such as `build:8`) that each executed command carried, or '' if it had none. */
   readonly fences: string[] = [];
   /** The highest fencing token seen, by lock name. */
   readonly highestTokens = new Map<string, number>();
@@ -67,7 +70,7 @@ export class FakeGroup {
    * Hook for operations that the fake does not implement. Returns undefined if it does not handle the operation either.
    */
   onUnknownOperation: (name: string, body: Buffer) => FakeOutcome | undefined = () => undefined;
-  /** The maximum wait of the most recently applied command, in ms, if that command is pending. */
+  /** If the most recently applied command is waiting, its maximum wait in ms. */
   wait_ms = 0;
   /** Called when a pending command gets its outcome. */
   settle: (session: number, lane: number, outcome: FakeOutcome) => void = () => {};

@@ -41,7 +41,10 @@ export class FakeLockService {
   readonly permits = new Map<string, { limit: number; held: Map<string, number> }>();
   /** [operation, owner, locks or semaphore] of every executed command, in order. */
   readonly executed: [name: string, owner: number, target: unknown][] = [];
-  /** The `birth` argument of each `lock.acquire` command. */
+  /**
+   * The `birth` argument of each `lock.acquire` command: 0, or the seniority that an owner keeps when it retries after
+   * a deadlock.
+   */
   readonly births: number[] = [];
   /** If set, the next acquire or convert is rejected with this error. */
   rejectNextWith: { code: string; details: object } | undefined;
@@ -73,7 +76,8 @@ export class FakeLockService {
   }
 
   /**
-   * Runs a lock or semaphore command, or returns undefined for any other. The caller must enforce a `wait_ms` above 0.
+   * Runs a lock or semaphore command, or returns undefined for any other command. If the returned `wait_ms` is above 0,
+   * the caller must call `timeOut` after that time.
    */
   apply(
     name: string,
@@ -162,7 +166,7 @@ export class FakeLockService {
     this.#serveWaiters();
   }
 
-  /** Sends a lock event to every holder of a lock. Every kind of event except 'asked' also takes the lock away. */
+  /** Sends a lock event to every holder of a lock. Every kind of event except 'asked' also revokes the lock. */
   injectEvent(kind: keyof typeof LOCK_EVENT_KINDS, lock: string, ms = 0): void {
     const row = this.rows.get(lock);
     if (row === undefined) return;

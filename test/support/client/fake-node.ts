@@ -30,7 +30,10 @@ export class FakeNode {
   rejectHelloWith: ErrorCode | undefined;
   /** If set, the node responds as a member of another cluster that has this full name. */
   foreignCluster: string | undefined;
-  /** The features that the node advertises in its welcome. The first release advertises none. */
+  /**
+   * The features that the node advertises in its welcome message. To imitate Concord's first release, set this to an
+   * empty list.
+   */
   features = ['life:1'];
   /** All messages that this node has received, in order. */
   readonly received: WireMessage[] = [];

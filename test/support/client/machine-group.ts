@@ -30,7 +30,10 @@ export class MachineGroup extends FakeGroup {
     this.#applyEntry(encodeExpireEntry([session]));
   }
 
-  /** Does nothing, because tick entries time out the waiting requests. */
+  /**
+   * Does nothing, because the real state machine times out waiting requests when it applies a tick (an entry that
+   * advances time).
+   */
   override timeOut(): void {}
 
   read<N extends OperationName>(name: N, argument: ArgumentOf<N>): unknown {

@@ -147,7 +147,7 @@ function breakSignature(signature: string): string {
 
 function wrapText(text: string): string {
   const lines: string[] = [];
-  // A code span stays on one line.
+  // Treat a Markdown code span as one word, so that it is never split across lines.
   for (const word of text.match(/(?:`[^`]*`|\S)+/g) ?? []) {
     const last = lines.at(-1);
     if (last === undefined || last.length + 1 + word.length > LINE_WIDTH) lines.push(word);

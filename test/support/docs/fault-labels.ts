@@ -1,4 +1,7 @@
-/** Fault labels for the table in test/README.md, keyed by the simulator's fault name. Other faults use that name. */
+/**
+ * Readable labels for the fault table in test/README.md, keyed by the simulator's fault name. A fault without a label
+ * is shown by its name.
+ */
 export const FAULT_LABELS: Readonly<Record<string, string>> = {
   'ENOSPC on commit': 'ENOSPC on a state store commit',
   'EIO on syncFolder': 'EIO on directory sync',

@@ -30,7 +30,10 @@ const SECTION_GENERATORS = { shards, envelope, operations, messages, limits };
 
 export type WireSectionName = keyof typeof SECTION_GENERATORS;
 
-/** An example in the documentation: the array in text notation, and its encoded bytes. */
+/**
+ * An example message in the protocol documentation: its fields as an array in text notation, and its encoded bytes in
+ * hex.
+ */
 export interface WireExample {
   readonly array: string;
   readonly hex: string;

@@ -15,14 +15,17 @@ type CallOutcome = 'answered' | 'lost' | 'late' | 'never' | 'refused';
 
 /** One step of a generated history: a client advances its call, or an abandoned call takes effect late. */
 export interface HistoryStep<I> {
-  /** Index of the client. An index beyond the last client selects an abandoned call. */
+  /**
+   * Index of the client that acts in this step. An index beyond the last client makes an abandoned call take effect
+   * instead.
+   */
   readonly who: number;
   /** Input of the client's next call. Used only if the client has no call in flight. */
   readonly input: I;
   readonly fate: CallOutcome;
   /** Time that passes before this step, in ms. */
   readonly ms: number;
-  /** Selects one of several possible outcomes or abandoned calls. */
+  /** A random number that chooses among a call's possible outcomes, or among the abandoned calls. */
   readonly pick: number;
 }
 

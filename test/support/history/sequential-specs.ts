@@ -11,7 +11,8 @@ import type { VersionedKeyInput, VersionedValue } from '../../simulation/history
 export interface SequentialSpec<S, I, O> {
   readonly init: S;
   /**
-   * If `observed` is given, the caller only checks whether that output is possible, so other outcomes can be omitted.
+   * Returns each possible [next state, output] for an input. If `observed` is given, outcomes with another output can
+   * be omitted.
    */
   run(state: S, input: I, observed?: O): readonly (readonly [state: S, output: O])[];
 }
@@ -81,8 +82,8 @@ export const registerSpec: SequentialSpec<RegisterValue, RegisterInput, Register
 };
 
 /**
- * A versioned key. A caller that finds no value gets no version, and other callers may not get one either. Only a
- * deleting compare-and-set always gets the version, which shows whether it deleted a value or found none.
+ * Specifies a key with a version. A response can omit the version (0), and does so if the key has no value. Only a
+ * compare-and-set that deletes a value always returns the version, to distinguish that from finding no value.
  */
 export const versionedKeySpec: SequentialSpec<VersionedValue, VersionedKeyInput, VersionedValue> = {
   init: { value: null, version: 0 },

@@ -24,7 +24,9 @@ class BootstrappingNode {
   /** Identities whose write to disk has not completed yet. */
   pendingWrites: Identity[] = [];
   startCount = 0;
-  /** True if the node has found that it must not continue. After a restart it detects the reason again. */
+  /**
+   * True if the node has stopped itself because of a fatal bootstrap error. After a restart it detects the error again.
+   */
   stopped = false;
 
   constructor(id: string, members: readonly string[], incarnation: string) {
@@ -172,7 +174,7 @@ export class BootstrapSimulation {
     for (const other of this.nodes) if (other !== node) this.#sendIntroduction(node, other);
   }
 
-  /** Crashes and restarts the node. `written` decides whether its oldest pending write reached the disk. */
+  /** Crashes and restarts a node. If `written` is true, its oldest pending write reaches the disk first. */
   #crash(node: BootstrappingNode, written: boolean): void {
     const [next] = node.pendingWrites;
     if (written && next !== undefined) node.disk = next;

@@ -18,7 +18,7 @@ import type { MessageOf, WireMessage } from '../../../protocol/wire/messages.js'
 import { seededRandom } from '../../simulation/time.js';
 import { commandEnvelope } from '../services/test-replica.js';
 
-/** Granularity of simulated time. */
+/** The step by which simulated time advances, in ms. */
 const TIME_STEP_MS = 10;
 /** Upper bound on the duration of an election. */
 const ELECTION_MS_MAX = 20_000;
@@ -83,7 +83,7 @@ export class GroupsFixture {
   readonly stalledReplicas = new Set<string>();
   /** Replicas, such as "n1/c", that receive no messages. */
   readonly unreachableReplicas = new Set<string>();
-  /** The newest entry version that n3 supports. The default, 2, has no wall-clock timestamps. */
+  /** The newest log entry format that node n3 supports. The default, 2, has no wall-clock timestamps. */
   supportedVersion = 2;
   /** Wall-clock time according to a majority of nodes, in ms since 1970, or 0 if it is unknown. */
   wallTime = (): number | undefined => 0;
@@ -185,7 +185,7 @@ export class GroupsFixture {
       if (this.now >= end) throw new Error(`condition not met within ${limit_ms} ms: ${condition}`);
   }
 
-  /** Makes node `id` the leader of the Raft group and waits until its leadership is settled. */
+  /** Makes node `id` the leader of the Raft group, and waits until it is the established leader. */
   makeLeader(id: string, group: string): void {
     const isLeader = (node: string) => this.replica(node, group).raft.isEstablishedLeader;
     this.runUntil(() => [...this.nodes.keys()].some(isLeader));

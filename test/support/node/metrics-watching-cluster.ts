@@ -8,7 +8,8 @@ export class MetricsWatchingCluster extends SimulatedCluster {
   /** Metrics that have risen above their baseline on any node. The baseline is 0 for a node that was not yet up. */
   readonly increased = new Set<string>();
   /**
-   * Only these metrics are read, because reading all metrics after thousands of events would dominate the test's time.
+   * The names of the metrics to read after each event. Reading all metrics thousands of times would dominate the test's
+   * run time.
    */
   #watchedMetrics: ReadonlySet<string> = new Set();
 

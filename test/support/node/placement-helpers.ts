@@ -50,7 +50,8 @@ export function anyLayout(shards: number): fc.Arbitrary<ShardLayout> {
 }
 
 /**
- * One node joining or leaving: the fully applied layout and `nodes` before the change, and the `next` nodes after it.
+ * One node joining or leaving the cluster. `state` and `nodes` are the shard layout and members before the change, and
+ * `next` the members after it.
  */
 export interface MembershipChange {
   readonly state: ShardLayout;

@@ -96,7 +96,7 @@ export class TestCluster implements AsyncDisposable {
     if (useProxies)
       for (const from of ids)
         for (const to of ids) if (from !== to) linkProxies.set([from, to], await LinkProxy.open(listen(to)));
-    // A node also tries a member's advertised address, which would bypass the proxy. So advertise addresses where
+    // A node also connects to a member's advertised address, which would bypass the proxy, so advertise addresses where
     // nothing listens.
     const unused = useProxies ? await findFreeAddresses(nodes) : [];
     const advertise = (id: string) => (useProxies ? ['--advertise', unused[ids.indexOf(id)] ?? ''] : []);

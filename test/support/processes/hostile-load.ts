@@ -1,6 +1,6 @@
 /**
- * Child process that repeatedly opens connections and sends decode bombs or garbage. Its parent sends "on" or "off",
- * and it responds to "off" with the number of connections made.
+ * Child process that repeatedly connects to a test node and sends garbage or decode bombs (small payloads that exhaust
+ * a decoder). Its parent sends "on" or "off", and it responds to "off" with the number of connections made.
  */
 import { randomBytes } from 'node:crypto';
 import { connect, type Socket } from 'node:net';
@@ -13,8 +13,8 @@ const CONNECT_INTERVAL_MS = 100;
 const [host, port] = (process.argv[2] ?? '').split(':');
 const DECODE_BOMB = createDecodeBomb();
 /**
- * The payloads, one kind per connection: with and without a hello, framed and unframed, with a decode bomb at each
- * decoded level.
+ * Generators of invalid payloads, one per connection: random bytes or a decode bomb (a payload that exhausts a
+ * decoder), before or after a valid hello.
  */
 const INVALID_PAYLOADS: readonly (() => Buffer)[] = [
   () => frameBytes(DECODE_BOMB),

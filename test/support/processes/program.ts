@@ -39,7 +39,10 @@ export class ChildProgram {
     });
   }
 
-  /** Runs source text that can use the library's `connect`, and `compute(ms)` to block the event loop. */
+  /**
+   * Runs JavaScript source text as a program. The text can call the client library's `connect`, and `compute(ms)` to
+   * block the event loop.
+   */
   static fromSource(text: string): ChildProgram {
     return new ChildProgram('--input-type=module', '--eval', `${createPrelude(LIBRARY_PATH)}\n${text}`);
   }

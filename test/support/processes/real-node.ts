@@ -89,7 +89,7 @@ export class RealNode {
     const { id, listen, data, cluster, peers, flags, runtime, main = NODE_PROGRAM } = { ...this.plan, ...plan };
     const args = ['--id', id, '--listen', listen, '--data', data, '--cluster', cluster, ...flags];
     args.push(peers.includes('=') ? '--peers' : '--join', peers);
-    // The node exits when descriptor 3 closes, which happens when this process dies.
+    // The node exits when file descriptor 3 closes, so it cannot outlive the test process.
     const child = spawn(process.execPath, [...heapFlags(null), ...runtime, main, ...args, '--keeper-fd', '3'], {
       env: nodeEnvironment(),
       stdio: ['ignore', 'ignore', 'pipe', 'pipe'],

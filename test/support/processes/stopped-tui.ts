@@ -11,12 +11,12 @@ import type { NodeLogLine } from './real-node.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 const MEASUREMENT_WINDOW_MS = 500;
-/** Number of concurrent commands. */
+/** Number of concurrent loops that enqueue and dequeue. */
 const LOAD_CONCURRENCY = 64;
 
 /** Acknowledged commands per second, for each measurement window. */
 export interface ThroughputSamples {
-  /** The windows in which the TUI was running, before and after it was stopped. */
+  /** Commands per second in each measurement window while the TUI process was running, before and after its pause. */
   readonly running: readonly number[];
   readonly stopped: readonly number[];
 }

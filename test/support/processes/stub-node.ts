@@ -14,7 +14,7 @@ const { values } = parseArgs({
     peers: { type: 'string' },
     join: { type: 'string' },
     ...{ faults: { type: 'boolean' }, 'faults-hold-writes': { type: 'boolean' } },
-    // The only setting that a temporary cluster without a configuration file passes.
+    // The supervisor passes this flag even for a temporary cluster that has no configuration file.
     'cache-flush-ms': { type: 'string' },
   },
 });

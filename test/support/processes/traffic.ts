@@ -6,7 +6,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import { until } from '../until.js';
 
 /**
- * Interval for refilling the send window, in ms. Allows thousands of messages per second and leaves CPU time for
+ * Interval between bursts of enqueues, in ms. It allows thousands of messages per second, and leaves CPU time for
  * starting nodes.
  */
 const SEND_INTERVAL_MS = 10;
@@ -100,7 +100,7 @@ export class EnqueueTraffic {
 
   #recordFailure(number: number, error: ConcordError): void {
     this.failed.set(number, error);
-    // The client was closed, so the test has ended, most likely with a failure.
+    // CLOSED means that the test has ended and closed the client, most likely after a failure.
     if (error.code === 'CLOSED') this.#isStopped = true;
   }
 

@@ -16,7 +16,7 @@ import { type MessageOf, messageToArray, type WireMessage } from '../../../proto
 import { Loopback } from '../loopback.js';
 import { ADDRESS, hello, welcome } from './handshake-messages.js';
 
-/** Sample messages: `keepalive` is sent by a client, `answer` by a node, and `vote` by a peer. */
+/** A sample message that a client sends. */
 export const CLIENT_MESSAGE: WireMessage = { kind: 'keepalive', correlation: 7, session: 42 };
 export const NODE_MESSAGE: WireMessage = { kind: 'answer', correlation: 7, value: true };
 export const PEER_MESSAGE: WireMessage = { kind: 'timeout_now', group: 's0', term: 3 };

@@ -39,7 +39,7 @@ class SocketRecorder implements SocketHandlers {
   }
 }
 
-/** Both ends of a connection: `near` has connected, and `far` was accepted. */
+/** Both ends of a connection: `near` is the client's socket, and `far` is the socket that the listener accepted. */
 interface SocketPair {
   near: Socket;
   nearEvents: SocketRecorder;

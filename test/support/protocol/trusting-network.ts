@@ -1,9 +1,11 @@
-/** A TLS network for tests. */
+/** A TLS network for test clients that have no certificate of their own. */
 import type { Network, TrustSettings } from '../../../protocol/platform/env.js';
 import { realNetwork } from '../../../protocol/platform/real-env.js';
 import { connectTls, createTlsContext } from '../../../protocol/tls/network.js';
 
-/** The network of a client without a certificate, which trusts nodes because of their authority. */
+/**
+ * Creates the network of a client that has no certificate, and verifies nodes against the given certificate authority.
+ */
 export function createTrustingNetwork({ name, ca }: TrustSettings): Network {
   const context = createTlsContext({ ca });
   return {

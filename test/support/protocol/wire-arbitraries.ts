@@ -4,7 +4,7 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import type { Field } from '../../../protocol/encoding/fields.js';
 import { MESSAGES, type MessageName, type WireMessage } from '../../../protocol/wire/messages.js';
 
-/** Generates a Buffer that does not share its memory. */
+/** Generates a Buffer of up to `max` random bytes. */
 export const arbitraryBytes = (max: number): fc.Arbitrary<Buffer> =>
   fc.uint8Array({ maxLength: max }).map((bytes) => Buffer.from(bytes));
 

@@ -90,7 +90,10 @@ export class RaftHarness {
     return this.#collectOutput();
   }
 
-  /** Delivers a heartbeat from `from`. Returns null if the replica follows it, and otherwise the term for the reply. */
+  /**
+   * Delivers a heartbeat from `from`. Returns null if the replica follows that node, or else the term that it replies
+   * with.
+   */
   heartbeat(from: NodeId, term: number, commit = 0, time = 0): number | null {
     const stray = this.raft.onHeartbeat(from, term, commit, time, this.now);
     this.#collectOutput();
@@ -158,14 +161,17 @@ export class RaftHarness {
     return started;
   }
 
-  /** Starts a heartbeat round to `peers`. Returns the round number and the heartbeat row for each peer. */
+  /**
+   * Starts a heartbeat round to `peers`. Returns the round number and this Raft group's part of each peer's heartbeat.
+   */
   startRound(...peers: NodeId[]): { round: number; rows: ReturnType<RaftGroup['heartbeatFor']>[] } {
     this.#round++;
     return { round: this.#round, rows: peers.map((peer) => this.raft.heartbeatFor(peer, this.#round, this.now)) };
   }
 
   /**
-   * Delivers a heartbeat reply from `from`. By default it responds to the latest round, as if sent at the current time.
+   * Delivers a heartbeat reply from `from`. By default, the reply is for the latest round and that round counts as sent
+   * now.
    */
   replyToRound(from: NodeId, options: { round?: number; sentAt?: number; stray?: number } = {}): this {
     const { round = this.#round, sentAt = this.now, stray = null } = options;

@@ -159,8 +159,8 @@ export class RaftSafetyChecker {
     this.#checkedAppliedByReplica.set(raft, state.length);
   }
 
-  // A majority of the committing node's configuration must have the entry on disk. The same event can activate a new
-  // configuration, so a majority of either the current one or the one at `index` is accepted.
+  // A committed entry must be on the disks of a majority. The event that commits it can also activate a new
+  // configuration, so a majority of either the current configuration or the configuration at `index` is accepted.
   #checkDurableOnQuorum(id: NodeId, raft: RaftGroup, index: number, term: number): void {
     const holders = new Set(
       this.#nodes()

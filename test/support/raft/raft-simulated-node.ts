@@ -149,8 +149,8 @@ export class SimulatedRaftNode implements CheckedNode {
   // --- checkpoints and snapshots ---
 
   /**
-   * Captures the applied state as a checkpoint. Returns null if that is currently unsafe, or if nothing new was
-   * applied.
+   * Captures the applied state as a checkpoint. Returns null if nothing new was applied, a snapshot is arriving, the
+   * current term is not durable, or the last applied entry's term is unknown.
    */
   captureCheckpoint(raft: RaftGroup): StoredCheckpoint | null {
     const applied = this.appliedEntries(raft.id);

@@ -24,7 +24,7 @@ export class FakeMessageStateStore {
   };
 
   /**
-   * Lets `part` write one slice of about `bytes_max` bytes of the current checkpoint. Returns true once all rows are
+   * Lets `source` write one slice of about `bytes_max` bytes of the current checkpoint. Returns true once all rows are
    * written.
    */
   writeSlice(source: RowStore, bytes_max: number): boolean {

@@ -24,7 +24,10 @@ const command = <N extends OperationName>(name: N, argument: fc.Arbitrary<Argume
     value: value as unknown,
     fence: fenceText,
   }));
-/** Tokens are log indexes, so a random token may be current, stale or not yet issued. */
+/**
+ * Generates an optional fence. Fencing tokens are log indexes, so a random token can be current, stale or not yet
+ * issued.
+ */
 const fence = fc.oneof(
   { weight: 9, arbitrary: fc.constant('') },
   {
@@ -75,8 +78,8 @@ const anyLockStep: fc.Arbitrary<LockStep> = fc.oneof(
   { weight: 1, arbitrary: fc.constant(null) },
 );
 /**
- * Generates [step, delay before it in ms, lag]. The lag sets how far a cancellation or watermark trails the sequence
- * number.
+ * Generates [step, preceding delay in ms, lag]. The lag sets how far back a step cancels commands or confirms
+ * responses.
  */
 export const lockSteps = fc.array(fc.tuple(anyLockStep, fc.constantFrom(0, 0, 0, 3, 9), fc.nat(4)), {
   maxLength: 120,

@@ -195,8 +195,8 @@ export class LockModel {
   }
 
   /**
-   * Returns the owners that block a request's item: holders first, then earlier waiters, including the request's own
-   * owner.
+   * Returns the owners that block one lock of a request: holders first, then earlier waiters, which can include the
+   * requester.
    */
   #blockersOf(item: ModelRequestedLock, request: ModelRequest): string[] {
     const holders = this.holds.filter(

@@ -1,13 +1,13 @@
 /**
- * A test table with the same rows as a normal table but a different history, to expose code that depends on that
- * history.
+ * A test table that reorders its internal storage, to expose code that depends on the order in which rows were
+ * inserted.
  */
 import { StoredTable } from '../../../node/engine/tables/stored-table.js';
 import type { TableFactory } from '../../../node/engine/tables/tables.js';
 
 /**
- * Creates a table that rebuilds itself in reverse row order after every fifth put, because replicas restored from
- * snapshots also differ in history. It does not support checkpoints.
+ * Creates a table that reinserts its rows in reverse order after every fifth put, because a replica that is restored
+ * from a snapshot also has a different insertion order. The table does not support checkpoints.
  */
 export const rebuildingTable: TableFactory = (key, row) => {
   let inner = new StoredTable(key, row);

@@ -7,8 +7,8 @@ import { backoffDelay, jitterDelay } from '../../../node/services/queues/settlem
 const NEVER = Number.POSITIVE_INFINITY;
 const MINUTE = 60_000;
 /**
- * `ms`: how long a worker can hold an unconfirmed delivery. `most`: unconfirmed returns after which a delivery counts
- * as confirmed.
+ * `ms`: how long a worker can hold an unconfirmed delivery. `most`: how often a message can return unconfirmed without
+ * penalty.
  */
 const UNCONFIRMED_LIMITS = { ms: 30_000, most: 20 };
 export const QUEUE_NAMES = ['jobs', 'done'];
@@ -30,9 +30,9 @@ export interface ModelMessage {
   /** Expiry as a wall-clock time. For a recurring message, the lifetime of each occurrence. */
   expiry: number;
   holder: number;
-  /** The worker has not yet confirmed the delivery. */
+  /** True until the worker's client confirms that it received the delivery. This is separate from the ack. */
   isUnconfirmed: boolean;
-  /** How often the message returned without its delivery being confirmed. */
+  /** How often the message was requeued because its worker died before confirming that it received the delivery. */
   unconfirmedReturns: number;
   /**
    * After a worker's death: the quarantine duration (0 if none), and whether the message is waiting for an idle worker.
@@ -64,7 +64,7 @@ export class WorkQueueModel {
   /** Cluster time, and wall-clock time, which can be ahead. */
   time = 0;
   wallTime = 0;
-  /** Whether the rules that were introduced with timestamp entries apply. */
+  /** True once the shard has a timestamp entry, which enables newer rules such as poison message quarantine. */
   hasTimestamps = false;
   /** Sessions whose quarantine has ended, and sessions with fewer messages in flight than before. */
   #unisolatedSessions = new Set<number>();
@@ -227,7 +227,10 @@ export class WorkQueueModel {
     else this.requeueWithoutExpiry(job, delay ?? backoffDelay(job.queue, job.id, job.failures));
   }
 
-  /** Handles the end of the worker's session, which counts as a failure only if the worker had no other message. */
+  /**
+   * Requeues a message whose worker's session ended. If the message was the worker's only one, this counts as a
+   * failure.
+   */
   onWorkerLost(job: ModelMessage, alone: boolean): void {
     if (!this.hasTimestamps) {
       this.fail(job, 0);
@@ -244,12 +247,12 @@ export class WorkQueueModel {
     else this.requeueWithoutExpiry(job, delay);
   }
 
-  /** Clears the suspicion of a poison message, because a live worker has reported the outcome. */
+  /** Stops treating a message as a possible poison message, because a live worker has reported its outcome. */
   clearSuspicion(job: ModelMessage): void {
     Object.assign(job, { unconfirmedReturns: 0, quarantine_ms: 0 });
   }
 
-  /** Requeues a message that a worker had. The message no longer expires, because it was delivered in time. */
+  /** Requeues a message that was in flight. The message no longer expires, because it was delivered in time. */
   requeueWithoutExpiry(job: ModelMessage, delay: number): void {
     job.expiry = NEVER;
     this.requeue(job, delay);

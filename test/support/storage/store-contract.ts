@@ -20,7 +20,7 @@ export interface StoreFixture {
   call<T>(start: (done: Callback<T>) => void): Promise<T>;
   /** Flips a bit in the only row of the closed state store. */
   corruptRow(): Promise<void>;
-  /** Makes the commit of this transaction fail at its last step. */
+  /** Makes the commit of the transaction `write` fail at its last step. */
   failCommit(write: StoreTransaction): void;
 }
 

@@ -24,7 +24,7 @@ createLmdbStores(realFileSystem).open(directory, (error, store) => {
     rows.put(key, Buffer.alloc(64, row));
   }
   write.add(2, rows.take());
-  // The drop waits for the writer thread, which takes a while to start.
+  // `store.drop` waits for the writer thread to start, so that its startup does not use up the exit delay.
   store.drop(9, () => {
     write.commit({ group: 'g', bytes: Buffer.from('new') }, () => process.stdout.write('committed\n'));
     setTimeout(() => {

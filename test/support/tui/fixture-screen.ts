@@ -1,7 +1,7 @@
 /**
  * Fixture process that runs the real TUI on a fake cluster, for pseudo-terminal tests and manual inspection: `node
- * dist/test/support/tui/fixture-screen.js`. `FIXTURE_BUSY=1` simulates commits, and `FIXTURE_LEFT` names a file that logs
- * the actions.
+ * dist/test/support/tui/fixture-screen.js`. `FIXTURE_BUSY=1` simulates commits, and `FIXTURE_LEFT` names a file that
+ * logs the actions.
  */
 import '../../../tui/screen/env.js';
 import { appendFileSync } from 'node:fs';

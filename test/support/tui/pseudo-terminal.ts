@@ -13,7 +13,6 @@ export interface PseudoTerminalOptions {
   readonly program?: string;
 }
 
-/** Timeout for a condition on the screen, in ms. */
 const SCREEN_TIMEOUT_MS = 15_000;
 
 /** A process in a pseudo-terminal, with a terminal emulator that interprets its output. */
@@ -119,7 +118,7 @@ export class PseudoTerminal {
     return this.until(`"${text}"`, () => this.text().includes(text));
   }
 
-  /** True once the process is stopped. SIGCONT must not be sent earlier. */
+  /** True once a signal has suspended the process. A test must not send SIGCONT earlier. */
   get isStopped(): boolean {
     const stat = readFileSync(`/proc/${this.#process.pid}/stat`, 'latin1');
     return stat.slice(stat.lastIndexOf(')') + 2).startsWith('T');

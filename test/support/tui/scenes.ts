@@ -182,7 +182,10 @@ export function repairScene(screen: RenderedScreen, unheard: readonly string[], 
 
 const FIVE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
-/** Simulates five nodes, with `c` on all of them and 32 shards on three each. A group's first voter leads it. */
+/**
+ * Simulates five nodes, with the coordination group on all and 32 shards on three each. Each group's first voter leads
+ * it.
+ */
 export function fiveNodeScene(
   screen: RenderedScreen,
   { leaving, moving }: { leaving: string; moving: string },

@@ -40,7 +40,7 @@ function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-/** The allowed range of a number, or '' for other kinds. */
+/** Formats the allowed range of a numeric setting. Returns '' for any other setting. */
 function formatRange(name: string, { min, max }: SettingDeclaration): string {
   if (min === undefined || max === undefined) return '';
   return `${formatQuantity(min, baseUnitOfSetting(name))} to ${formatQuantity(max, baseUnitOfSetting(name))}`;

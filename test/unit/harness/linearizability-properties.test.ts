@@ -273,9 +273,9 @@ function releaseInput(pick: number, results: readonly LockOutput[]): LockInput {
   return token === undefined ? { op: 'acquire' } : { op: 'release', token };
 }
 
-// A simulator run ends only when every message has a permanent receiver. These histories do not, so a delivery to an
-// ended session that was never redelivered counts as an unknown outcome. So does a rejected dequeue, which may have
-// reserved a message.
+// Marks two kinds of dequeue as having an unknown outcome: a delivery to an ended session that was never redelivered,
+// and a rejected dequeue, which may have reserved a message. This is needed because a generated history, unlike a
+// simulator run, can end before every message has a final receiver.
 function markUnconfirmedAsUnknown(
   operations: readonly HistoryOperation<QueueInput, QueueOutput>[],
 ): readonly HistoryOperation<QueueInput, QueueOutput>[] {

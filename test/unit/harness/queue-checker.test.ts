@@ -9,8 +9,8 @@ import {
 } from '../../simulation/job-checker.js';
 
 /**
- * A message that is produced at 0 ms, delivered to Ann at 10 ms with a 1 s visibility timeout, and acknowledged at 20
- * ms.
+ * A message that is produced at 0 ms. By default, the worker Ann receives it at 10 ms with a 1 s visibility timeout,
+ * and acks it at 20 ms.
  */
 const produceRecord: ProduceRecord = {
   queue: 'jobs',

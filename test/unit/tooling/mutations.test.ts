@@ -1,4 +1,4 @@
-/** Checks that every mutation still matches the source. */
+/** Tests that every mutation (a deliberately injected bug) still applies to the source code. */
 import { expect } from 'chai';
 import { MUTATIONS } from '../../mutations/all-mutations.js';
 import { checkMutations } from '../../mutations/check.js';

@@ -55,7 +55,7 @@ export class ClusterBackupReader {
     this.#allowsMissingShards = allowsMissingShards;
   }
 
-  /** Flushes caches and probes all Raft groups concurrently, to fail within one timeout and before any output. */
+  /** Flushes caches and probes all Raft groups concurrently, before any output. @throws ConcordError NO_LEADER */
   async prepare(): Promise<void> {
     const { groups, members } = this.#cluster;
     const [isAvailable] = await Promise.all([
@@ -136,7 +136,7 @@ export class ClusterBackupReader {
     this.groups++;
   }
 
-  /** Follows leader changes. Returns null if no leader has responded within the command's timeout. */
+  /** Sends a backup request to a group's current leader. Null if no leader responds within the command's timeout. */
   async #callLeader(group: string, argument: object, attempt_ms: number): Promise<Receipt | null> {
     const deadline = performance.now() + this.#call.timeout_ms;
     for (let left_ms = this.#call.timeout_ms; left_ms > 0; left_ms = Math.floor(deadline - performance.now())) {
@@ -170,7 +170,7 @@ export class ClusterBackupReader {
     return (await this.#cluster.admin('backup', argument, this.#call.callOptions(node))).value;
   }
 
-  /** Delays `piece` as needed to stay below `BYTES_PER_S_MAX`, and reports progress. */
+  /** Delays `piece` of the archive as needed to stay below `BYTES_PER_S_MAX`, and reports progress. */
   async #throttle(piece: Buffer): Promise<Buffer> {
     this.bytes += piece.length;
     const ahead_ms = (this.bytes / BYTES_PER_S_MAX) * 1000 - (performance.now() - this.#startedAt);

@@ -1,4 +1,4 @@
-/** Implements `backup --verify` as a trial restore. It runs in a child process, because the node has that code. */
+/** Implements `backup --verify` as a trial restore in a `concord-node` child process, which has the restore code. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { type FileHandle, mkdtemp, open, rm } from 'node:fs/promises';

@@ -33,7 +33,7 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   readonly format: ResultFormat<NoInfer<R>>;
   rawValues?(result: NoInfer<R>, flags: ParsedFlags<F>): readonly unknown[] | null;
   run(command: CommandInput<A, F>, call: CommandCall): Promise<CommandOutcome<R>>;
-  /** The success message in the TUI, with suggested commands in backticks. Return '' to show only the result. */
+  /** The TUI's success message, with suggested commands in backticks. '' shows only the result. */
   successText?(result: NonNullable<R>, command: CommandInput<A, F>, node: string | null): string;
   notFoundText?(command: CommandInput<A, F>): string;
   /** If true, the TUI shows the result's rows below the success message. */

@@ -46,7 +46,7 @@ export const FAULT_COMMANDS = {
         node,
         argument: { peers, way },
       });
-      // Both sides get the request, so that the nodes on each side report the fault.
+      // Send the partition request to both sides, so that the nodes on each side report the fault.
       return injectFault('partition', [...left, ...right], call, [
         ...left.map((node) => toRequest(node, right, oneWay ? 'out' : 'both')),
         ...right.map((node) => toRequest(node, left, oneWay ? 'in' : 'both')),

@@ -101,8 +101,7 @@ async function runFileCheck(command: string, argument: object, call: CommandCall
       [...progressByNode.values()].reduce((total, progress) => total + select(progress), 0);
     call.updateMeter(`${sum(({ checked }) => checked)} chunks, ${formatSize(sum(({ bytes }) => bytes))}`);
   };
-  // Skip only local nodes that the supervisor knows are stopped. Any other node is queried even if it is not connected,
-  // because its connection may still be opening.
+  // Skip only nodes that the supervisor knows are stopped. Any other node's connection may still be opening.
   const localNodes = (await call.supervisor())?.nodes ?? [];
   const stopped = new Set(localNodes.filter(isStoppedOrPaused).map(({ id }) => id));
   try {

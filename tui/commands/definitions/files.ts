@@ -375,7 +375,7 @@ function getRawContent(result: DownloadResult | null): unknown[] | null {
   return content === undefined ? null : [content];
 }
 
-/** Writes a file to standard output. If that is reserved for replies, returns the content in the result. */
+/** Writes a file to standard output. If standard output is reserved for replies, returns the content instead. */
 async function printFile(
   path: string,
   version: number | undefined,

@@ -139,7 +139,7 @@ async function skip(
   force: boolean,
   call: CommandCall,
 ): Promise<CommandOutcome<SkipResult>> {
-  // Other commands accept a queue name for its shard, but here a typo must not select a group to lose data in.
+  // Do not accept a queue name for its shard here, because a typo must not skip an entry of the wrong group.
   const { groups } = await call.groups();
   if (!groups.includes(group))
     throw new ConcordError('NO_SUCH_GROUP', `there is no Raft group ${group}: \`health\` names the stopped groups`, {

@@ -4,10 +4,7 @@ import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { SESSION_SERVICE } from '../../../protocol/schema/services/sessions.js';
 import { type CommandCall, type CommandOutcome, outcomeOf } from '../../connection/command-call.js';
 
-/**
- * Maps session IDs to client names; empty if the user may not list sessions. The names annotate responses of other Raft
- * groups, so the query ignores the node that the command names.
- */
+/** Client names by session ID; empty without permission. Ignores @node, which is meant for another Raft group. */
 export async function fetchClientNames(call: CommandCall): Promise<ReadonlyMap<number, string>> {
   try {
     const { result } = await listSessions(call, undefined);
@@ -20,7 +17,7 @@ export async function fetchClientNames(call: CommandCall): Promise<ReadonlyMap<n
 
 const SESSION_COLUMNS = ['id', 'client', 'user', 'address', 'node', 'ttl', 'age', 'locks', 'inflight'] as const;
 
-/** One session, by column. A column is null if the cluster does not report it. */
+/** One row of the `sessions` table. A column is null if the cluster does not report it. */
 export type SessionTableRow = Readonly<Record<(typeof SESSION_COLUMNS)[number], unknown>>;
 
 type RawSessionRow = Readonly<Record<string, unknown>>;

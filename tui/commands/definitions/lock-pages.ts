@@ -61,7 +61,7 @@ export async function findLock(
   return { receipt, value: details };
 }
 
-/** The counts are totals, of which one page can contain only a part. Lock modes stay numeric. */
+/** Decodes one page of `lock.find`. `holderCount` and `waiterCount` are totals of all pages. Modes stay numeric. */
 function decodeLock({ value }: Receipt) {
   const [lock, token, holderRows, waiterRows, holderCount, waiterCount, delay_ms] = value as NonNullable<
     ResultOf<'lock.find'>

@@ -32,7 +32,7 @@ export async function previewIntervalRuns(
   name: string,
 ): Promise<string[]> {
   try {
-    // Start the listing after a prefix of the name, which skips most other schedules.
+    // Start listing at the name minus its last character, which skips most of the schedules that sort before it.
     for (let after = [...name].slice(0, -1).join(''); ; ) {
       const rows = (await cluster.read('queue.schedules', [after, PAGE_SIZE], options))
         .value as ResultOf<'queue.schedules'>;

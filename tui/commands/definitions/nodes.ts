@@ -78,7 +78,7 @@ function remoteNodeError(verb: NodeAction, node: string): ConcordError {
   );
 }
 
-/** These verbs first wait for a new cluster to bootstrap, because bootstrapping needs all of its nodes. */
+/** Node actions that first wait for a new cluster to bootstrap, because bootstrapping needs all of its nodes. */
 const DISRUPTIVE_VERBS: ReadonlySet<NodeAction> = new Set(['stop', 'kill', 'restart', 'pause']);
 
 /** Sends the command to the supervisor and waits for it to finish. There is no timeout unless `--timeout` is set. */

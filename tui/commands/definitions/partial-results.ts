@@ -5,10 +5,10 @@ import type { CommandCall, CommandOutcome, UnavailableParts } from '../../connec
 import type { MemberResponse } from '../../health/cluster-status.js';
 import { compareNames, formatNames } from '../../syntax/names.js';
 
-/** Longer than an election, so that a listing during a failover is still complete. */
+/** Timeout of a listing while a shard has no leader. It outlasts an election, so a failover omits no data. */
 const LEADERLESS_TIMEOUT_MS = 3000;
 
-/** Completes the help sentence "the exit code is also 1 if ...". */
+/** Describes partial results in a command's help, after the words "the exit code is also 1 if". */
 export const PARTIAL_HELP = 'the result is partial; the JSON reply then has "unavailable": {groups, nodes}';
 
 export class ShardListing {

@@ -2,7 +2,6 @@
 import type { FileProgress } from '../../../protocol/client/types.js';
 import { formatDuration, formatSize } from '../../format/format.js';
 
-/** Faster progress updates would be unreadable. */
 const UPDATE_INTERVAL_MS = 100;
 const RATE_WINDOW_MS = 3000;
 /** The remaining time is estimated only after the rate has been measured for this long. */

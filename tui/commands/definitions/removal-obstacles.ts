@@ -14,10 +14,10 @@ import { formatList, formatNames } from '../../syntax/names.js';
 export interface RemovalObstacle {
   readonly code: 'LAST_MEMBER' | 'REMOVAL_BLOCKED';
   readonly reason: string;
-  /** Empty if the standard hint for `code` already gives the next step. */
+  /** Advice for the user; empty if the standard hint for the error `code` already gives the next step. */
   readonly nextStep: string;
   readonly groups: readonly string[];
-  /** True if the node is down and blocked only by other down members. Removing those too clears the obstacle. */
+  /** True if the node to remove is down, and only other down members block it. Removing them too unblocks it. */
   readonly isMutual?: boolean;
 }
 
@@ -31,7 +31,7 @@ interface RemainingMembers {
 /** The coordination group can shrink to this number of voters if necessary. */
 const COORDINATION_VOTERS_MIN = 3;
 
-/** Returns null if all Raft groups can spare the node. `isKilled`: the command kills the node's process first. */
+/** Returns null if all Raft groups can spare the node. `isKilled` is true if `--force` kills the node first. */
 export function findGroupObstacle(status: ClusterStatus, node: string, isKilled: boolean): RemovalObstacle | null {
   const remaining = getRemainingMembers(status, node);
   if (remaining.all.length === 0)
@@ -86,10 +86,10 @@ function canMoveGroup({ group, replicas: voters }: GroupRow, { all, up, writable
   return candidates.length >= size && up.length >= majorityOf(size);
 }
 
-/** False if enough remaining members can fetch any file, in which case the files need not be listed. */
+/** False if enough other members can copy any file, so the caller need not check the files one by one. */
 export function canFilesBlockRemoval(status: ClusterStatus, node: string): boolean {
   const remaining = getRemainingMembers(status, node);
-  // The cluster does not wait for the files of a member that is down.
+  // Removing a member that is down does not wait for its files to be copied.
   return (
     status.members.some((member) => member.id === node && isUp(member)) &&
     !hasEnoughCopies(status, remaining, remaining.writable)

@@ -32,10 +32,10 @@ export interface RemovalTiming {
 
 const DEFAULT_TIMING: RemovalTiming = { mapPoll_ms: 200, statusPoll_ms: 2000, blocked_ms: 10_000, stalled_ms: 60_000 };
 
-/** A read-only check. @throws ConcordError if removing the node could not finish */
+/** Checks, without changing anything, that the node's removal could finish. @throws ConcordError if not */
 export async function requireRemovable(node: string, isForced: boolean, call: CommandCall): Promise<void> {
   const status = await fetchStatusOnce(call, isForced ? [node] : []).catch((error: unknown) => {
-    // Retry with all nodes, because the skipped node may be the only one that responds.
+    // `--force` did not query the node to remove. Retry including that node, as it may be the only one that responds.
     if (!isForced || !(error instanceof ConcordError) || error.code !== 'UNREACHABLE') throw error;
     return fetchStatusOnce(call);
   });
@@ -65,7 +65,7 @@ function isMember({ members }: ClusterStatus, node: string): boolean {
   return members.some(({ state }) => state?.members.some(({ id }) => id === node));
 }
 
-/** Awaits a step that needs the coordination group. Its error states whether the node was marked as leaving. */
+/** Awaits a step of a removal. @throws ConcordError that also states whether the node was marked as leaving */
 export async function withRemovalError<T>(node: string, step: Promise<T>): Promise<T> {
   try {
     return await step;
@@ -79,7 +79,7 @@ export async function withRemovalError<T>(node: string, step: Promise<T>): Promi
   }
 }
 
-/** Waits while data keeps moving. Returns the number of moved shards. @throws ConcordError TIMEOUT, CANCELLED */
+/** Waits until the node has left. Returns the number of moved shards. @throws ConcordError TIMEOUT, CANCELLED */
 export async function awaitRemoval(
   node: string,
   initialShards: number,
@@ -131,7 +131,7 @@ async function pollUntilRemoved(
     const progress = moved + describeDownNodes(cluster, node);
     call.reportProgress(`removing ${node}: ${progress}`);
 
-    // Progress is known only as of the last cluster status check.
+    // Measure the time without progress up to the last status poll, because later progress is not known yet.
     const idle_ms = (observed === null ? performance.now() : observedAt) - progressAt;
     const obstacle = observed?.obstacle ?? null;
     if (obstacle !== null && idle_ms > timing.blocked_ms)

@@ -16,12 +16,12 @@ import { formatToleranceLines, type ZonedNode } from './tolerance-text.js';
 
 interface ReplicasResult {
   readonly replicas: number;
-  /** The replication factor before the change, or null if the command only shows it. */
+  /** The replication factor before the change, or null if the command changed nothing. */
   readonly previous: number | null;
   readonly shards: number;
   /** Number of shards that have their target replicas, are spread over the zones, and are not moving. */
   readonly placed: number;
-  /** The members that are not leaving. */
+  /** The members that are not leaving the cluster. */
   readonly nodes: readonly (ZonedNode & { readonly up: boolean })[];
   readonly tolerance: FailureTolerance;
 }
@@ -73,7 +73,7 @@ export const REPLICAS_COMMANDS = {
   }),
 } as const;
 
-/** Returns the previous replication factor. */
+/** Sets the replication factor, and returns the previous one. */
 async function setReplicas(replicas: number, call: CommandCall): Promise<number> {
   const cluster = await call.cluster();
   try {

@@ -135,7 +135,6 @@ export const SCHEDULE_COMMANDS = {
   }),
 } as const;
 
-/** Deletes all schedules of a queue, and returns their number. */
 export async function deleteSchedules(queue: Queue, options: CallOptions): Promise<number> {
   const schedules = await queue.schedules(options);
   let count = 0;

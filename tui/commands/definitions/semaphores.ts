@@ -78,7 +78,7 @@ function toLookupResult(receipt: Receipt, name: string) {
   if (semaphore === null)
     throw new ConcordError('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { details: { name } });
   const [limit, free, holders] = semaphore;
-  // Take the higher count: holders can exceed a lowered limit, and the response may not list all holders.
+  // Either count of held permits can be too low: a limit can be lowered, and the list of holders can be truncated.
   const listedPermits = holders.reduce((sum, [, , , permits]) => sum + permits, 0);
   return outcomeOf(receipt, { name, limit, free, held: Math.max(listedPermits, limit - free) });
 }

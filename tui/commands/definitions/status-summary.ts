@@ -12,7 +12,7 @@ export interface StatusSummaryInput {
   readonly nodes?: readonly Pick<NodeRow, 'id' | 'address'>[];
 }
 
-/** With many Raft groups, `groups` is a summary string and `odd` lists those that are leaderless or changing. */
+/** The `status` result for display. With many Raft groups, `odd` lists only the leaderless or changing ones. */
 export type StatusSummary<S> = Omit<S, 'groups'> & {
   readonly groups: string | readonly GroupSummaryRow[];
   readonly odd?: readonly GroupSummaryRow[];

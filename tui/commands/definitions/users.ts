@@ -133,7 +133,7 @@ interface UserResult {
   readonly user: string;
   readonly may: string;
   readonly secrets: number;
-  /** The newly generated secret. A user created during a CA rotation gets two, on separate lines. */
+  /** The new login secret. A user created during a CA rotation gets two secrets, on separate lines. */
   readonly secret: string | null;
   /** The CA of the new secret, or null if the nodes trust only one CA. */
   readonly authority: string | null;

@@ -1,7 +1,7 @@
 /** Draws the wait-for graph of locks as a tree, with each waiter indented below the owner that blocks it. */
 import { escapeHidden } from '../../syntax/format-value.js';
 
-/** A lock owner with the mode that it holds or requests. A null `mode` means it is only earlier in the queue. */
+/** A lock owner and the lock mode that it holds or requests; null if it blocks only by being queued first. */
 export interface WaitGraphOwner {
   readonly session: number;
   /** The client's name, or null if its session has already ended. */
@@ -16,7 +16,7 @@ export interface WaitGraphEdge {
   readonly lock: string;
 }
 
-/** Each owner that is not waiting is a root, with one line per waiter below it. A subtree is drawn only once. */
+/** Draws one tree for each lock owner that blocks others but is not waiting. A subtree is drawn only once. */
 export function drawWaitGraph(edges: readonly WaitGraphEdge[]): string[] {
   if (edges.length === 0) return ['no lock has waiters'];
   const nameOf = createOwnerNamer(edges);

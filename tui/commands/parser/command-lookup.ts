@@ -3,9 +3,7 @@
 import type { CliCommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../../syntax/command-spec.js';
 import { type AnyCommandDefinition, CLI_COMMANDS } from '../definitions/all-commands.js';
 
-/**
- * Flags of all commands, except that `--fence` requires `supportsFence` and `--raw` requires `rawValues` in the spec.
- */
+/** Flags that all commands accept. `--fence` needs `supportsFence` in the command's spec, `--raw` `rawValues`. */
 export const GLOBAL_FLAGS = [
   { name: 'json', kind: 'switch', help: 'print the reply as one JSON object' },
   { name: 'raw', kind: 'switch', help: 'print only the returned value, without field names, for scripts' },

@@ -9,7 +9,7 @@ export interface ForeignCommand {
 }
 
 export const FOREIGN_COMMANDS: readonly ForeignCommand[] = [
-  // Lower-case `put` and `get` are Concord commands, so these two names match only spellings such as GET.
+  // Lower-case `put` and `get` are Concord commands, so the advice for them is shown only for PUT, GET and so on.
   {
     names: ['set', 'put', 'mset', 'hset', 'getset'],
     command: 'write',

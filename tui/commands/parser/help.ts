@@ -64,7 +64,7 @@ const FLAG_PLACEHOLDERS: { readonly [K in ArgumentKind]?: string } = {
   message: 'queue value',
 };
 
-/** The width of an 80-column screen, minus its frame and the indentation of a reply. */
+/** Width of help text: an 80-column screen, minus its frame and the indentation of a reply. */
 const HELP_WIDTH = 72;
 
 const SYNTAX_HELP = [

@@ -113,7 +113,7 @@ function classifyTokens(lexed: LexedLine, spec: CliCommandSpec, usageLine: strin
   const isNode =
     last?.form === 'bare' &&
     NODE_TOKEN.test(last.text) &&
-    // Flags can follow `@node`, unless the token is needed as a required argument.
+    // An `@name` that flags follow selects a node too, unless the command needs that token as a required argument.
     (lexed.isCall || last === tokens.at(-1) || positionals.length > countRequiredArguments(spec, flags));
   const node = isNode ? last.text.slice(1) : null;
   if (isNode) positionals.pop();
@@ -218,7 +218,7 @@ function readArguments(
     } else if (token !== undefined) {
       parsed[argument.name] = readArgument(token, argument, spec);
       if (argument.kind === 'value') parts.dataTokens.push(token);
-      // Check for the required follow-up argument here, before the user is asked to confirm the command.
+      // Check now that a choice such as `remove` has its argument, before the user is asked to confirm the command.
       const needs = argument.choices?.[token.text]?.needs;
       if (needs !== undefined && positionals[used] === undefined)
         throw usageError(`${token.text} needs ${needs}`, end, { usage: usageLine });

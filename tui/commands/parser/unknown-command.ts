@@ -6,7 +6,7 @@ import { listCommands, listNamesAndAliases } from './command-lookup.js';
 import { FOREIGN_COMMANDS } from './foreign-commands.js';
 import { isShellOnly } from './topics.js';
 
-/** Synonyms take precedence over similar spelling, which would suggest `lock` for `unlock`. */
+/** Checked before similar spellings, which would misleadingly suggest `lock` for `unlock`. */
 const COMMAND_BY_SYNONYM = new Map(
   listCommands().flatMap(([command, { synonyms = [] }]) => synonyms.map((name) => [name, command] as const)),
 );

@@ -23,7 +23,7 @@ export async function executeLine(line: string, context: CommandContext, signal:
   return executeCommand(command, context, signal);
 }
 
-/** Runs a parsed command. Never rejects. */
+/** Runs a parsed command. Never rejects: errors are in the reply. */
 export async function executeCommand(
   command: ParsedCommand,
   context: CommandContext,
@@ -44,7 +44,7 @@ export async function executeCommand(
       ahead === undefined
         ? await invoke()
         : await getCommandDefinition(ahead.word).run({ arguments: { command: invoke }, flags: ahead.flags }, call);
-    // With `--raw`, only the exit code can show a script that there is no value.
+    // With `--raw`, a missing value prints nothing, so mark the reply to make the exit code non-zero.
     const hasNoValue = rawValuesOf(command, outcome)?.length === 0;
     const reply = successReply(command.line, hasNoValue ? { ...outcome, unwell: true } : outcome, elapsed());
     return attachCommand(command, { ...reply, ...traceField() });
@@ -53,7 +53,7 @@ export async function executeCommand(
   }
 }
 
-/** Attaches the parsed command to the reply. The command's notes precede those of the result. */
+/** Attaches the parsed command to the reply, and puts the parser's warnings before the reply's own notes. */
 function attachCommand(command: ParsedCommand, reply: Reply): Reply {
   const notes = [...command.notes, ...(reply.notes ?? [])];
   return { ...reply, parsed: command, ...(notes.length === 0 ? {} : { notes }) };

@@ -15,9 +15,8 @@ export interface ReplyError {
 
 /** A command's reply. Required keys are always present, and null if they have no value. */
 export interface Reply {
-  /** The command as typed. */
   readonly command: string;
-  /** Used for human-readable output, and omitted from JSON. Absent if the line could not be parsed. */
+  /** The parsed command, used to format the reply. Omitted from JSON, and absent if parsing failed. */
   readonly parsed?: ParsedCommand;
   readonly ok: boolean;
   readonly result: unknown;
@@ -31,7 +30,7 @@ export interface Reply {
   readonly found?: false;
   /** Set if the command succeeded but found a problem. It affects the exit code, and is omitted from JSON. */
   readonly unwell?: true;
-  /** Present if the result is partial. */
+  /** The Raft groups and nodes that are missing from a partial result. Absent if the result is complete. */
   readonly unavailable?: UnavailableParts;
   readonly trace?: TraceReport;
   /** Human-readable remarks. The CLI prints them to standard error. */

@@ -26,7 +26,7 @@ const EXISTENCE_CHECKS = {
   file: async (name, cluster, options) => (await cluster.files.versions(name, options)).length > 0,
 } satisfies Record<string, ExistenceCheck>;
 
-/** `queue.list` treats the name as a pattern, which other queues can match too. */
+/** The check whether a queue exists uses its name as a glob, which can match many other queues. */
 const MATCHING_QUEUES_MAX = 1000;
 
 /** Returns the Unicode normalization of `name` that exists, or else the composed one. @throws ConcordError */
@@ -39,7 +39,7 @@ export async function findStoredName(
   const composed = name.normalize('NFC');
   const variants = new Set([composed, name, name.normalize('NFD')]);
   if (variants.size === 1) return name;
-  // A permission usually covers only one normalization.
+  // The first normalization that the user may access. A permission usually covers only one of them.
   let permitted: string | undefined;
   for (const variant of variants) {
     try {
@@ -55,7 +55,7 @@ export async function findStoredName(
 /** Replaces each name in the command with its stored normalization. @throws ConcordError */
 export async function withStoredNames<C extends ParsedCommand>(command: C, call: CommandCall): Promise<C> {
   const { line, arguments: args, flags } = command;
-  // Fast path: the line has only one normalization.
+  // Fast path: the line is identical in NFC and NFD, so no name is ambiguous.
   if (line.normalize('NFC') === line && line.normalize('NFD') === line) return command;
   const { fence: _, ...options } = call.callOptions(call.node);
   const resolveName = async (kind: keyof typeof EXISTENCE_CHECKS, name: string) =>

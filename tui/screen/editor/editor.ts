@@ -25,7 +25,7 @@ export interface HistorySearch {
   readonly query: string;
   /** The history index of the matching line, or `history.length` before the first match. */
   readonly at: number;
-  /** True if no older line contains the query. */
+  /** True if no older history line contains the search query. */
   readonly failed: boolean;
   /** The input line before the search began. */
   readonly draft: string;
@@ -69,7 +69,7 @@ export type EditorCommand =
   /** Adds the input line to the history and clears it. */
   | { readonly do: 'submitted' }
   | { readonly do: 'load'; readonly history: readonly string[] }
-  /** Applies the grammar's completions. With `refresh`, only filters an open list and inserts nothing. */
+  /** Applies tab completions. With `refresh`, only updates the open candidate list and inserts nothing. */
   | { readonly do: 'complete'; readonly completion: Completion; readonly refresh?: boolean };
 
 export function reduceEditor(state: EditorState, command: EditorCommand): EditorState {

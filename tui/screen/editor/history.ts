@@ -2,16 +2,15 @@
 
 export const HISTORY_LINES_MAX = 1000;
 
-/** Command lines, oldest first. */
 export type CommandHistory = readonly string[];
 
-/** Appends a line, unless it is blank or repeats the newest line. */
+/** Appends a line to the history, unless it is blank or repeats the newest line. */
 export function addToHistory(history: CommandHistory, line: string): CommandHistory {
   if (line.trim() === '' || line === history.at(-1)) return history;
   return [...history, line].slice(-HISTORY_LINES_MAX);
 }
 
-/** Applies the rules of `addToHistory` to lines that were loaded from a file. */
+/** Removes blank lines and consecutive duplicates from loaded history lines, and keeps the newest 1,000. */
 export function cleanHistory(lines: readonly string[]): CommandHistory {
   return lines.slice(-HISTORY_LINES_MAX).reduce<CommandHistory>((list, line) => addToHistory(list, line), []);
 }
@@ -22,7 +21,7 @@ export interface HistoryPosition {
   readonly draft: string;
 }
 
-/** Moves to the next older line that starts with the draft. Returns null if there is none. */
+/** Moves to the next older history line that starts with the typed text (`draft`); null if there is none. */
 export function stepHistoryBack(
   history: CommandHistory,
   position: HistoryPosition | null,
@@ -35,7 +34,7 @@ export function stepHistoryBack(
   return null;
 }
 
-/** Moves to the next newer line that starts with the draft. null means a return to the draft. */
+/** Moves to the next newer history line that starts with the typed text; null if there is none. */
 export function stepHistoryForward(history: CommandHistory, position: HistoryPosition): HistoryPosition | null {
   for (let at = position.at + 1; at < history.length; at++) {
     if (differsFromDisplayed(history, at, position) && history[at]?.startsWith(position.draft))

@@ -14,9 +14,8 @@ export interface TextWithCursor {
 export interface InputLine extends TextWithCursor {
   /** The text that ^K, ^U, ^W or Alt-D last cut, and that ^Y pastes. */
   readonly killed: string;
-  /** The undo stack, oldest first. */
   readonly undo: readonly TextWithCursor[];
-  /** Consecutive kills accumulate in the kill buffer, and consecutive typing is one undo step. */
+  /** The kind of the last edit. Consecutive cuts are joined, and consecutive typing is one undo step. */
   readonly last: 'typing' | 'kill' | 'other';
 }
 

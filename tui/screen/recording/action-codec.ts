@@ -10,7 +10,7 @@ export interface TimedAction extends ActionTime {
   readonly action: RecordedAction;
 }
 
-/** Only replies need conversion: node updates are plain JSON already, but replies can contain any stored value. */
+/** Encodes an action as JSON. Only command replies need conversion, because they can contain bytes and dates. */
 export function encodeAction(action: RecordedAction, { at, wall }: ActionTime): string {
   return JSON.stringify([
     at,
@@ -19,7 +19,6 @@ export function encodeAction(action: RecordedAction, { at, wall }: ActionTime): 
   ]);
 }
 
-/** @throws SyntaxError */
 export function decodeAction(line: string): TimedAction {
   const [at, wall, action] = JSON.parse(line) as [number, number, RecordedAction];
   return {
@@ -48,7 +47,7 @@ function encodeReply({ parsed: _, ...reply }: Reply): Reply {
   return { ...reply, result: toJson(reply.result), error: toJson(reply.error) as Reply['error'] };
 }
 
-/** Parses the command again, so that the release that replays the recording words its summary. */
+/** Decodes a recorded reply, and parses its command again so that this release can generate the summary text. */
 function decodeReply(reply: Reply): Reply {
   const parsed = tryParseCommand(reply.command);
   return { ...reply, ...(parsed === null ? {} : { parsed }), result: fromJson(reply.result) };

@@ -6,9 +6,9 @@ import type { OutputEntry } from '../state/screen-state.js';
 import { decodeOutputEntry, encodeOutputEntry } from './action-codec.js';
 import { GZIP_LEVEL, Recording, type RecordingChapter, toRedactedText } from './recording.js';
 
-/** A change that only adds fields keeps the format version. */
+/** The version of the recording file format. Adding fields does not require a new version. */
 const FORMAT_VERSION = 1;
-/** Limits the decompressed size of a recording. Ten busy minutes of 64 nodes take less. */
+/** Maximum decompressed size of a recording. Ten minutes of a busy 64-node cluster need less. */
 const DECOMPRESSED_BYTES_MAX = 500 << 20;
 const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
 const END_LINE = '{"end":true}';
@@ -61,7 +61,6 @@ export function decodeRecording(bytes: Buffer, name: string): Recording {
   return recording;
 }
 
-/** @throws SyntaxError, TypeError if a line is malformed */
 function* parseChapters(lines: readonly string[]): Generator<RecordingChapter, void, undefined> {
   const entries = new Map<number, OutputEntry>();
   let chapter: RecordingChapter | null = null;

@@ -48,7 +48,6 @@ export class Recording {
   readonly #limits: typeof DEFAULT_LIMITS;
   #chapters: RecordingChapter[] = [];
   #endTime = 0;
-  /** Caches the frames of the last chapter that was replayed. */
   #lastReplayCache: {
     readonly chapter: RecordingChapter;
     readonly to: number;
@@ -215,5 +214,5 @@ function compressChapter(chapter: RecordingChapter): void {
   });
 }
 
-/** At this gzip level, the output is 50 % larger than at the best level, and takes a third of the time. */
+/** The gzip level of recordings. Output is 50 % larger than at the best level, but takes a third of the time. */
 export const GZIP_LEVEL = 3;

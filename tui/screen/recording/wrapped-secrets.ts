@@ -1,11 +1,11 @@
 /** Finds secrets that were copied from a terminal that had wrapped them, and so are pasted as two lines. */
 
 const SECRET_PATTERN = /@[\w.-]{1,253}\/([\w-]{43})/g;
-/** The first characters of a secret's key are confidential. The rest is the hash of a public key. */
+/** The number of leading characters of a secret's key that are confidential. The rest is a public key's hash. */
 const CONFIDENTIAL_LENGTH = 22;
-/** Enough of the end of a line to hold the first part of a secret. */
+/** The number of characters kept from the end of a line, enough for the first part of a wrapped secret. */
 const TAIL_LENGTH = 300;
-/** An error message can truncate the second line, so it is recognised by this many characters. */
+/** A wrapped secret's second line is matched by this many leading characters, as errors can truncate it. */
 const PREFIX_LENGTH = 10;
 
 export class WrappedSecretDetector {
@@ -27,7 +27,7 @@ export class WrappedSecretDetector {
     return false;
   }
 
-  /** Redacts the continuation lines that `add` has found. `redactSecrets` already recognises the first lines. */
+  /** Redacts the second lines of the wrapped secrets found so far. `redactSecrets` handles their first lines. */
   redact(text: string): string {
     if (this.#continuationPrefixes.size === 0) return text;
     return text.replace(new RegExp(`(?:${[...this.#continuationPrefixes].join('|')})[\\w-]*`, 'gi'), 'REDACTED');

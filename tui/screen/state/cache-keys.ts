@@ -5,7 +5,7 @@ import { isLive, sortedNodes } from './selectors.js';
 
 export interface CacheKeyView {
   readonly key: string;
-  /** Keyed by node ID. A node without an entry has not used the key recently. */
+  /** The key's cache line state by node ID. A node is absent if it has not used the key recently. */
   readonly copies: ReadonlyMap<string, { readonly state: CacheLine['state']; readonly at: number }>;
   readonly at: number;
   readonly last: string;
@@ -34,7 +34,7 @@ function toKeyView(key: string, changes: readonly CacheLineChange[]): CacheKeyVi
   return { key, copies, at: Math.max(...changes.map(({ at }) => at)), last: describeLastAccess(changes) };
 }
 
-/** State I counts as a copy only if another node invalidated it, not if the node relinquished the key itself. */
+/** True if a cache line is shown: it is valid, or another node invalidated it. A relinquished line is hidden. */
 function isShownAsCopy({ state, cause }: CacheLineChange): boolean {
   return state !== 'I' || cause === 'invalidate';
 }
@@ -45,7 +45,7 @@ function describeLastAccess(changes: readonly CacheLineChange[]): string {
   const invalidated = changes.filter((change) => change.state === 'I' && isShownAsCopy(change)).map(({ node }) => node);
   const writer = newest.find(({ state }) => state === 'M' || state === 'E');
   if (writer !== undefined) {
-    // A written key is in state M, and in E only after a flush. Otherwise E means a read or a rejected write.
+    // State M, or E after a flush, means that the node wrote the key. Any other E means a read or a rejected write.
     const hasWritten = writer.state === 'M' || writer.cause === 'flush';
     const description = `${hasWritten ? 'written' : 'read'} by ${writer.node}`;
     return invalidated.length === 0 ? description : `${description}, invalid on ${invalidated.join(' ')}`;

@@ -38,7 +38,7 @@ export function describeAffectedGroups(state: ScreenState, { groups }: ClusterSa
   return describeGroups(idsOf(groups), selectGroups(state).length);
 }
 
-/** Describes what one more failure would stop. `brief` shortens the text. */
+/** Describes what one more node failure would stop. `brief` shortens the text. */
 export function describeClusterRisk(state: ScreenState, { groups }: ClusterSafety, brief = false): string {
   const alive = sortedNodes(state).filter(({ id }) => countsTowardQuorum(state, id));
   return describeRisk(groups, idsOf(alive), selectGroups(state).length, brief);

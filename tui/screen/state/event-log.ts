@@ -108,7 +108,7 @@ function diskSpaceEvents(old: NodeView | undefined, { id, told }: NodeView): New
   return [createEvent('warn', `the disk of ${id} is ${description}`)];
 }
 
-/** One command can change faults on several nodes, so only the net result is reported, once per tick. */
+/** Reports changes of injected faults, at most once per tick, because one command can affect several nodes. */
 function faultEvents({ faults: previous }: ScreenState, { faults: current }: ScreenState): NewEvent[] {
   if (previous === current) return [];
   return [
@@ -118,7 +118,7 @@ function faultEvents({ faults: previous }: ScreenState, { faults: current }: Scr
   ];
 }
 
-/** Describes all active faults, except partitions that isolate a node: its outage event reports those. */
+/** Describes all injected faults, except partitions that isolate a node, which its outage event reports. */
 export function describeAllFaults(state: ScreenState): string {
   const nodes = sortedNodes(state);
   const isolated = new Set(nodes.filter((node) => isPartitioned(state, node)).map(({ id }) => id));

@@ -1,4 +1,4 @@
-/** Selects the recently written files, and the nodes that have them, as the leader of `c` reports them. Pure. */
+/** Selects the recently written files and the nodes that store them, from the coordination group's leader. Pure. */
 import { ownValue } from '../../../protocol/util/records.js';
 import { compareNames } from '../../syntax/names.js';
 import { findReportingLeader } from './lock-rows.js';

@@ -22,7 +22,7 @@ export function selectGroups(state: ScreenState): readonly GroupSummary[] {
   return [...summarizeGroups(state).values()];
 }
 
-/** Returns undefined until a node has reported the number of shards. */
+/** Returns the summary of one Raft group; undefined until a node has reported the number of shards. */
 export function selectGroup(state: ScreenState, id: string): GroupSummary | undefined {
   return summarizeGroups(state).get(id);
 }
@@ -98,7 +98,6 @@ function isReplicaNewer(replica: ReplicaView, other: ReplicaView): boolean {
   return other.role !== 'leader' && (replica.role === 'leader' || replica.commit > other.commit);
 }
 
-/** A group's leader, and when it took over. `since` is null if only its followers have reported it. */
 interface GroupLeader {
   readonly id: string;
   readonly since: number | null;
@@ -113,7 +112,7 @@ function findLeader({ reachable }: NodeLiveness, live: readonly NodeReplica[]): 
   const follower = current.find(({ replica }) => reachable.has(replica.leader));
   if (!follower) return undefined;
   const { leader: id } = follower.replica;
-  // A node's report that it is not the leader wins, unless it reported candidate: with followers, it has won.
+  // The supposed leader's own report overrides a follower's, unless its role was candidate: it has since won.
   const isDenied = current.some(({ node, replica }) => node === id && replica.role !== 'candidate');
   return isDenied ? undefined : { id, since: null };
 }

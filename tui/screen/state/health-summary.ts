@@ -141,7 +141,7 @@ function describeCertificateExpiry(nodes: readonly NodeView[]): string[] {
   return [`the certificate of ${first.id} expires on ${new Date(first.expiresAt).toISOString().slice(0, 10)}`];
 }
 
-/** Describes what one more failure would stop and, if no command fixes that, for how long. */
+/** Describes what one more node failure would stop and, if no command can fix it, until when the risk lasts. */
 function atRiskTexts(
   state: ScreenState,
   safety: ClusterSafety,

@@ -1,4 +1,4 @@
-/** Selects the locks, with their holders and waiters, as the leader of `c` reports them. Pure. */
+/** Selects the locks, with their holders and waiters, as the coordination group's leader reports them. Pure. */
 
 import type { LockClient, LockState } from '../../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
@@ -12,12 +12,12 @@ const NEW_LEADER_REPORT_WAIT_MS = 2000;
 export interface LockRow {
   readonly name: string;
   readonly mode: LockState['mode'];
-  /** The names of the first holders. `held` is the total number. */
+  /** The names of the lock's holders, possibly truncated. `held` is the total number. */
   readonly holders: readonly string[];
   readonly held: number;
   /** How long the lock has been held, in ms. */
   readonly age: number;
-  /** The names of the first waiters. `waiting` is the total number. */
+  /** The names of the lock's waiters, possibly truncated. `waiting` is the total number. */
   readonly queue: readonly string[];
   readonly waiting: number;
   readonly isOwn: boolean;
@@ -45,7 +45,7 @@ export function selectLocks(state: ScreenState): LockRow[] {
     .sort((a, b) => b.waiting - a.waiting || Number(b.isOwn) - Number(a.isOwn) || a.age - b.age);
 }
 
-/** Returns the leader of `c`, which reports locks and files, or a failed leader until its successor has reported. */
+/** Returns the coordination group's leader, or its failed predecessor until the new leader reports `topic`. */
 export function findReportingLeader(state: ScreenState, topic: 'locks' | 'files' = 'locks'): NodeView | undefined {
   const leader = ownValue(state.nodes, selectGroup(state, COORDINATION_GROUP)?.leader ?? '');
   if (leader?.told[topic]?.length) return leader;

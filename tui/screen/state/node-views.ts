@@ -8,7 +8,7 @@ import { type NodeView, type ReplicaView, SCREEN_LIMITS } from './screen-state.j
 
 type NodeViews = Readonly<Record<string, NodeView>>;
 
-/** For this long after a node's process starts, `down` can stem from an attempt made before the node listened. */
+/** For this long after a node's process starts, connection failures are ignored: it may not be listening yet. */
 const STARTUP_GRACE_MS = 1000;
 
 export function applyObservation(nodes: NodeViews, observation: Observation, at: number): NodeViews {
@@ -31,7 +31,7 @@ export function applyProcessList(nodes: NodeViews, localNodes: readonly LocalNod
     const before = ownValue(nodes, local.id)?.process;
     const since = before?.state === local.state && before.pid === local.pid ? before.since : at;
     const process = { state: local.state, pid: local.pid, reason: local.reason, since };
-    // That the previous process was unreachable does not imply that the newly started one is.
+    // A restarted node's link state is unknown, even if its previous process was unreachable.
     const hasRestarted = known.link === 'down' && process.state === 'running' && since === at;
     next[local.id] = { ...known, address: local.address, process, link: hasRestarted ? 'unknown' : known.link };
   }
@@ -119,7 +119,7 @@ function syncMembers(nodes: NodeViews, at: number): NodeViews {
   return next;
 }
 
-/** Marks the nodes that are behind `reporter`. The reporter's own mark is reset, because its state is fresh. */
+/** Records when each node fell behind the node `reporter`, and recomputes that time for `reporter` itself. */
 function markLaggingNodes(nodes: NodeViews, reporter: string, at: number): NodeViews {
   const reporterView = ownValue(nodes, reporter);
   if (reporterView === undefined) return nodes;

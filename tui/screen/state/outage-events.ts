@@ -45,7 +45,7 @@ function describeOutage(state: ScreenState, node: NodeView, outage: Outage): str
   return `${cause}. Electing ${led.length === 1 ? 'a new leader' : 'new leaders'} for its ${groupsText}`;
 }
 
-/** Rounds up to 0.1 s, because neither the start nor the end time is more precise. */
+/** Formats a duration rounded up to 0.1 s, which is the precision of the times that the TUI observes. */
 function formatRoundedUp(ms: number): string {
   return formatDuration(Math.ceil((ms + 1) / 100) * 100);
 }
@@ -69,7 +69,7 @@ function describeCause(state: ScreenState, node: NodeView, { why }: Outage): str
         : `${id} is isolated from the other nodes`;
     case 'down':
       return `${id} is unreachable${reason === '' ? '' : ` (${reason})`}`;
-    // A transitional state, such as stopping, gets no event: its outcome is more informative.
+    // A transitional process state, such as stopping, gets no event. The final state that follows gets one.
     default:
       return '';
   }

@@ -14,7 +14,7 @@ export function updateOutages(before: ScreenState, after: ScreenState): Outages 
   for (const node of Object.values(after.nodes)) {
     const old = ownValue(before.nodes, node.id);
     const lastOutage = ownValue(before.outages, node.id);
-    // A node becomes unresponsive by time alone, between two updates, so `before` can already show it as absent.
+    // A node can time out between two updates, so `before` may show it as absent although it has no outage yet.
     const wasPresent =
       lastOutage === undefined ? old?.heard != null : old !== undefined && outageCauseOf(before, old) === null;
     const current =

@@ -44,7 +44,7 @@ export function reduceOutput(state: ScreenState, change: OutputAction, at: numbe
   }
 }
 
-/** Further dropped lines are summarized in one note, so that the last reply stays visible. */
+/** Maximum number of dropped commands that are listed. The rest share one note, to keep the last reply visible. */
 const DROPPED_LINES_SHOWN_MAX = 3;
 
 function dropLines(state: ScreenState, ids: readonly number[]): ScreenState {
@@ -67,7 +67,7 @@ function addEntry(state: ScreenState, entry: OutputEntry): ScreenState {
   return { ...state, output, scroll: 0, nextId: Math.max(state.nextId, entry.id) + 1 };
 }
 
-/** Applies the limit on output entries. Queued and running lines are exempt, because their replies need them. */
+/** Drops the oldest output entries beyond the limit, except queued and running commands, which await a reply. */
 function trimToEntryLimit(output: readonly OutputEntry[]): readonly OutputEntry[] {
   const isPending = ({ form }: OutputEntry) => form === 'queued' || form === 'running';
   const first = output.findIndex(isPending);
@@ -99,7 +99,6 @@ function updateEntry(state: ScreenState, id: number, change: (entry: OutputEntry
   return { ...state, output: state.output.map((entry) => (entry.id === id ? change(entry) : entry)) };
 }
 
-/** The estimated size of a number, a boolean or the header of a larger value. */
 const BYTES_PER_ITEM = 16;
 
 /** Estimates the bytes of an acyclic value: 2 per character, 1 per binary byte and 16 per item. */

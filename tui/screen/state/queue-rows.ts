@@ -42,7 +42,7 @@ function reportedQueues(state: ScreenState): QueueState[] {
   return [...queues.values()];
 }
 
-/** Also true while only followers have reported the shard's leader, which has not reported its queues yet. */
+/** True if the queue's shard has no leader, or has a new leader that has not yet reported its queues. */
 function isLeaderless(state: ScreenState, queue: string): boolean {
   const shard = selectGroup(state, routeQueue(queue, shardCount(state)).group);
   const hasLiveNode = Object.values(state.nodes).some((node) => isLive(state, node));

@@ -4,7 +4,6 @@ import type { CommitProgress, NodeView, RequestRateSample, ScreenState } from '.
 import { isLive, sortedNodes } from './selectors.js';
 
 export const SAMPLE_INTERVAL_MS = 900;
-/** The number of one-second samples that are kept. */
 const RATE_SAMPLES_MAX = 30;
 
 /** Samples the request rates of all nodes together, at most once per second. */
@@ -38,7 +37,7 @@ export function sampleCommitProgress(state: ScreenState, at: number): CommitProg
   return { at, newest, earlier: progress.newest };
 }
 
-/** Counts the entries committed a second ago that the node lacks, in all its groups. Newer ones may be in flight. */
+/** Counts the log entries that the node lacks in all its Raft groups, ignoring those of the last second. */
 export function countMissingEntries({ progress: { earlier } }: ScreenState, { groups }: NodeView): number {
   let missing = 0;
   for (const id in groups) missing += Math.max(0, (earlier[id] ?? 0) - (groups[id]?.commit ?? 0));

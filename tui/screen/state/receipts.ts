@@ -2,7 +2,7 @@ import { formatReceipt } from '../../../protocol/schema/receipt.js';
 import { getCommandDefinition } from '../../commands/parser/command-lookup.js';
 import type { OutputEntry } from './screen-state.js';
 
-/** Returns the receipts of the unsettled messages in the output, newest first. Some may have expired. */
+/** Returns the receipts of messages consumed in the TUI but not yet acked, nacked or rejected, newest first. */
 export function findUnsettledReceipts(output: readonly OutputEntry[]): readonly string[] {
   const unsettled = new Set<string>();
   for (const entry of output) {

@@ -74,7 +74,7 @@ export function isRecordedAction(action: ScreenAction): action is RecordedAction
 
 /** Applies an action. A recorded action also advances `now`, the time from which ages are computed. */
 export function reduceScreen(state: ScreenState, action: ScreenAction, stamp: ActionTime): ScreenState {
-  // UI actions derive nothing, so that recorded actions alone can reproduce the state in a replay.
+  // A UI action must not create events, so that the recorded actions alone reproduce the state in a replay.
   if (!isRecordedAction(action)) return applyAction(state, action, stamp);
   const applied = { ...applyAction(state, action, stamp), now: stamp.at, wall: stamp.wall };
   if (applied.nodes === state.nodes && action.kind !== 'tick') return applied;

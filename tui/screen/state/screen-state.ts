@@ -10,16 +10,16 @@ export const SCREEN_LIMITS = {
   nodes_max: 64,
   feed_events_max: 500,
   output_entries_max: 500,
-  /** Total size of the results in the output, per `estimateBytes`. The latest is kept whatever its size. */
+  /** Maximum estimated size of all results in the output. The latest result is kept whatever its size. */
   output_bytes_max: 16 << 20,
-  /** Lines beyond this limit are rejected rather than queued. */
+  /** Maximum number of command lines that wait to run. Further lines are rejected. */
   queued_lines_max: 1000,
   messages_max: 40,
 } as const;
 
 /** A replica of a Raft group, as its node last reported it. */
 export interface ReplicaView extends GroupState {
-  /** When the replica took its current role. */
+  /** When the replica took its current Raft role. */
   readonly since: number;
   /** When the replica lost its leader; null while it has one. */
   readonly alone: number | null;
@@ -62,7 +62,7 @@ export type EventKind = 'up' | 'down' | 'leader' | 'warn' | 'good' | 'process';
 export interface NewEvent {
   readonly kind: EventKind;
   readonly text: string;
-  /** A merge key: a later event with the same cause soon after replaces this one. '' disables merging. */
+  /** A merge key: an event replaces one with the same cause from the last 3 s. '' disables merging. */
   readonly cause: string;
   /** If true, events with the same cause are merged however late they occur. */
   readonly lasting?: boolean;
@@ -102,7 +102,6 @@ export type OutputEntry =
       readonly weight: number;
     };
 
-/** A confirmation prompt for a destructive command. */
 export interface Confirmation {
   readonly text: string;
   /** The line to execute once confirmed: the original, or a variant that includes the confirmation. */
@@ -124,13 +123,13 @@ export interface QueueSample {
 }
 
 export interface RewindState {
-  /** The displayed time. */
+  /** The past time that is displayed. */
   readonly at: number;
   /** The ID of the first output entry that was added after the rewind began. */
   readonly since: number;
-  /** The focused group's log entries up to `at`, which are immutable and can be read later. null until read. */
+  /** The focused Raft group's log entries up to the time `at`, fetched after rewinding; null until fetched. */
   readonly log: ScreenState['log'] | null;
-  /** The live state; absent during a replay. */
+  /** The live state, which keeps updating while the display is rewound. Absent when replaying a recording. */
   readonly meanwhile?: ScreenState;
 }
 
@@ -160,7 +159,7 @@ export interface ScreenState {
   readonly readonly: boolean;
   readonly work: Readonly<Record<string, RequestRateSample>>;
   readonly progress: CommitProgress;
-  /** The nodes that are absent or have only recently recovered. */
+  /** The outage of each node that is absent or has only recently recovered. */
   readonly outages: Outages;
   /** The description of all injected faults at the last tick. */
   readonly faults: string;
@@ -181,7 +180,6 @@ export interface ScreenState {
   readonly messages: readonly PeerMessageView[];
   /** The rewind state; null in the live view. */
   readonly past: RewindState | null;
-  /** The ID of the next event or output entry. */
   readonly nextId: number;
 }
 
@@ -240,13 +238,13 @@ export interface Outage {
   readonly why: OutageCause;
   /** The Raft groups that the node led when the outage began. */
   readonly led: readonly string[];
-  /** The new leaders, and the time in ms until every group had one; null while any group has none. */
+  /** The failover: the nodes that took over the led Raft groups, and its duration in ms. null until complete. */
   readonly taken: { readonly by: readonly string[]; readonly ms: number } | null;
   /** True if no other node was absent during the outage, so in-memory writes survived on a backup replica. */
   readonly alone: boolean;
   /** When the node returned; null while it is absent. */
   readonly back: number | null;
-  /** When the node caught up with the others; null until then. */
+  /** When the node had caught up with the other nodes after its return; null until then. */
   readonly whole: number | null;
 }
 

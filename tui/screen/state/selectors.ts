@@ -28,7 +28,7 @@ export function clusterTitle({ nodes, title }: ScreenState): string {
   return Object.values(nodes).find(({ told }) => told.cluster)?.told.cluster ?? title;
 }
 
-/** Returns 0 until a node has reported the number of shards. */
+/** Returns the number of shards, or 0 until a node has reported it. */
 export function shardCount(state: ScreenState): number {
   return Object.values(state.nodes).find((node) => node.told.shards)?.told.shards ?? 0;
 }
@@ -99,7 +99,7 @@ const NO_PROCESS_ABSENCES: ReadonlySet<NodeAbsence | null> = new Set<NodeAbsence
   'starting',
 ]);
 
-/** Returns a node's last reported faults. They end with its process, not with this client's connection. */
+/** Returns a node's injected faults. They end when its process exits, not when this client loses the connection. */
 export function activeFaults(state: ScreenState, node: NodeView): readonly Fault[] {
   const absence = absenceOf(state, node);
   const hasEnded = NO_PROCESS_ABSENCES.has(absence) || (absence === 'down' && !isReachedByPeers(state, node.id));

@@ -1,7 +1,4 @@
-/**
- * The TUI's state store. It lives outside React, because sockets and keys change it at any time. Listeners are notified
- * of user input immediately, and of other changes at most ten times per second.
- */
+/** The TUI's state store, kept outside React. Notifies of user input immediately, and of data at most at 10 Hz. */
 import type { Timer } from '../../../protocol/platform/env.js';
 
 export const NOTIFY_INTERVAL_MS_MIN = 100;
@@ -44,13 +41,12 @@ export class ReducerStore<State, Action> {
 
   readonly get = (): State => this.#state;
 
-  /** Calls `listener` after state changes. Returns a function that unsubscribes. */
   readonly subscribe = (listener: () => void): (() => void) => {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   };
 
-  /** Applies an action. `now` notifies listeners immediately (keys, replies), and `soon` is throttled (data). */
+  /** Applies an action. Listeners are notified immediately if `when` is `now`, and throttled if it is `soon`. */
   dispatch(action: Action, when: 'now' | 'soon' = 'now'): void {
     const stamp = { at: this.#clock.now(), wall: this.#clock.wall() };
     this.#onAction(this.#state, action, stamp);

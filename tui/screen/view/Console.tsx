@@ -9,7 +9,7 @@ import { PANELS } from './panel-registry.js';
 import { dim, joinSegments, type RowSegment, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
 
-/** Renders exactly `layout.consoleHeight` rows. The bare layout has no frame. */
+/** Renders the console in exactly `layout.consoleHeight` rows, with a frame unless the layout mode is `bare`. */
 export function Console(props: { state: ScreenState; layout: ScreenLayout; hint: string; theme: Theme }) {
   const { state, layout, hint, theme } = props;
   const rows = consoleRows(state, layout, hint, theme);
@@ -45,7 +45,7 @@ function footerRow(state: ScreenState, columns: number): ScreenRow {
 }
 
 const FOOTER_MARGIN = 8;
-/** The only key hints that are dropped if space is short, starting from the end. The quit hint is kept longest. */
+/** Key hints that can be dropped from a narrow footer, last one first. Other hints are always shown. */
 const DROPPABLE_HINTS = ['^D', ...Object.values(PANEL_KEYS).map(formatKey), formatKey(REWIND_KEY)];
 
 type KeyHint = readonly [key: string, label: string];

@@ -62,7 +62,6 @@ function modeLabels({ readonly, past }: ScreenState): string[] {
   return [...(past !== null && past.meanwhile === undefined ? ['RECORDING'] : []), ...(readonly ? ['READ ONLY'] : [])];
 }
 
-/** Returns variants of the label that makes clear that the display is rewound. */
 function rewindLabelVariants(wall: number, theme: Theme): ScreenRow[] {
   return ['rewound to', 'as of'].map((text) => [
     span(` ${theme.glyphs.paused} ${text} ${formatTimeWithMs(wall)} `, { tone: 'command', inverse: true, bold: true }),
@@ -75,7 +74,7 @@ function liveHealthRow(state: ScreenState, theme: Theme): ScreenRow {
   return [dim('now '), span(`${theme.glyphs[glyph]} ${label}`, { tone }), dim(' ')];
 }
 
-/** Flags injected faults if the health summary does not mention them, whatever else is wrong. */
+/** Returns a header warning about injected faults, unless the health summary already mentions them. */
 function faultSegments(state: ScreenState, { texts: [text] }: HealthSummary): RowSegment[] {
   const faulty = sortedNodes(state).filter((node) => activeFaults(state, node).length > 0);
   if (faulty.length === 0 || /\bfaults\b/.test(text)) return [];

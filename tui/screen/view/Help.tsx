@@ -14,7 +14,6 @@ interface HelpProps {
   readonly commands: readonly CompletionCandidate[];
   readonly columns: number;
   readonly rows: number;
-  /** The scroll offset from the top, in rows. */
   readonly scroll: number;
   readonly theme: Theme;
 }

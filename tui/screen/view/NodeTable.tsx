@@ -17,7 +17,7 @@ export function NodeTable(props: { nodes: readonly NodeDisplay[]; hidden: number
 
 const ID_WIDTH_MAX = 12;
 const LABEL_WIDTH_MAX = 20;
-/** From this width, labels are spelled out (`term`, `commit`) rather than abbreviated. */
+/** From this table width, the labels `term` and `commit` are spelled out rather than abbreviated. */
 const FULL_LABELS_WIDTH_MIN = 76;
 
 function nodeRow(node: NodeDisplay, idWidth: number, labelWidth: number, width: number, theme: Theme): ScreenRow {

@@ -32,7 +32,7 @@ export function SidePanel({ state, layout, theme }: { state: ScreenState; layout
   );
 }
 
-/** Divides the width evenly among a band's panels. The first panels get the remainder. */
+/** Divides the width evenly among side-by-side panels. The first panels get the remainder. */
 function panelWidth({ panels }: PanelBand, index: number, columns: number): number {
   return Math.floor(columns / panels.length) + (index < columns % panels.length ? 1 : 0);
 }

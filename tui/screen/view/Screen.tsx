@@ -18,7 +18,7 @@ import type { Theme } from './theme.js';
 export interface ScreenProps {
   readonly state: ScreenState;
   readonly theme: Theme;
-  /** The usage of the command being typed. */
+  /** The usage line of the command being typed. */
   readonly hint: string;
   readonly commands: readonly CompletionCandidate[];
 }

@@ -14,7 +14,6 @@ export interface BoxOptions {
 /** The cells of a box's width that its borders and padding take. */
 export const BOX_MARGIN = 4;
 
-/** Draws a box of `width` cells around the rows, which adds two rows. */
 export function drawBox(
   rows: readonly ScreenRow[],
   width: number,

@@ -90,7 +90,7 @@ export function scrollRange(state: ScreenState, theme: Theme): { readonly page: 
   return { page: Math.max(1, height - 1), max: Math.max(0, all - height) };
 }
 
-/** Returns the scroll offset that shows a text reply from its start; 0 if it fits or is not a text. */
+/** Returns the scroll offset that shows a text reply, such as help, from its start; 0 if none is needed. */
 export function textScrollOffset(state: ScreenState, id: number, theme: Theme): number {
   const layout = computeLayout(state);
   const entry = state.output.find((other) => other.id === id);
@@ -104,7 +104,7 @@ export function textScrollOffset(state: ScreenState, id: number, theme: Theme): 
   return Math.max(0, rowCount - Math.max(1, layout.outputHeight - popupRows(state, layout, theme).length));
 }
 
-/** Returns null if no prompt is displayed. */
+/** Returns the terminal cursor's position in the prompt, or null if no prompt is displayed. */
 export function cursorPosition(state: ScreenState, hint: string, theme: Theme): CursorPosition | null {
   const layout = computeLayout(state);
   if (layout.mode === 'tiny' || state.help) return null;

@@ -1,4 +1,4 @@
-/** The events panel: cluster events, newest first, with one entry per cause. */
+/** The events panel, which lists cluster events, newest first. */
 
 import { formatTime } from '../../format/format.js';
 import { wrapText } from '../../terminal/cells.js';

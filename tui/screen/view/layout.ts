@@ -45,7 +45,7 @@ const BARE_MODE_SIZE_MIN = { columns: 40, rows: 8 };
 
 const CARD_WIDTH_MIN = 36;
 const CARD_ROWS = 5;
-/** The minimum width of a panel that shares its band. */
+/** The minimum width of a panel that is displayed next to another panel, by layout mode. */
 const PANEL_WIDTH_MIN = { cards: 56, lines: 38 };
 /** The console's two borders, its divider and the prompt. */
 const CONSOLE_FRAME_ROWS = 4;
@@ -104,7 +104,7 @@ function computeBands(state: ScreenState, mode: 'cards' | 'lines'): PanelBand[] 
   return [...top, ...others.map(summaryBand), { panels: [PANELS.events], height: rows < 34 ? 1 : eventRows }];
 }
 
-/** Makes a band as high as its fullest panel needs, up to `entriesMax` entries, plus `frameRows`. */
+/** Sizes a strip of panels for its fullest panel: at most `entriesMax` rows, plus `frameRows`. */
 function sizeBand(state: ScreenState, panels: readonly LivePanel[], entriesMax: number, frameRows: number): PanelBand {
   return { panels, height: frameRows + Math.min(entriesMax, Math.max(...panels.map((panel) => panel.count(state)))) };
 }

@@ -6,7 +6,7 @@ import type { ScreenRow } from './row.js';
 import { dim, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
 
-/** A panel of live rows. It takes no space until it has an entry. */
+/** A TUI panel whose rows update live. It takes no space on the screen until it has an entry. */
 export interface LivePanel {
   readonly name: PanelName;
   /** The title in the panel's frame. Default: `name`. */

@@ -73,7 +73,7 @@ export interface NodeDisplay {
   readonly lag: number | null;
   /** How many entries committed a second ago the node lacks, in all its Raft groups. */
   readonly missingEntries: number;
-  /** The node's request rates (commands and reads), one value per second. */
+  /** The node's recent request rates (commands and reads), sampled once per second. */
   readonly rates: readonly number[];
   /** The number of Raft groups that the node leads; null if it is not live. */
   readonly ledCount: number | null;
@@ -84,14 +84,14 @@ export interface NodeDisplay {
   readonly faults: string;
   /** A warning about a live node, such as a fault, a full disk or a suspended vote; '' if there is none. */
   readonly warning: string;
-  /** Variants of the failover result of an absent node, longest first; empty if it is unknown. */
+  /** Texts that describe the failover after this node's outage, longest first; empty if it is unknown. */
   readonly failoverTexts: readonly string[];
   readonly remedy: string;
   readonly uptime: string | null;
   readonly pid: number | null;
 }
 
-/** For a node that is not live, keeps the last reported state, sets `isStale` and omits its activity. */
+/** Computes a node's display values. A node that is not live gets its last reported values and `isStale`. */
 export function describeNode(state: ScreenState, node: NodeView, theme: Theme): NodeDisplay {
   const condition = isIsolated(state, node) ? 'cut-off' : conditionOf(state, node);
   const focusedReplica = node.groups[focusedGroup(state)];

@@ -22,7 +22,7 @@ import { isPlainObject, recordRow, valueRow, wholeValueRow } from './value-row.j
 
 const TEXT_ROWS_MAX = 12;
 const INDENT = 2;
-/** Further queued lines are summarized, so that the running command stays visible. */
+/** Maximum number of queued commands that are listed, so that the running command stays visible. */
 const QUEUED_LINES_SHOWN_MAX = 3;
 
 /** Renders all entries, oldest first, within `width` cells. Running commands show their time up to `now`. */
@@ -167,7 +167,7 @@ function withoutTables(result: Readonly<Record<string, unknown>>): Readonly<Reco
   return Object.fromEntries(Object.entries(result).filter(([, value]) => !isTable(value)));
 }
 
-/** Renders the rows after the first: a table, an object's tables under their names, or the rest of a text. */
+/** Renders a result below its headline: a table, the tables within an object, or the remaining lines of a text. */
 function detailRows(result: unknown, width: number, theme: Theme): ScreenRow[] {
   if (isTable(result)) return listRows(result, width, theme);
   if (isTextResult(result))
@@ -188,7 +188,7 @@ function listRows(list: readonly Readonly<Record<string, unknown>>[], width: num
   return wrapRow(recordRow(first), width, theme);
 }
 
-/** True for a reply that is read from its start, such as that of `help`. */
+/** True if the reply is a text, such as that of `help`, which the TUI scrolls to its start. */
 export function isTextReply(reply: Reply): boolean {
   return reply.ok && isTextResult(displayedResult(reply));
 }

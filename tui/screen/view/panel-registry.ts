@@ -10,10 +10,10 @@ import { QUEUE_PANEL } from './queue-panel.js';
 import { RAFT_PANEL } from './raft-panel.js';
 import { SLOWEST_PANEL } from './slowest-panel.js';
 
-/** In display order. */
+/** The panels that appear automatically when they have entries, in display order. */
 export const LIVE_PANELS: readonly LivePanel[] = [MESSAGE_PANEL, QUEUE_PANEL, LOCK_PANEL, CACHE_PANEL, FILE_PANEL];
 
-/** In the order of their function keys. */
+/** All panels by name, in the order of their function keys. */
 export const PANELS: Readonly<Record<PanelName, LivePanel>> = {
   raft: RAFT_PANEL,
   queues: QUEUE_PANEL,

@@ -14,7 +14,7 @@ export interface PromptRow {
 
 const CURSOR_MARGIN = 2;
 
-/** `use` is the selected node, or 'auto'. */
+/** Renders the prompt. `use` is the node that the user has selected to receive commands, or 'auto'. */
 export function promptRow(editor: EditorState, use: string, hint: string, width: number, theme: Theme): PromptRow {
   const prefix = promptPrefix(editor, use, theme);
   const { line } = editor;

@@ -20,7 +20,7 @@ export const QUEUE_PANEL: LivePanel = {
   ]),
 };
 
-/** In a narrower panel, BLOCKED replaces DELAYED, because DEAD would otherwise be truncated. */
+/** The panel width needed for both the DELAYED and BLOCKED columns. A narrower panel drops DELAYED to fit DEAD. */
 const BOTH_COLUMNS_WIDTH_MIN = 48;
 
 const WAITING_COLUMNS = [

@@ -36,7 +36,7 @@ const NODE_FIELDS = [
   defineField('pid', 'process ID', ({ pid }) => String(pid ?? '-')),
 ];
 
-/** The title, the node names, a blank row and the header of the log table. */
+/** Rows for the panel's title, the node names, a blank line and the header of the log table. */
 const HEADER_ROWS = 4;
 const LABEL_WIDTH = 9;
 const VALUE_WIDTH = 13;

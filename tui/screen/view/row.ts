@@ -39,7 +39,7 @@ export function fitRow(row: ScreenRow, width: number, theme: Theme): ScreenRow {
       remaining -= displayWidth(text);
       continue;
     }
-    // No cell is left for the ellipsis, so it replaces the last one.
+    // No space is left for the ellipsis, so it replaces the last character.
     if (text === '' && remaining === 0) return endWithEllipsis(fitted, theme);
     fitted.push({ ...piece, text });
     remaining -= displayWidth(text);
@@ -49,7 +49,6 @@ export function fitRow(row: ScreenRow, width: number, theme: Theme): ScreenRow {
   return fitted;
 }
 
-/** Returns the characters `from` to `to` of a row, keeping their styles. */
 export function sliceRow(row: ScreenRow, from: number, to: number): ScreenRow {
   const pieces: TextSpan[] = [];
   let at = 0;
@@ -137,7 +136,7 @@ export function sparkline(
 /** A part of a row with alternative renderings, longest first. */
 export interface RowSegment {
   readonly variants: readonly ScreenRow[];
-  /** Segments with higher values are shortened and dropped first. A segment with 0 is never dropped. */
+  /** If a row is too wide, segments with higher values are shortened and dropped first. 0 means never drop. */
   readonly dropPriority: number;
 }
 

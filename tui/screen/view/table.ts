@@ -8,10 +8,10 @@ import type { Theme } from './theme.js';
 import { formatCellValue, isDuration, isPlainObject } from './value-row.js';
 
 export const TABLE_ROWS_MAX = 200;
-/** The minimum width to which a column is shrunk. A column with narrower content can shrink to `HEADER_WIDTH_MIN`. */
+/** Minimum column width when a table is shrunk. A column with narrower content can shrink to `HEADER_WIDTH_MIN`. */
 const COLUMN_WIDTH_MIN = 6;
 const HEADER_WIDTH_MIN = 4;
-/** The cells between two columns. `GAP_MIN` applies if the table does not fit otherwise. */
+/** Spaces between two columns. `COLUMN_GAP_MIN` applies if the table does not fit otherwise. */
 const COLUMN_GAP = 2;
 const COLUMN_GAP_MIN = 1;
 
@@ -99,7 +99,7 @@ function shrinkToFit(columns: readonly TableColumn[], width: number): TableLayou
   return { columns: shrunk, gapWidth };
 }
 
-/** Returns the column that exceeds its minimum width by most; undefined if none exceeds it. */
+/** Returns the column that is furthest above its minimum width, or undefined if no column can shrink. */
 function findMostShrinkable<T extends TableColumn>(
   columns: readonly T[],
   minWidthOf: (candidate: T) => number,

@@ -63,7 +63,7 @@ const ASCII_GLYPHS: Glyphs = {
 export interface Theme {
   readonly glyphs: Glyphs;
   readonly ascii: boolean;
-  /** If false, only bold, dim and inverse are used. */
+  /** If false, text is styled only with bold, dim and inverse. */
   readonly colour: boolean;
 }
 

@@ -4,10 +4,8 @@ import { formatCount, formatDuration } from '../../format/format.js';
 import type { SpanStyle } from './row.js';
 import { type ScreenRow, span, type TextSpan } from './row.js';
 
-/** The maximum number of characters of a value in one row. The rest is truncated. */
 const ROW_LENGTH_MAX = 2000;
 const BYTES_SHOWN_MAX = 32;
-/** Values that are nested deeper than this are replaced with an ellipsis. */
 const NESTING_DEPTH_MAX = 6;
 
 const PLAIN_STYLE: SpanStyle = {};

@@ -10,7 +10,6 @@ import { type Expectation, fillExpectation, findDifference, type ReplyDifference
 import { fillCommand, type VariableLookup } from './template.js';
 
 export interface BatchClock {
-  /** Current time in ms, from an arbitrary origin. */
   now(): number;
   /** Resolves after `ms`, or as soon as the signal is aborted. */
   sleep(ms: number, signal: AbortSignal): Promise<void>;

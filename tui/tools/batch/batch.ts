@@ -6,7 +6,6 @@ import type { SourceLocation } from './source.js';
 import type { Template } from './template.js';
 
 export interface Batch {
-  /** The path of the batch file, as the user gave it. */
   readonly file: string;
   readonly name: string;
   readonly target: BatchTarget;
@@ -35,7 +34,7 @@ export type BatchTarget =
   | { readonly kind: 'connect'; readonly addresses: readonly string[] }
   | { readonly kind: 'local' };
 
-/** A session and the steps that it runs. The clients of a batch run concurrently. */
+/** One client of a batch: a session and the steps that it runs. The clients run concurrently. */
 export interface BatchClient {
   readonly name: string;
   readonly variables: ReadonlyMap<string, unknown>;
@@ -60,7 +59,7 @@ export interface RunStep {
   readonly expect: Expectation | null;
   /** Variables to set, each with the path of the reply field that supplies its value. */
   readonly capture: readonly (readonly [name: string, field: string])[];
-  /** Time within which retries must meet the expectation; null allows only one attempt. */
+  /** The command is retried for up to this long until it meets the expectation; null allows only one attempt. */
   readonly within_ms: number | null;
   /** The client whose session runs the command; null for the step's own client. */
   readonly as: string | null;
@@ -73,7 +72,6 @@ export interface DoStep {
   readonly repeat: Repetition | null;
 }
 
-/** Waits until every client that uses this barrier has reached it. */
 export interface BarrierStep {
   readonly kind: 'barrier';
   readonly number: number;

@@ -20,9 +20,8 @@ export interface ClientEnvironment {
   readonly continueOnFailure: boolean;
 }
 
-/** A step's position within the repeats that enclose it. */
+/** A step's position within the `repeat` loops that enclose it. */
 interface Iteration {
-  /** The counter of the innermost repeat, or null outside any repeat. */
   readonly repeatCounter: number | null;
   /** True if the step will not run again, because every enclosing repeat is in its last iteration. */
   readonly isLast: boolean;
@@ -40,7 +39,7 @@ export class ClientRunner {
   readonly #client: BatchClient;
   readonly #env: ClientEnvironment;
   readonly #variables: ClientVariables;
-  /** Repeated steps whose last iteration is still to come. Each is reported once, with its totals. */
+  /** The totals so far of repeated steps that will run again. A repeated step is reported only once. */
   readonly #tallyByStep = new Map<LeafStep, StepTally>();
 
   constructor(client: BatchClient, env: ClientEnvironment) {
@@ -171,7 +170,6 @@ export class ClientRunner {
   }
 }
 
-/** Result fields of a step that has no expectation and no failure reason. */
 const DEFAULT_RESULT_FIELDS = { expected: null, difference: null, reason: null, lastRunAttempts: 1 } as const;
 
 class ClientVariables {

@@ -19,7 +19,7 @@ import {
 export interface StepCompilerContext {
   readonly quantities: QuantityReader;
   readonly clientNames: readonly string[];
-  /** The name of the client, or of its first copy if it has a `readCount`. */
+  /** The name of the client, or of its first copy if it sets `count`. */
   readonly clientName: string;
   readonly source: BatchSource;
   readonly errors: BatchErrors;
@@ -50,7 +50,7 @@ interface StepScope {
 
 const TOP_LEVEL_SCOPE: StepScope = { depth: 0, inRepeat: false, as: null, inFinally: false };
 
-/** Substitutes for captured variables during validation. Wherever a captured value is allowed, one is valid. */
+/** Placeholder values for captured variables during validation: a number, name, duration, fence and receipt. */
 const SAMPLE_VALUES: readonly unknown[] = [1, 'x', '1s', 'x:1', 's0.x.1.1'];
 
 class StepCompiler {

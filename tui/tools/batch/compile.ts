@@ -26,7 +26,7 @@ export interface CompileContext {
   readonly source: BatchSource;
   readonly overrides: ReadonlyMap<string, unknown>;
   readonly errors: BatchErrors;
-  /** True if invalid steps were dropped, so that the variables that they capture are unknown. */
+  /** True if invalid steps were removed from the batch, so some captured variables may be unknown. */
   readonly hasDroppedSteps: boolean;
 }
 

@@ -14,7 +14,6 @@ const COMPARED_LINES_MAX = 400;
 const SHOWN_LINES_MAX = 60;
 const CONTEXT_LINES = 2;
 export const DIFF_LINE_LENGTH_MAX = 160;
-/** Values whose JSON has at most this many characters are printed on one line. */
 const ONE_LINE_JSON_LENGTH_MAX = 60;
 
 export function formatDiff({ field, expected, actual }: ReplyDifference): DiffLine[] {

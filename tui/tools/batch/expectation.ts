@@ -22,7 +22,6 @@ export interface Expectation {
   readonly in?: readonly unknown[] | undefined;
   readonly above?: number | string | undefined;
   readonly below?: number | string | undefined;
-  /** Further expectations, all of which must also hold. */
   readonly all?: readonly Expectation[] | undefined;
 }
 
@@ -52,7 +51,7 @@ export function fillExpectation(expectation: Expectation, lookup: VariableLookup
   return Object.fromEntries(filled) as Expectation;
 }
 
-/** Returns the first difference between a reply and its expectation, or null. A null expectation means success. */
+/** Returns the first difference between a reply and its expectation, or null. No expectation: it must succeed. */
 export function findDifference(expectation: Expectation | null, reply: Reply): ReplyDifference | null {
   const { error } = expectation ?? {};
   if (error !== undefined) {

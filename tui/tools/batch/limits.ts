@@ -2,15 +2,15 @@
 
 export const BATCH_LIMITS = {
   file_bytes_max: 1 << 20,
-  /** Steps as written in the file, including those nested in `do`. */
+  /** Maximum number of steps written in a batch file, including those nested in `do`. */
   steps_max: 2000,
-  /** Commands in a whole batch run: steps times repeats times clients, not counting retries under `within`. */
+  /** Maximum commands in a batch run: steps times repeats times clients, not counting retries under `within`. */
   runs_max: 1_000_000,
-  /** Clients, counting each copy. Every client connects to every node. */
+  /** Maximum number of clients, including the copies that `count` creates. Every client connects to every node. */
   clients_max: 64,
   nesting_depth_max: 8,
   variables_max: 200,
-  /** Total size of one client's captured variables, as estimated by `weigh`. */
+  /** Maximum total size of one client's captured variables, as computed by `estimateBytes`. */
   captured_bytes_max: 4 << 20,
   temp_nodes_max: 9,
   drill_message_bytes_max: 900_000,

@@ -1,4 +1,4 @@
-/** Removes the parts of a batch file that fail the schema, only so that compiling can report the other errors too. */
+/** Removes the invalid parts of a batch file, so that the rest can be compiled and its errors reported too. */
 import type * as z from 'zod';
 import { batchSchema, type RawBatch } from './schema.js';
 

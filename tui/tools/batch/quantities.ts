@@ -39,7 +39,7 @@ export class QuantityReader {
     return 0;
   }
 
-  /** Substitutes variables. Returns undefined after recording an error. */
+  /** Returns undefined after recording an error. */
   #substituteVariables(raw: unknown, path: ValuePath): unknown {
     if (typeof raw !== 'string') return raw;
     try {

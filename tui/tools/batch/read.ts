@@ -18,7 +18,6 @@ import { BatchErrors, BatchSource, didYouMean } from './source.js';
 import { normalizeNumbers } from './yaml-numbers.js';
 
 export interface BatchReadOptions {
-  /** Variable values that override those in the batch file. */
   readonly set: ReadonlyMap<string, unknown>;
 }
 
@@ -40,7 +39,7 @@ export function parseBatch(text: string, file: string, { set }: BatchReadOptions
   return batch;
 }
 
-/** Detects YAML or JSON by a start that no command has, because Windows may hide the `.txt` of `b.yaml.txt`. */
+/** Detects YAML or JSON from the first line, because Windows may hide the `.txt` of a file named `b.yaml.txt`. */
 function isStructuredText(text: string): boolean {
   return /^\s*(?:version\s*:|---\s*$|\{)/.test(text.split('\n').find((line) => !isBlankLine(line)) ?? '');
 }

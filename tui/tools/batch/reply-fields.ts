@@ -31,7 +31,7 @@ function replyToJson({ parsed: _, ...fields }: Reply): unknown {
   return toJson(fields);
 }
 
-/** An object never matches: it has no text, and converting one with the key `toString` would throw. */
+/** True if a table cell equals `name`. Objects never match: `String()` throws for one with the key `toString`. */
 function isNamed(cell: unknown, name: string): boolean {
   return !(cell instanceof Object) && String(cell) === name;
 }

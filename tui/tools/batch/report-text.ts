@@ -75,7 +75,6 @@ export function formatBatchSummary(batch: Batch, totals: BatchTotals, style: Rep
   return colourize(`${batch.name}: ${summary}; ${tail}`, missed === 0 ? 'warn' : 'bad', style);
 }
 
-/** Formats the errors of a batch file, one per line, as `file:line:column: message`. */
 export function formatBatchErrors(file: string, errors: readonly BatchError[], count: number): string {
   const lines = errors.map(
     ({ line, column, message }) => `${file}:${line}:${column}: ${escapeHidden(redactSecrets(message))}`,

@@ -13,16 +13,16 @@ export interface BatchEnvironment {
   context(client: string): CommandContext;
   /** Disconnects a client abruptly, without closing its session. */
   vanish(client: string): void;
-  /** Called when a step ends. Returning false stops all steps except the `runFinally` steps. */
+  /** Called when a step ends. Returning false stops all steps except the `finally` steps. */
   report(result: StepResult): boolean;
   readonly clock: BatchClock;
-  /** Stops all steps except the `runFinally` steps. */
+  /** Aborting this signal stops all steps except the `finally` steps. */
   readonly interrupt: AbortSignal;
-  /** Stops the `runFinally` steps as well. */
+  /** Aborting this signal stops the `finally` steps. */
   readonly forceStop: AbortSignal;
 }
 
-/** Never rejects. */
+/** Runs the batch and resolves to its totals. Never rejects. */
 export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<BatchTotals> {
   const { clock, interrupt } = env;
   const started = clock.now();
@@ -42,7 +42,7 @@ export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<Bat
     counts.code = Math.max(counts.code, stepExitCode(result));
     if (!env.report(result)) stopAll();
   };
-  // If the batch was interrupted before it started, skip the `runFinally` steps too: there is nothing to clean up.
+  // If the batch was interrupted before it started, skip the `finally` steps too: there is nothing to clean up.
   const clients = interrupt.aborted ? [] : batch.clients;
   await Promise.all(
     clients.map(async (client) => {

@@ -86,7 +86,7 @@ const expectation = z
   })
   .refine(hasCondition, { error: missingConditionError });
 
-/** Schema of `expect`: a map holds conditions, a `/.../` string is a pattern, and any other value must be equal. */
+/** Schema of `expect`: a map of conditions, a `/.../` pattern, or any other value, which the result must equal. */
 const expectSchema = z.unknown().transform((input, context) => {
   if (typeof input === 'string' && isPattern(input)) return parseNested(expectation, { match: input }, context);
   const isMap = input instanceof Object && !Array.isArray(input);
@@ -95,7 +95,7 @@ const expectSchema = z.unknown().transform((input, context) => {
 
 const repeat = { repeat: count.optional(), pace: duration.optional() };
 
-/** Schema of a map by variable name. It yields a Map, because `z.record` silently drops the name `__proto__`. */
+/** Schema of a map keyed by variable name. It yields a Map, because `z.record` silently drops `__proto__`. */
 function variableMap<T extends z.ZodType>(value: T, error: string) {
   const toMap = (input: unknown) =>
     input instanceof Object && Object.getPrototypeOf(input) === Object.prototype

@@ -33,7 +33,6 @@ export class BatchErrors {
     this.#errors.set(`${line}:${column} ${message}`, { line, column, message });
   }
 
-  /** Returns one BAD_CONFIG error whose details list the collected errors in file order. */
   toError(): ConcordError {
     const all = [...this.#errors.values()].sort((a, b) => a.line - b.line || a.column - b.column);
     const [first] = all;

@@ -13,7 +13,6 @@ export interface StepResult {
   readonly outcome: 'held' | 'missed' | 'stopped';
   /** The step's last reply. It is synthetic if the step runs no command. */
   readonly reply: Reply;
-  /** The step's expectation, with its variables substituted. */
   readonly expected: Expectation | null;
   /** Why the step failed, if `difference` does not explain it. */
   readonly reason: string | null;
@@ -34,7 +33,6 @@ export interface BatchTotals {
   readonly stopped: number;
   /** Number of steps that did not run because of an earlier failure or an interruption. */
   readonly skipped: number;
-  /** Number of commands that ran. */
   readonly runs: number;
   readonly ms: number;
   readonly code: number;

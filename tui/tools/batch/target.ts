@@ -40,7 +40,7 @@ interface BatchSession {
   cutNetwork(): void;
 }
 
-/** The sessions of a batch, each opened on first use. A shared handle finds the cluster and its supervisor. */
+/** The client sessions of a batch, each opened on first use. They share one handle to the cluster and supervisor. */
 export class BatchSessions {
   readonly #handle: ClusterHandle;
   readonly #options: GlobalOptions;

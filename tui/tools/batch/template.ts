@@ -14,7 +14,6 @@ type TemplatePart =
   | { readonly offset: number; readonly text: string }
   | { readonly offset: number; readonly name: string };
 
-/** Returns the value of a variable, or undefined if it has none. */
 export type VariableLookup = (name: string) => unknown;
 
 /** Thrown for a variable that has no value because the step that captures it was skipped. */
@@ -134,7 +133,7 @@ export function fillText(
     .join('');
 }
 
-/** Parses a value as the prompt does: as JSON, as bytes (`hex:00ff`), or else as a string. @throws ConcordError */
+/** Parses a value like the CLI: as JSON, as bytes (`hex:00ff`), or else as a string. @throws ConcordError */
 export function parseTypedValue(text: string): unknown {
   const { argumentTokens, error } = lex(`- ${text}`);
   const [token] = argumentTokens;

@@ -1,10 +1,10 @@
-/** Makes values in a YAML batch parse as at the prompt. YAML alone would read 72225e2 and 0150 as numbers. */
+/** Makes numbers in a YAML batch file parse as in the CLI. YAML alone would read 72225e2 and 0150 as numbers. */
 import { type Document, isPair, isScalar, type Node, type Pair, visit } from 'yaml';
 import { isLossless, parseBareNumber } from '../../syntax/number.js';
 import { getValueWarnings } from '../../syntax/value.js';
 import type { SourceMessage } from '../../syntax/yaml-errors.js';
 
-/** Keys whose contents are user values at any depth. */
+/** Keys of an expectation under which everything, at any depth, is user data. */
 const VALUE_KEYS: ReadonlySet<string> = new Set(['equals', 'not', 'in']);
 
 /** Converts values that only look like numbers to strings, in place. In a JSON file, numbers stay numbers. */
@@ -22,7 +22,7 @@ export function normalizeNumbers(
       const keys = pathToKeys(path);
       if (!isJson && isValuePath(keys)) {
         if (parseBareNumber(source) === undefined) scalar.value = source;
-        // Only variables get notes, because an expected value is only compared and never read back.
+        // Warn only about variables, because an expected value is only compared and never stored.
         else if (keys[0] === 'vars')
           for (const message of getValueWarnings({ form: 'bare', text: source })) notes.push({ offset, message });
       } else if (Number.isInteger(value) && !Number.isSafeInteger(value) && !isLossless(source, value)) {

@@ -17,7 +17,7 @@ import { measurePipelined, measureSteps, type StepMeasurement, WARM_UP_MS } from
 
 const BENCH_KEYS = Array.from({ length: 1000 }, (_, i) => `bench:${i}`);
 const CONNECTION_COUNT = 64;
-/** Shared by all connections, which is safe because received data is processed synchronously. */
+/** The read buffer of all connections. Sharing it is safe because received data is processed synchronously. */
 const READ_BUFFER = Buffer.alloc(1 << 16);
 const LOOKUPS_PER_CLOCK_READ = 100_000;
 

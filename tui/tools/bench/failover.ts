@@ -10,7 +10,7 @@ import { type BenchTarget, waitUntilSettled } from './load/target.js';
 import { countErrors, type FailoverResult, median, roundTo, sampleLoadAverage } from './measurement/results.js';
 import { createInterruptedError } from './measurement/workload.js';
 
-/** How long the client keeps retrying. It is longer than any failover that succeeds. */
+/** How long the client keeps retrying after a fault. Any successful failover takes less time. */
 const FAILOVER_TIMEOUT_MS = 30_000;
 /** Commands acknowledged before each fault, so that the client has already found the leader. */
 const WARM_UP_COMMANDS = 50;

@@ -17,7 +17,7 @@ import { CPU_BUDGET_US, formatErrorCounts, roundForDisplay } from './measurement
 
 const MEGABYTE = 2 ** 20;
 
-/** Row labels for the text report, by the released value of `what` in the JSON report. */
+/** Maps the `what` values of the JSON report, which must stay stable, to row labels for the text report. */
 const STEP_LABELS: ReadonlyMap<string, string> = new Map([
   ['hits of a node', 'node cache hits'],
   ['hits in the program', 'near cache hits'],

@@ -21,7 +21,7 @@ const PREFILL_MESSAGES_MAX = 500_000;
 const PREFILL_BYTES_MAX = 512 << 20;
 /** Longer than the usual warm-up, because the freshly filled nodes have not yet compiled the delivery code. */
 const WORK_WARM_UP_MS = 3 * WARM_UP_MS;
-/** Queue settings and worker results to measure. The defaults come first, so other variants cannot slow them. */
+/** The queue settings and job results to measure. The defaults run first, so that other variants cannot slow them. */
 const VARIANTS: readonly {
   readonly what: string;
   readonly settings: Partial<QueueSettings>;

@@ -23,9 +23,8 @@ export interface DashboardFrame {
   readonly logs: { readonly label: string; readonly lines: readonly string[] };
 }
 
-/** The smallest terminal in which the charts can be drawn. */
 const TERMINAL_SIZE_MIN = { columns: 60, rows: 20 };
-/** Node colours in table order, with ANSI codes. Other text keeps the default: white is unreadable on light themes. */
+/** Node colours, with ANSI codes. Other text keeps the default colour, because white is unreadable on light themes. */
 const NODE_COLOURS = [
   ['cyan', 36],
   ['yellow', 33],

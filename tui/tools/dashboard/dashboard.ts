@@ -123,7 +123,7 @@ async function fetchMetrics(cluster: Cluster, state: ScreenState): Promise<Map<s
 
 const SHARD_BARS_MAX = 4;
 
-/** Counts the messages of the fullest shards, including in-flight messages and dead letters. All replicas agree. */
+/** Returns the message counts of the fullest shards, including in-flight messages and dead letters. */
 function countMessages(rows: readonly MetricRow[]): ChartBar[] {
   const shards = new Map<string, number>();
   for (const [name, { group = '' }, value] of rows)

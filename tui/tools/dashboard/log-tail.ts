@@ -12,7 +12,7 @@ export interface LogLine {
 }
 
 const INITIAL_TAIL_BYTES = 16 << 10;
-/** If a node logs more per poll, the excess is skipped: it is too fast to read and would hide the other nodes. */
+/** Log output beyond this many bytes per poll is skipped: it is too fast to read and would hide other nodes' lines. */
 const POLL_BYTES_MAX = 256 << 10;
 const POLL_INTERVAL_MS = 250;
 const LINE_LENGTH_MAX = 64 << 10;

@@ -13,10 +13,9 @@ const LEVEL_FILTERS = [
 export class MergedLogView {
   #lines: LogLine[] = [];
   #filterIndex = 0;
-  /** The node whose lines are shown; '' for all nodes. */
   #nodeFilter = '';
 
-  /** Inserts by timestamp, because files are read in turn and a cause must precede its effect on another node. */
+  /** Inserts a line in timestamp order, so that a cause on one node precedes its effect on another. */
   add(line: LogLine): void {
     const before = this.#lines.findLastIndex(({ time }) => time <= line.time);
     this.#lines.splice(before + 1, 0, line);

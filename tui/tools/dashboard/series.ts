@@ -65,7 +65,7 @@ export class MeanLatencies {
   }
 }
 
-/** Appends a value to each series, keeping `CHART_SECONDS`. A removed node is dropped with its last value. */
+/** Appends a value to each series and keeps the last `CHART_SECONDS`. Drops a removed node once it has no values. */
 function appendValues(
   series: ReadonlyMap<string, readonly (number | null)[]>,
   values: ReadonlyMap<string, number | null>,

@@ -12,7 +12,7 @@ import { type DoctorFinding, warningFinding } from './findings.js';
 
 export interface AuthorityReport {
   readonly findings: readonly DoctorFinding[];
-  /** The progress of a CA rotation that has no problems. */
+  /** Progress notes about a CA rotation that has no problems. */
   readonly notes: readonly string[];
 }
 

@@ -34,7 +34,6 @@ export interface MachineFacts {
   /** Why a node cannot start with this configuration, or '' if it is valid. */
   readonly configError: string;
   readonly nodes: readonly NodeFacts[];
-  /** The settings that apply to each node on the machine. */
   readonly settings: {
     readonly memory_budget: number;
     readonly log_budget: number;
@@ -45,11 +44,11 @@ export interface MachineFacts {
   /** Memory available to all nodes on the machine, in bytes. */
   readonly memory: number;
   readonly isClockSynced: boolean | null;
-  /** In ms since the Unix epoch, or null if there is no certificate. */
+  /** The certificate's expiry in ms since the Unix epoch, or null if there is no certificate. */
   readonly certificateExpiresAt: number | null;
 }
 
-/** A higher median fsync latency is reported, because every command waits for an fsync. */
+/** `doctor` warns if the median fsync latency exceeds this, because every command waits for an fsync. */
 const MEDIAN_SYNC_MS_MAX = 20;
 /** The p99 fsync latency threshold, which matches the monitoring alert. */
 const P99_SYNC_SECONDS_MAX = 0.1;

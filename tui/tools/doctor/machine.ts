@@ -28,7 +28,7 @@ const MEMORY_FS_TYPES: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
 
 export type PidsByNode = ReadonlyMap<string, number>;
 
-/** For a node installed as by `concord-node setup`. `file` is '' if environment variables configure the node. */
+/** Inspects a machine with a deployed node. `file` is its configuration, or '' if it uses environment variables. */
 export async function inspectOwnMachine(file: string, pids: PidsByNode): Promise<MachineFacts> {
   const settings = readOwnNode(file);
   const { id, listen, http } = settings;
@@ -57,7 +57,7 @@ export async function inspectOwnMachine(file: string, pids: PidsByNode): Promise
   };
 }
 
-/** For a machine that runs the local cluster. @throws ConcordError BAD_CONFIG */
+/** Inspects a machine that runs the local cluster. @throws ConcordError BAD_CONFIG */
 export async function inspectLocalMachine(
   { config, data }: { readonly config: string | null; readonly data: string | null },
   pids: PidsByNode,

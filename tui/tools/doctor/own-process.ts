@@ -1,4 +1,4 @@
-/** Advice from `doctor` about this machine's node, whose process, unlike a remote node's, can be inspected. Pure. */
+/** Advice from `doctor` about the node on this machine, based on the state of its process and data. Pure. */
 import type { OwnNode } from '../../config/own-node.js';
 import type { ClusterStatus } from '../../health/cluster-status.js';
 import { CERT_RENEWAL_ADVICE } from '../../health/problems.js';
@@ -40,7 +40,7 @@ export function unreachableFinding(message: string, own: OwnNodeProcess | null):
   return errorFinding(message, own.lacksData && !own.isRunning ? missingDataAdvice(own) : ownNodeAdvice(own));
 }
 
-/** Without a response from the cluster, it is unknown whether the node has ever been a member. */
+/** The advice covers both a new node and lost data, because the unreachable cluster cannot show which applies. */
 function missingDataAdvice(own: OwnNodeProcess): string {
   const { id, data } = own.node;
   return `${id} is not running, and its data directory ${data} is missing or has no data. If ${id} has run before, check that the volume is mounted; if the data is lost, restore a backup or see "Replacing a failed node" in the manual. If ${id} is new, read ${describeLog(own)}`;

@@ -10,9 +10,8 @@ export interface LoadCall {
   readonly completed_ms: number;
   /** 'unknown' means an indefinite error: the call may or may not have taken effect. */
   readonly outcome: 'done' | 'refused' | 'unknown';
-  /** The error code; '' if the call succeeded. */
   readonly code: string;
-  /** The message number, fencing token or key value; null for an empty queue or a missing key. */
+  /** The message number, fencing token or cache value of the call; null for an empty queue or a missing key. */
   readonly value: number | null;
   readonly isRetry: boolean;
 }
@@ -53,7 +52,7 @@ export interface DrillFindings {
 
 const REPORTED_VIOLATIONS_MAX = 5;
 
-/** Checks all calls, and measures outages from `from_ms` to `to_ms`. `isDrained`: the load emptied its queue. */
+/** Checks the guarantees, and finds outages from `from_ms` to `to_ms`. `isDrained` is true if the queue was emptied. */
 export function checkHistory(
   calls: readonly LoadCall[],
   from_ms: number,
@@ -91,7 +90,7 @@ export function checkHistory(
   };
 }
 
-/** A guarantee that was checked against no response has not been shown to hold. */
+/** True if the guarantee was checked against at least one response and never violated. */
 export function isUpheld({ checked, broken }: GuaranteeResult): boolean {
   return checked > 0 && broken.length === 0;
 }
@@ -187,7 +186,7 @@ function checkNoStaleReads(writes: readonly LoadCall[], reads: readonly LoadCall
   return toGuaranteeResult('no stale read', done.length, violations);
 }
 
-/** Returns a function that gives the highest value returned before a time. Its argument must never decrease. */
+/** Returns a lookup of the highest value that any call had returned before a time. Times must not decrease. */
 function createHighestValueLookup(calls: readonly LoadCall[]): (time_ms: number) => number {
   const sorted = calls.toSorted((a, b) => a.completed_ms - b.completed_ms);
   let next = 0;

@@ -9,7 +9,7 @@ import { LOAD_OPERATIONS, type LoadCall, type LoadOperation } from './checker.js
 /** The name of the load's queue, lock and key. A drill can use it to look up their leader or owner. */
 const RESOURCE_NAME = 'drill';
 const CALL_INTERVAL_MS = 20;
-/** A call that times out is retried, as an application would do. */
+/** The drill's load retries a call after this timeout, as an application would. */
 const CALL_TIMEOUT_MS = 1000;
 /** Longer than any fault lasts, because a dequeue that may have removed a message cannot be retried. */
 const DEQUEUE_TIMEOUT_MS = 60_000;
@@ -59,7 +59,7 @@ export class DrillLoad {
     ]);
   }
 
-  /** Resolves once a call of every operation has started and succeeded after this moment, or after `ms`. */
+  /** Waits up to `ms` until every operation has had a successful call that started after this method was called. */
   async waitForService(ms: number, signal: AbortSignal): Promise<void> {
     const since = this.#clock.now();
     const isServed = (verb: LoadOperation) =>
@@ -68,7 +68,7 @@ export class DrillLoad {
       await this.#clock.sleep(CALL_INTERVAL_MS, signal);
   }
 
-  /** Stops the load and removes its data. Resolves to false if a timeout or `forceStop` cut the draining short. */
+  /** Stops the load and removes its data. Resolves to false if a timeout or `forceStop` left the queue undrained. */
   async stop(forceStop: AbortSignal): Promise<boolean> {
     this.#stop.abort();
     const drained = new AbortController();
@@ -168,7 +168,7 @@ export class DrillLoad {
     });
   }
 
-  /** Repeats `call` until the load stops. `call` learns whether it is a retry, and resolves to true on success. */
+  /** Repeats `call` until the load stops. `call` resolves to true on success; after a failure, `isRetry` is true. */
   async #repeatUntilStopped(call: (isRetry: boolean) => Promise<boolean>): Promise<void> {
     const { signal } = this.#stop;
     for (let isSuccess = true; !signal.aborted; await this.#clock.sleep(CALL_INTERVAL_MS, signal))

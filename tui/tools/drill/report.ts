@@ -25,7 +25,6 @@ export interface DrillFailure {
   readonly text: string;
 }
 
-/** Returns all failures of a drill in chronological order. */
 export function listFailures({ outages, allowed_ms, promises, missed, missed_ms }: DrillResult): DrillFailure[] {
   const longOutages = outages.filter(({ ms }) => ms > allowed_ms);
   return [

@@ -20,7 +20,7 @@ export interface DrillEnvironment {
   onStepsStart?(): void;
 }
 
-/** Runs on an open cluster. Resolves to null if interrupted: a partial drill proves nothing. @throws ConcordError */
+/** Resolves to null if the drill is interrupted, because a partial drill proves nothing. @throws ConcordError */
 export async function runDrill(
   batch: Batch,
   { sessions, clock, interrupt, forceStop, report, onStepsStart }: DrillEnvironment,

@@ -14,7 +14,7 @@ export interface WithLockOptions {
   readonly mode: LockMode;
   /** How long to wait for the lock; 0 fails immediately if it is held. */
   readonly wait: number;
-  /** The lock is lost after this time; 0 holds it until the program exits. */
+  /** Maximum time to hold the lock, after which it is lost; 0 holds it until the program exits. */
   readonly hold: number;
   /** How long the lock stays unavailable to other sessions after this process has died. */
   readonly delay: number;

@@ -25,7 +25,7 @@ export interface ListedProcess extends ProcessIdentity {
   readonly isMarked: boolean;
 }
 
-/** Returns known and marked processes and descendants. Parents come first, so a shell cannot run its next command. */
+/** Selects known and marked processes and their descendants, parents first so that a shell cannot start more. */
 export function selectProcessTree(
   known: readonly ProcessIdentity[],
   listed: readonly ListedProcess[],
@@ -50,7 +50,7 @@ export function identifyProcess(pid: number): ProcessIdentity {
 export class ProcessTree {
   readonly #marker: string;
   #root: ProcessIdentity | null;
-  /** The result of the last scan. It keeps track of an orphan even if the orphan has cleared its environment. */
+  /** The processes found by the last scan, so that an orphan stays tracked even if it clears its environment. */
   #knownProcesses: readonly ProcessIdentity[];
   #termination: Promise<void> | null = null;
 
@@ -133,7 +133,7 @@ export function parsePs(text: string, marker: string): ListedProcess[] {
   });
 }
 
-/** Returns '' if `ps` fails. */
+/** Returns the output of `ps`, or '' if it fails. */
 function runPs(...args: string[]): string {
   // The notation of the start time must not depend on the locale or the time zone.
   const env = { ...process.env, LC_ALL: 'C', TZ: 'UTC' };

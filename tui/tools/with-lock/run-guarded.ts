@@ -11,7 +11,7 @@ export interface GuardOptions {
   readonly environment: NodeJS.ProcessEnv;
   /** Time between SIGTERM and SIGKILL if the lock is lost. */
   readonly killAfter_ms: number;
-  /** Remaining time for which the lock cannot go to another holder if this process dies now. Default: no limit. */
+  /** How long the lock is still guaranteed not to go to another holder if this process dies now. Default: no limit. */
   safeFor_ms?(): number;
   readonly outlivesTerminal: boolean;
   /** Calls `listener` with each signal to forward to the program. Returns a function that unsubscribes. */
@@ -25,14 +25,13 @@ export interface ProgramExit {
   readonly failure: string | null;
 }
 
-/** The conventional exit codes of shells. */
 const EXIT_CANNOT_RUN = 126;
 const EXIT_NOT_FOUND = 127;
 const EXIT_SIGNAL_BASE = 128;
 
 export type GuardingLock = Pick<Lock, 'name' | 'token' | 'fence' | 'signal'>;
 
-/** The environment variable whose unique value marks a program's processes: one value per nested `with-lock`. */
+/** An environment variable that marks a program's processes. Each nested `with-lock` appends a unique value. */
 const MARKER_VARIABLE = 'CONCORD_WITH_LOCK';
 
 const TERMINATION_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set(['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM']);

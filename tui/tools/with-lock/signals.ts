@@ -11,7 +11,7 @@ import { afterDuplicateSignals } from '../../../protocol/platform/signal-debounc
 import { onSignals } from '../../platform/control-flow.js';
 import { shouldOutliveTerminal } from '../../platform/nohup.js';
 
-/** Omits signals that cannot be caught, and those about this process's own faults, children and pipes. */
+/** All signals except those that cannot be caught or that concern this process's own faults, children and pipes. */
 const FORWARDED_SIGNALS: readonly NodeJS.Signals[] = [
   ...(['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGABRT', 'SIGTERM', 'SIGUSR1', 'SIGUSR2', 'SIGWINCH', 'SIGCONT'] as const),
   ...(['SIGALRM', 'SIGVTALRM', 'SIGPROF', 'SIGXCPU', 'SIGURG', 'SIGIO', 'SIGPWR', 'SIGSTKFLT'] as const),
@@ -60,12 +60,12 @@ export function onDirectSignals(listener: (signal: NodeJS.Signals) => void): () 
   };
 }
 
-/** A `cat` process in this process group. A signal to the group kills it; a signal to this process does not. */
+/** Detects signals sent to the whole process group with a `cat` child process, which only such a signal kills. */
 class GroupSignalProbe {
   #cat = startCat();
   #lastCheck = Promise.resolve(true);
 
-  /** Resolves to false if the latest signal hit the whole group. Checks are serialized: one death per signal. */
+  /** Resolves to false if the latest signal hit the whole process group. Checks run in order, one per signal. */
   hasSurvived(): Promise<boolean> {
     this.#lastCheck = this.#lastCheck.then(() => this.#ping());
     return this.#lastCheck;

@@ -10,7 +10,7 @@ const TICK_MS = 100;
  * lock itself. Ticks are counted instead of time, because a system sleep pauses both processes.
  */
 const MISSED_TICKS_MAX = 7;
-/** A stopped `with-lock` may still continue, so its program gets SIGTERM only this long before SIGKILL. */
+/** A suspended `with-lock` may still resume, so its program gets SIGTERM only this long before SIGKILL. */
 const SUSPENDED_GRACE_MS = 1000;
 /** Time to find and kill the processes before the lock can expire. */
 const KILL_MARGIN_MS = 2 * TICK_MS;

@@ -17,7 +17,7 @@ const EARLY_EXIT_MS = 1000;
 /** One JSON line to the watchdog. Each report is complete, so a restarted watchdog needs no earlier one. */
 export interface WatchdogReport {
   readonly mark: string;
-  /** Null until the program has been spawned. Until then, the watchdog finds the program by its marker. */
+  /** The program's process; null until it has been spawned. Until then, the watchdog finds it by its marker. */
   readonly root: ProcessIdentity | null;
   readonly killAfter_ms: number;
   /** The lock cannot go to another holder before this `machineUptimeMs`. Null if there is no limit. */
@@ -25,7 +25,6 @@ export interface WatchdogReport {
 }
 
 export interface WatchdogOptions extends Pick<WatchdogReport, 'mark' | 'killAfter_ms'> {
-  /** Remaining time for which the lock cannot go to another holder. */
   safeFor_ms(): number;
   /** Called if the program must be terminated: the watchdog cannot run, or has begun to terminate it. */
   onFailure(message: string): void;
@@ -38,7 +37,7 @@ export class Watchdog {
   #root: ProcessIdentity | null = null;
   #earlyExits = 0;
 
-  /** Does not wait for the watchdog to start, because the pipe buffers the reports and its own closing. */
+  /** Does not wait for the watchdog process to start, because the pipe buffers the reports and the end of input. */
   constructor(options: WatchdogOptions) {
     this.#options = options;
     this.#timer = setInterval(() => this.#sendReport(), REPORT_INTERVAL_MS);

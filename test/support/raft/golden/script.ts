@@ -25,7 +25,10 @@ const PEER_MESSAGE_KINDS: Readonly<Record<PeerMessage['kind'], true>> = {
   heartbeat_reply: true,
 };
 
-/** The script commands by name. If a command returns lines, they are its output instead of the recorded trace. */
+/**
+ * The commands of a golden script, by name. A command's output is the lines that it returns, or else the trace that it
+ * produced.
+ */
 const SCRIPT_COMMANDS: Readonly<Record<string, (cluster: ScriptedCluster, args: string[]) => string[] | undefined>> = {
   campaign: (cluster, args) => forEachNode(cluster, args, (id) => cluster.campaign(id)),
   elect: (cluster, args) => {
@@ -118,7 +121,8 @@ function deliver(cluster: ScriptedCluster, args: readonly string[]): undefined {
   cluster.deliver(parseMessageFilter(filterArgs), deliveryAction, args.includes('reverse'));
 }
 
-// Parses a filter such as "n1-> n2->n3 append heartbeat". Without links or message kinds, it matches all of them.
+// Parses a message filter such as "n1-> n2->n3 append heartbeat". A filter without links matches every link, and one
+// without message kinds every kind.
 function parseMessageFilter(args: readonly string[]): (inFlight: InFlightMessage) => boolean {
   const links = args.filter((arg) => arg.includes('->')).map((arg) => arg.split('->'));
   const kinds = args.filter((arg) => !arg.includes('->'));

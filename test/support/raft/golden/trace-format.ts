@@ -93,7 +93,7 @@ export function formatReadResult({ context, index, refused }: ReadIndexResult): 
   return `${formatReadContext(context)} ${refused ? 'refused' : `at ${index}`}`;
 }
 
-// A repair numbers its read index requests downwards from the largest safe integer.
+// A replica under repair numbers its read index requests downwards from the largest safe integer.
 function formatReadContext(context: number): string {
   return context > Number.MAX_SAFE_INTEGER / 2 ? 'for its repair' : `read ${context}`;
 }

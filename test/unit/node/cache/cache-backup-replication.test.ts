@@ -19,7 +19,9 @@ describe('backup replication of cache writes', () => {
   /** IDs of the connected members. `oldReleaseNodes` lists the members that run the previous release. */
   let connectedNodes: string[];
   let oldReleaseNodes: string[];
-  /** Owners whose records were to be flushed. `saveCallbacks` complete those flushes, as a success or a rejection. */
+  /**
+   * Sessions of the caches whose backed-up writes this node has started to flush. `saveCallbacks` end those flushes.
+   */
   let savedOwners: number[];
   let saveCallbacks: (() => void)[];
 

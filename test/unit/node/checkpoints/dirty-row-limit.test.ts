@@ -33,7 +33,7 @@ describe('several Raft groups whose checkpoints are stalled', () => {
       fixture.replica('n1', group).propose(toProposal(encodeFirstCommandEntry(session, envelope)), null);
       fixture.runUntilIdle();
     };
-    // Each of two shards gets 42 MB, which is below the limit of 64 MiB for one group.
+    // Shards s0 and s1 each get 42 MB of messages, which is below the limit of 64 MiB for a single Raft group.
     for (let lane = 1; lane <= 700; lane++) for (const group of ['s0', 's1']) enqueue(group, lane);
     enqueue('s2', 1);
     const replicas = shards.map((group) => fixture.replica('n1', group));

@@ -165,7 +165,9 @@ describe('settings input', () => {
   describe('values suggested in messages', () => {
     const extractBounds = (message: string) =>
       [...message.matchAll(/(\d\w*) to (\d\w*)/g)].flatMap((pair) => pair.slice(1));
-    /** Values of interdependent settings that allow the full range of the other setting. */
+    /**
+     * Extreme values for the settings that constrain each other, so that each one can be tested over its full range.
+     */
     const widest = { heartbeat_ms: 5, election_ms: 60_000, segment_bytes: 65_536, log_budget: 2 ** 40 };
 
     it('accepts the printed range bounds and default of every numeric setting', () => {

@@ -38,8 +38,7 @@ describe('real file opened as durable', () => {
       await toPromise<void>((done) => file.close(done));
       return flagLists;
     };
-    // The value from Linux's fcntl.h. On other systems, each write is followed by a sync call, which this test cannot
-    // observe.
+    // The flag's value in Linux's fcntl.h. Other systems sync after each write instead, which this test cannot observe.
     const O_DSYNC = 0o10000;
     const expected = process.platform === 'linux' ? [[0], [O_DSYNC]] : [[], []];
     const flagLists = [await openFlagsFor('plain', false), await openFlagsFor('durable', true)];

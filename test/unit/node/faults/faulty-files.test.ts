@@ -31,7 +31,10 @@ describe('disk fault injection', () => {
     files = new FaultyFiles(new SimulatedDisk(time).mount(), time);
   });
 
-  /** Makes a call and lets `ms` pass; the code of its error, 'none', or 'no response' yet. */
+  /**
+   * Starts a call and advances time by `ms`. Returns the error code, 'none' on success, or 'no response' if still
+   * pending.
+   */
   function outcomeWithin<T>(ms: number, start: (done: Callback<T>) => void): string {
     let outcome = 'no response';
     start((error) => {

@@ -69,7 +69,7 @@ class ChunkStoreFixture {
   }
 }
 
-/** Creates a store with one pack of 100 chunks, of which only chunks 0 to 9 and 20 to 29 are still needed. */
+/** Creates a store with one pack file of 100 chunks, of which only chunks 0 to 9 and 20 to 29 are still needed. */
 function createMostlyRemovedPack(): ChunkStoreFixture {
   const fixture = new ChunkStoreFixture();
   fixture.time.settle();

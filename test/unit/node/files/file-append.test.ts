@@ -103,7 +103,7 @@ describe('server-side file append', () => {
       if (i === 0) chunks.read_bytes = 0;
       data = Buffer.concat([data, line]);
     }
-    // Each of the last nine appends reads the index, which has four hashes.
+    // Each of the last nine appends reads the file's list of chunk hashes, which has four entries.
     expect(chunks.read_bytes).to.equal(9 * 4 * HASH_BYTES);
   });
 

@@ -14,7 +14,7 @@ const SESSION_COUNT = 300;
 /** Number of entries in the shard with the short log. */
 const SHORT_LOG_ENTRIES = 60;
 
-/** Returns the log of a node that opened `SESSIONS` sessions, with one entry batch per session. */
+/** Returns the log of a node that opened `SESSION_COUNT` sessions, with one entry batch per session. */
 function recordEntryBatches(): { place: Buffer; run: RecoveredEntryBatch }[] {
   const fixture = new GroupsFixture(['n1']);
   fixture.makeLeader('n1', 'c');
@@ -50,7 +50,8 @@ describe('log replay after a restart', () => {
         shards: 2,
         settings: DEFAULT_RAFT_SETTINGS,
         random: seededRandom(1),
-        // For a shard these entries are unknown commands, which it must still apply.
+        // The shards reuse the coordination group's entries. A shard treats them as unknown commands, but must still
+        // apply them.
         recoveredLog: new Map(
           [
             { id: 's0', runs: found },

@@ -124,7 +124,7 @@ describe('low-water mark of fencing tokens', () => {
   });
 
   it('is the lowest token held in the coordination group, or the next unissued token if no lock is held', () => {
-    // Disable the test's stand-in, so that the node's own low-water mark logic runs with real locks.
+    // Disables the test's own fence pruners, so that only the node's real pruner runs, with real locks.
     fixture.onIteration = () => {};
     const c = fixture.replica('n1', 'c');
     const runLockCommand = (number: number, name: 'lock.acquire' | 'lock.release', argument: unknown) => {

@@ -39,7 +39,7 @@ function createShardWithLeader(start: number, version = 4) {
   const planner = new CronPlanner(leader as never, ({ problem }) => problems.push(problem));
   const apply = (entry: Buffer) =>
     machine.applyEntry(entry, { index: ++replica.index, term: 1, time: replica.time, version });
-  /** Runs the leader until nothing is due or unplanned. */
+  /** Runs the leader until no schedule is due and every schedule has its next run time. */
   const settle = () => {
     for (let iteration = 0; iteration < 30; iteration++) {
       planner.onIterationEnd(replica.time + iteration);

@@ -48,7 +48,8 @@ describe('sweep of ended sessions from a shard', () => {
     fixture.runUntil(() => !fixture.node('n1').sessions.isOpen(session));
     const end = fixture.replica('n1', 'c').applied;
     fixture.advance(500);
-    // The horizon must exceed every index at which a leader could still have seen the session alive.
+    // The swept index must exceed every coordination log index at which a leader could still have seen the session
+    // alive.
     expect(shard().sweptIndex).to.be.within(end, fixture.replica('n1', 'c').applied);
     expect(shard('n3').sweptIndex).to.equal(shard().sweptIndex);
   });

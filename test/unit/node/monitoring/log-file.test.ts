@@ -63,7 +63,7 @@ describe('diagnostic log file', () => {
       const log = new LogFile(fd);
       log.write('first line\n');
       await until('the bytes that fit are written', () => readLog() === 'first li');
-      // The log may not know yet that part of the first line is written, so the whole line counts towards the buffer
+      // `LogFile` may not know yet that part of the first line is written, so the whole line counts towards its buffer
       // limit.
       log.write(`${'x'.repeat((1 << 20) - 'first line\n'.length - 1)}\n`);
       log.write('one too many\n');

@@ -22,7 +22,7 @@ import { alterLastByte } from '../../../support/storage/stored-rows.js';
 
 const SEED = 1;
 
-/** By metric kind, the suffix of the series that shows an increase. */
+/** For each metric kind, the name suffix of the series whose value the tests expect to increase. */
 const SUFFIX_BY_METRIC_KIND: Partial<Record<string, string>> = { histogram: '_count', summary: '_count' };
 
 /** Options for a log with small segments that is compacted early. */
@@ -89,7 +89,8 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       const client = await cluster.result(cluster.client('a'));
       const queue = client.queue();
       await cluster.result(Promise.all([queue.enqueue('x'), queue.enqueue('y'), queue.dequeue(), queue.size()]));
-      // Send more reads than the cache keepalives that may have been waiting at the start, so that the gauge rises.
+      // Caches' keepalives may have been waiting at the start. Send more reads than that, so that the gauge of waiting
+      // reads rises.
       await cluster.result(Promise.all(Array.from({ length: 4 }, () => queue.size())));
       const waiting = [queue.dequeue(), queue.dequeue({ wait_ms: 100 })];
       await cluster.result(Promise.all(waiting));
@@ -246,13 +247,13 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       await get('n3');
       await set('second', 'n2');
       await cluster.result(client.admin('evict', { key: 'city' }, { node: 'n2' }));
-      // Wait until n2 has found a backup replica and has named it in a flush.
+      // Wait until n2 has chosen its backup replica and has recorded that choice in a flush to the shard.
       await cluster.advance(3000);
       for (const value of ['third', 'fourth']) await set(value, 'n2');
       const [[, , , backup] = []] = cluster.node('n2').cache.host.controller.list('city');
       const killed = cluster.ids.filter((id) => id === 'n2' || cluster.node(id).cache.host.session.id === backup);
       for (const id of killed) cluster.kill(id);
-      // Restart the nodes one at a time: the cache line is an orphan until its backup replica is also known to be gone.
+      // Restart n2 first: its cache line stays orphaned until n2's backup replica is also known to be gone.
       cluster.start('n2');
       await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}cache_orphans`), STEP_TIMEOUT_MS);
       cluster.start(...killed.filter((id) => id !== 'n2'));
@@ -421,7 +422,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
     increasedMetrics: ['snapshots_unsent_total', 'snapshots_declined_total'],
   },
   'a checkpoint is due and the disk is full': {
-    // Large segments give the log enough space, so the checkpoint is the first to hit the full disk.
+    // Large segments preallocate enough space for the log, so the checkpoint is the first write to hit the full disk.
     options: { ...SMALL_LOG_OPTIONS, segment_bytes: 1 << 20 },
     run: async (cluster) => {
       cluster.disk('n3').faults.setFreeSpace(0);

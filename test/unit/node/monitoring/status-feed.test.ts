@@ -1,5 +1,5 @@
 /**
- * Tests status pushes: a full state first, then rate-limited deltas, and no push or work if only clocks have changed.
+ * Tests status pushes: the full state first, then rate-limited deltas, and nothing if only elapsed times have changed.
  */
 import assert from 'node:assert';
 import { expect } from 'chai';

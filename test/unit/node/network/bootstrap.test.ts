@@ -35,7 +35,7 @@ function bootstrapAfterMeeting(identity: Identity, ...peers: PeerIntroduction[])
   return bootstrap;
 }
 
-/** The identity of n1 once it knows all initial members. `bootstrapped`, below, is its identity once it is a member. */
+/** The identity of n1 once it has met all initial members, but before the cluster is bootstrapped. */
 const completeIdentity = bootstrapAfterMeeting(FRESH_IDENTITY, createPeer('n2'), createPeer('n3')).identity;
 const createSameClusterPeer = (id: string, overrides: Partial<PeerIntroduction> = {}): PeerIntroduction =>
   createPeer(id, { cluster: completeIdentity.cluster, recorded: 'a1', ...overrides });

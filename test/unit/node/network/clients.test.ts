@@ -17,10 +17,7 @@ describe('client connections on a node', () => {
   let clients: ClientRegistry;
   let client: ClientConnection;
   let clientSide: Connection;
-  /**
-   * Correlation IDs of the requests that the node received, in order. `responses` has the messages that the client
-   * received.
-   */
+  /** Correlation IDs of the requests that the node received, in order. */
   let requestIds: number[];
   let responses: WireMessage[];
 

@@ -11,18 +11,20 @@ import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from '../../../support
 const REPLACE_MS = 60_000;
 
 /**
- * Simulates the coordination group's leader. Proposals commit immediately, and a shard moves immediately unless a new
- * replica's node is down.
+ * Simulates the coordination group's leader. Proposals commit immediately, and so do shard moves unless a target node
+ * is down.
  */
 class PlacementFixture {
   readonly coordination = new ClusterMapFixture();
-  /** History of the target voter sets of the coordination group. */
+  /** Each voter set that the controller requested for the coordination group, in order, as comma-separated node IDs. */
   readonly voterTargets: string[] = [];
   /** Nodes that are under repair and wait for all other members. */
   readonly repairingNodes = new Set<string>();
-  /** Nodes that store files with too few copies on other nodes. */
+  /** Nodes that must not be removed yet, because other nodes have too few copies of their files. */
   readonly lastCopyHolders = new Set<string>();
-  /** If true, demoted voters are not learners yet, because that takes another log entry. */
+  /**
+   * If true, simulates the moment at which a demoted node is neither a voter nor, until the next log entry, a learner.
+   */
   isBetweenRoles = false;
   /** Nodes whose link counts as up even while they are unresponsive. */
   readonly linkedNodes = new Set<string>();
@@ -68,7 +70,7 @@ class PlacementFixture {
     });
   }
 
-  /** Notifies the controller of a change, then advances time. */
+  /** Asks the placement controller to check the cluster again, then advances time by `ms`. */
   notifyAndAdvance(ms: number): this {
     this.#controller.requestCheck();
     return this.advance(ms);

@@ -83,7 +83,7 @@ describe('moving the replicas of a shard', () => {
   it("does not undo a move when a node with a stale cluster map becomes the shard's leader", () => {
     fixture.makeLeader('n1', 'c');
     fixture.makeLeader('n1', 's0');
-    // Blocks the move until n2 has stopped receiving cluster map updates.
+    // Block the shard move until n2 has stopped receiving cluster map updates.
     fixture.unreachableReplicas.add('n1/s0');
     proposeMapEntry(encodePlaceEntry([['s0', 1, ['n1', 'n2', 'n3'], '']]));
     fixture.runUntil(() => fixture.node('n2').clusterMap.placement('s0')?.epoch === 2);

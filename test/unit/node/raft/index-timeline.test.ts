@@ -1,4 +1,7 @@
-/** Tests the record of when an increasing index reached each value: a few rows when idle, a full second under load. */
+/**
+ * Tests `IndexTimeline`, which records when a log index reached each value. It keeps a few samples if idle, and one
+ * second's worth under load.
+ */
 import { expect } from 'chai';
 import { IndexTimeline } from '../../../../node/raft/index-timeline.js';
 

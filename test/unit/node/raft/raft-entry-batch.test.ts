@@ -1,4 +1,4 @@
-/** Tests the encoding of entry batches, the bytes that the Raft log and appends share. */
+/** Tests the binary encoding of entry batches, which is the same in the Raft log on disk and in append messages. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import {

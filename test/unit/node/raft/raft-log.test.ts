@@ -12,9 +12,7 @@ import { InvariantError } from '../../../../node/raft/types.js';
 import { append, entryBatch, follower, logOf, settledLeader, textEntry } from '../../../support/raft/raft-harness.js';
 import { anyLogCommand, decodePayloads, type LogCommand, LogWithModel } from '../../../support/raft/raft-log-model.js';
 
-/**
- * Regression example: an entry batch spans the log's start, and truncation removes all of its entries after the start.
- */
+/** Regression example: compaction ends inside an entry batch, and a truncation then removes the rest of that batch. */
 const TRUNCATE_TO_START_COMMANDS: LogCommand[] = [
   { do: 'append', term: 0, sizes: [0, 0] },
   { do: 'save' },

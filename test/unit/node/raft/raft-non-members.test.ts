@@ -154,8 +154,8 @@ describe('Raft member that was removed while partitioned', () => {
   const ids = ['n1', 'n2', 'n3', 'n4'];
 
   /**
-   * Isolates the leader or a follower of four nodes, removes it, and heals the partition. If `tail` >= 0, the others
-   * compact their logs.
+   * Isolates one of four nodes, removes it from the group, and heals the partition. If `tail` >= 0, the other nodes
+   * compact their logs to `tail` entries.
    */
   function removeIsolatedNode(
     wasLeader: boolean,

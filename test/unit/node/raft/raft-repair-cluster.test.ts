@@ -27,8 +27,7 @@ describe('Raft group with a replica that lost data', () => {
       );
     });
 
-  // After the data loss, a committed entry remains only on the leader in a group of three, and on two nodes in a group
-  // of five.
+  // After one replica loses its data, a committed entry remains on one of three nodes (the leader), or on two of five.
   for (const size of [3, 5])
     it(`elects no leader that lacks an entry which the replica acknowledged before the data loss (${size} nodes)`, () => {
       for (let seed = 1; seed <= 20; seed++) {

@@ -27,7 +27,7 @@ function resyncingReplica(options: RaftHarnessOptions = {}): RaftHarness {
   return core;
 }
 
-/** Replies to the read index request with which the replica determines its repair target. */
+/** Replies to the read index request by which a replica under repair learns the log index that it must reach. */
 function replyWithRepairTarget(core: RaftHarness, index: number, refused = false): RaftHarness {
   const { context, term } = core.takeOne('read_index', 'n2');
   return core.receive('n2', { kind: 'read_index_reply', group: GROUP, term, context, index, refused });

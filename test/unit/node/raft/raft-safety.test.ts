@@ -19,7 +19,6 @@ interface CoverageCounts {
   reads: number;
   snapshots: number;
   repairs: number;
-  /** Number of committed configuration entries. */
   configurationChanges: number;
 }
 
@@ -28,7 +27,8 @@ const FIVE_NODES = [...THREE_NODES, 'n4', 'n5'];
 const SIX_NODES = [...FIVE_NODES, 'n6'];
 
 function runSeed(seed: number): CoverageCounts {
-  // Half of the seeds send one entry at a time and disrupt most new leaders, to provoke figure 8 of the Raft paper.
+  // Half of the seeds send one entry at a time and disrupt most new leaders, to provoke the overwrite of an uncommitted
+  // entry in figure 8 of the Raft paper.
   const targetsFigure8 = seed % 2 === 0;
   // Two in seven seeds change the membership continually.
   const changesMembers = seed % 7 < 2;
@@ -119,8 +119,8 @@ function runSeed(seed: number): CoverageCounts {
   return coverage;
 }
 
-// Picks a random target membership that prefers to keep all but one, only one, or a random number of the current
-// members.
+// Picks a random target membership. It prefers all current members but one, only one of them, or a random number of
+// them.
 function randomMembership(cluster: RaftCluster): Members {
   const present = shuffled(cluster, cluster.members());
   const absent = shuffled(
@@ -160,8 +160,8 @@ function loseRandomData(cluster: RaftCluster, id: string): void {
   );
 }
 
-// The scenario that repair exists for: a bare majority commits, one of its members loses its disk and restarts, and the
-// leader fails before that member is resynced.
+// Runs the scenario that repair guards against: a bare majority commits, one of its members loses its disk and
+// restarts, and the leader fails before that member is resynced.
 function loseDataAfterCommit(cluster: RaftCluster, leader: string, propose: (id: string) => void): void {
   const { voters } = cluster.group(leader).view().configuration;
   const others = cluster.runningIds.filter((id) => id !== leader && voters.includes(id));

@@ -287,7 +287,8 @@ describe('Raft follower that receives a snapshot', () => {
   it('does not mark new entries as durable when a write of the discarded log completes (ABA)', () => {
     const core = follower('n2', { log: [1, 1], hardState: { term: 3, vote: '' } });
     core.receive('n2', append(3, 2, 1, [entryBatch(2, 3, ['c', 'd', 'e', 'f'])])).startWrite();
-    // The new leader has entry 4 of term 3, and the entries verified in the previous term no longer count.
+    // The new leader's entry 4 has term 3, so the follower's entries that matched the previous leader's log are now
+    // stale.
     core.heartbeat('n3', 4);
     core.startWrite();
     expect(core.install(4, 3)).to.equal(true);

@@ -44,7 +44,9 @@ function replicateOne(core: RaftHarness, latency_ms: Readonly<Record<string, num
   return Object.keys(lastIndexes);
 }
 
-/** Creates a leader that has handled just enough proposals to start deferring replication with the next one. */
+/**
+ * Creates a leader with enough recent proposals that it defers the next entry to the followers outside the majority.
+ */
 function busyLeader(options: RaftHarnessOptions = {}, latency_ms: Readonly<Record<string, number>> = {}): RaftHarness {
   const core = settledLeader(options);
   const others = (options.members?.length ?? 3) - 1;

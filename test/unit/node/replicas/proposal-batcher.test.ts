@@ -77,7 +77,8 @@ describe('proposal batching', () => {
 
   describe('backoff after a delay that gathered no more commands', () => {
     /**
-     * Returns, for each round, 1 if the first command was delayed and 0 otherwise. Calls `onDelay` after each delay.
+     * Simulates `count` batches. Returns 1 for each batch that was delayed, and 0 otherwise. Calls `onDelay` after each
+     * delay.
      */
     function runRounds(count: number, onDelay: (now: number) => void): number[] {
       return Array.from({ length: count }, (_, round) => {

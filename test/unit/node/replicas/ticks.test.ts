@@ -1,4 +1,7 @@
-/** Tests ticks: a wait times out in an idle Raft group, even during a leadership transfer. */
+/**
+ * Tests that the leader's tick entries, which only advance time, expire a wait in an idle Raft group, even during a
+ * leadership transfer.
+ */
 import { expect } from 'chai';
 import { encodeFirstCommandEntry } from '../../../../node/engine/log-entries.js';
 import { toProposal } from '../../../../node/replicas/replica.js';

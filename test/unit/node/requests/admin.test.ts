@@ -22,7 +22,7 @@ describe('admin requests', () => {
   let client: RecordingClient;
   let adminByNode: Map<string, AdminHandler>;
   let diskReads: number;
-  /** First indexes of the entry batches that the Raft log compacts before they can be read. */
+  /** First indexes of the entry batches whose disk read fails, as if the Raft log had just compacted them. */
   let compactedIndexes: Set<number>;
   let checkpoint: number;
   let correlation: number;

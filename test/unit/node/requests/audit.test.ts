@@ -51,7 +51,7 @@ describe('the audit log', () => {
   });
 
   it('covers every operation that can require the `operate` permission', () => {
-    // Also finds a permission that depends on the argument, which the audit log cannot derive automatically.
+    // Tries several arguments, to also find operations that require `operate` only for some arguments.
     const names = Object.keys(OPERATIONS) as OperationName[];
     const privileged = names.filter((name) => {
       const { needs } = OPERATIONS[name];

@@ -1,5 +1,6 @@
 /**
- * Tests how a node proposes client commands: immediate rejections, parking until the session is known, and deadlines.
+ * Tests how a node proposes client commands: immediate rejections, holding (parking) commands until their session is
+ * known, and deadlines.
  */
 import { expect } from 'chai';
 import type { Replica } from '../../../../node/replicas/replica.js';
@@ -21,7 +22,7 @@ describe('command submission', () => {
   let isDiskFull: boolean;
   let correlation: number;
 
-  // n1 leads shard s0. Group `c` is led by n2, or by n1 in a single-node cluster.
+  // Starts a cluster in which n1 leads shard s0. The coordination group is led by n2, or by n1 if it is the only node.
   function startCluster(ids: readonly string[]): void {
     fixture = new GroupsFixture(ids);
     fixture.makeLeader('n1', 's0');

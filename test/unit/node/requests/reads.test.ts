@@ -23,8 +23,8 @@ describe('client reads on a node', () => {
   });
 
   /**
-   * Submits a read of a queue's size, or of the member list in group `c`, without running the node. Returns its
-   * correlation ID.
+   * Submits a read of a queue's size, or of the member list if the group is `c`, without running the node. Returns the
+   * read's correlation ID.
    */
   function submitRead(id = 'n1', options: { group?: string; deadline_ms?: number } = {}): number {
     const { group = 's0', deadline_ms = 5000 } = options;

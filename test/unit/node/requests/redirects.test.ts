@@ -6,8 +6,8 @@ import { Redirects } from '../../../../node/requests/redirects.js';
 
 describe('member list that a node reports to clients', () => {
   /**
-   * Returns what a node reports at the `applied` index. The cluster map includes n1 as of entry 20 and removes it at
-   * entry 30, and the node has persisted the remaining members.
+   * Returns the members that a node reports after applying the log up to `applied`. Entry 30 removes n1 from the
+   * cluster map, and the node's identity file already reflects that removal.
    */
   function reportedAt(applied: number): { ids: string[]; map: unknown } {
     const old = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '' }));

@@ -1,6 +1,6 @@
 /**
- * Tests the main loop: input that arrives together shares one iteration, and pending input is read before a timeout
- * counts.
+ * Tests the main loop: input that arrives together shares one iteration, and pending input is read before a timeout is
+ * handled.
  */
 import { expect } from 'chai';
 import { MainLoop } from '../../../../node/server/main-loop.js';
@@ -40,7 +40,10 @@ describe('main loop', () => {
   let time: VirtualTime;
   let mainLoop: MainLoop;
   let events: string[];
-  /** `deadline` is returned at the end of an iteration. `nextDeadline` replaces it at the next tick. */
+  /**
+   * The deadline that the fake node returns at the end of each loop iteration. Each tick replaces it with
+   * `nextDeadline`.
+   */
   let deadline: number;
   let nextDeadline: number;
   let onEnd: () => void;

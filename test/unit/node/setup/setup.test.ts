@@ -158,7 +158,7 @@ describe('the systemd unit', () => {
       const [verified, scored] = [analyze('verify'), analyze('security', '--offline=true', '--threshold=30')];
       rmSync(directory, { recursive: true });
       expect({ status: verified.status, stderr: verified.stderr }).to.deep.equal({ status: 0, stderr: '' });
-      // systemd has --offline since version 250.
+      // `systemd-analyze` supports `--offline` only since systemd 250.
       if (/unrecognized option/.test(scored.stderr)) this.skip();
       expect(scored.status, scored.stdout).to.equal(0);
     });

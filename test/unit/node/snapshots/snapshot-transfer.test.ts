@@ -9,9 +9,9 @@ import type { MessageOf, WireMessage } from '../../../../protocol/wire/messages.
 
 const ROW_BYTES = 100_000;
 const ROW_COUNT = 5;
-/** Longer than the sender waits for an unresponsive receiver before the transfer fails. */
+/** A delay after which the sender has failed a transfer to an unresponsive receiver. */
 const PAST_TIMEOUT_MS = 40_000;
-/** Longer than the sender waits before it probes an unresponsive receiver. */
+/** A delay after which the sender has probed an unresponsive receiver. */
 const PAST_PROBE_MS = 5000;
 
 /** A state store with a few rows that records which key spaces were written and dropped. */

@@ -26,7 +26,7 @@ const NEW_CLUSTER: RestoredCluster = {
 
 /** Copies the rows of `from` to `into`, transformed as a restore to a new cluster would transform them. */
 function restoreRows(group: string, from: Tables, into: Tables): void {
-  // The tables that receive the initial rows must be open.
+  // Constructing these stores opens the tables into which the new cluster's initial rows are loaded.
   new FencingTokens(into);
   new MessageIds(into);
   const change = createRowTransform(NEW_CLUSTER, RESTORED_LOG_INDEX);

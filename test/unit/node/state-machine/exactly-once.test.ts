@@ -8,7 +8,7 @@ import { encodedValue, responseOf, TestReplica } from '../../../support/services
 /** A received response. The wrapper distinguishes `null` (from an empty queue) from no response. */
 type RecordedResponse = { readonly response: unknown };
 
-/** Models one client's lane: the response to each sequence number, and which responses the Raft group can drop. */
+/** Models one client session: the response to each sequence number, and which responses the client has confirmed. */
 class ClientModel {
   readonly session: number;
   /** The highest sequence number that has taken effect. */
@@ -139,7 +139,7 @@ const anyClientSteps = fc.array(
   ),
   { maxLength: 200, size: 'max' },
 );
-/** The operations that a client's sequence numbers map to, repeated cyclically. */
+/** Generates the operations that a client runs in a repeating cycle, indexed by sequence number. */
 const anyOperationCycle = fc.array(fc.constantFrom('enqueue', 'dequeue', 'wait'), { minLength: 1, maxLength: 7 });
 
 describe('a shard whose clients randomly retry, reorder, cancel and confirm commands', () => {

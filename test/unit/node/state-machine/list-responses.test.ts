@@ -84,7 +84,10 @@ class SingleSessionGroup extends TestReplica {
     }) as ResultOf<N>;
   }
 
-  /** Serves reads like a node that does not support the operations in `unknown`. */
+  /**
+   * Returns a client stub that reads from this state machine, and rejects the `unsupported` operations as an older node
+   * would.
+   */
   asCluster(...unsupported: readonly OperationName[]): Pick<Cluster, 'read'> {
     const read = async (name: OperationName, argument: never) => {
       const value = unsupported.includes(name) ? 'UNKNOWN_COMMAND' : this.query(name, argument);

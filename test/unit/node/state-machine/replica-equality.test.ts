@@ -40,8 +40,7 @@ class ReplicaDriver {
     return this.#replica.machine.deadline();
   }
 
-  // Calls the state machine directly, because the wrapper's `apply` hides the clock that the rate limiter uses under
-  // the v3 rules.
+  // Bypasses `TestReplica.apply`, which hides the clock that the rate limiter uses under the v3 rules.
   apply(entry: Buffer): ApplyResult {
     return this.#replica.machine.applyEntry(entry, {
       index: ++this.#logIndex,
@@ -170,7 +169,7 @@ describe('error message that quotes a long argument', () => {
 describe('index of deduplication IDs', () => {
   it('finds the older of two messages with the same ID, even after the index has grown', () => {
     const index = new HashIndex();
-    // The second value wraps around to the first slot, and is therefore moved first when the index grows.
+    // The second ID collides in the last slot and wraps around to slot 0, so it is rehashed first when the index grows.
     for (const id of [1, 2]) index.add(31, id);
     for (let id = 3; id < 13; id++) index.add(id, id);
     expect(index.find(31, () => true)).to.equal(1);

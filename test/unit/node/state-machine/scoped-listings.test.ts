@@ -12,7 +12,7 @@ import { SimulatedCluster } from '../../../simulation/cluster.js';
 import { makeLeader } from '../../../simulation/scenario-helpers.js';
 import { seededRandom } from '../../../simulation/time.js';
 
-/** Lists the sorted `names` through a scope, and counts the rows that the scope reads. */
+/** Lists the sorted `names` that match the permission `patterns`, and counts the rows that the listing reads. */
 function listPermitted(names: readonly string[], patterns: readonly string[], prefix = '', after?: string) {
   let visited = 0;
   function* from(start: string) {

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { DurationHistogram, Histogram } from '../../../../protocol/util/histogram.js';
 
-/** Integers of every magnitude. */
+/** Generates lists of integer samples of every magnitude. */
 const anySamples = fc.array(
   fc.oneof(
     fc.nat(20),

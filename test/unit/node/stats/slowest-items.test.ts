@@ -40,7 +40,7 @@ describe('list of the slowest commands in the last hour', () => {
 });
 
 describe('latency breakdown of a slow command', () => {
-  /** n2 completed the quorum 200 ms after the entry was sent to it. */
+  /** Timings of a log entry for which follower n2 completed the quorum 200 ms after the entry was sent to it. */
   const entryTimes: EntryTimes = {
     appended: 1001,
     saved: 1003,

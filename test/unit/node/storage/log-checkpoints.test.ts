@@ -300,8 +300,8 @@ describe('write-ahead log recovery after a checkpoint', () => {
     it('fails to open if a segment refers to entries that are missing', () => {
       appendMany('c', 9, 4);
       fixture.kill();
-      // Replace segment 5 with that of a log with one more entry. Its checksums are valid, but its marker does not
-      // match.
+      // Replace segment 5 with that of a log with one more entry. Its checksums are valid, but it expects that extra
+      // entry.
       const other = new LogFixture(4096).open();
       other.append([entryBatch('idle', 1, 3)]);
       for (let i = 1; i <= 12; i++) other.append([entryBatch('c', i, 1, { fill: 1300 })]);

@@ -65,7 +65,7 @@ describe('write-ahead log on a full copy-on-write file system', () => {
   it('recovers every acknowledged write batch after a power failure while an append waits for space', () => {
     for (let seed = 1; seed <= 60; seed++) {
       openLog();
-      // The larger batch goes into the next segment.
+      // The larger entry batch does not fit, so it is written to the next segment.
       const fill = seed % 2 === 0 ? 3000 : 7300;
       fixture.disk.faults.fail({ operation: 'sync', code: 'ENOSPC', times: UNLIMITED_FAILURES });
       append(entryBatch('c', 2, 1, { fill }));

@@ -13,7 +13,7 @@ const GROUPS = ['c', 's0', 's1'] as const;
 const group = fc.constantFrom(...GROUPS);
 const share = fc.integer({ min: 0, max: 4 }).map((fourths) => fourths / 4);
 
-/** Entries that extend the log, or overwrite up to `back` of its last entries after the checkpoint. */
+/** Generates an append that extends the log, or overwrites up to `back` of its last entries after the checkpoint. */
 const append = fc.record({
   group,
   count: fc.integer({ min: 1, max: 4 }),
@@ -21,7 +21,7 @@ const append = fc.record({
   back: fc.oneof({ weight: 4, arbitrary: fc.constant(0) }, { weight: 1, arbitrary: fc.nat(5) }),
 });
 /**
- * A snapshot `ahead` entries after the checkpoint. If `same` is true, its term matches the log's entry at that index.
+ * Generates a snapshot `ahead` entries after the checkpoint. If `same` is true, its term matches the log at that index.
  */
 const snapshot = fc.record({ group, ahead: fc.integer({ min: 1, max: 12 }), same: fc.boolean() });
 const anyLogStep = fc.oneof(
@@ -121,7 +121,7 @@ class LogModelHarness {
       if (batches[0] !== undefined) expect(batches[0].first).to.equal(checkpoint.index + 1);
       for (const { first, count, term, location } of batches)
         for (let at = first; at < first + count; at++) model.entries.set(at, { term, place: location });
-      // The release index is not persisted, so it must be set again after recovery.
+      // The log does not persist which entries were released for compaction, so release them again after recovery.
       fixture.log.release(name, model.releasedIndex);
     }
     fixture.time.settle();
@@ -170,7 +170,7 @@ class LogModelHarness {
     this.fixture.checkpoints.set(name, checkpoint);
   }
 
-  /** Builds an entry batch with a new term, which identifies the batch. */
+  /** Builds an entry batch with a unique term, so that the term identifies the batch after recovery. */
   #nextBatch({ group, count, fill, back }: AppendSpec): TestEntryBatch {
     const { checkpoint, last } = this.#modelOf(group);
     const first = Math.max(checkpoint.index, last - back) + 1;

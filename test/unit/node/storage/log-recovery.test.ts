@@ -246,8 +246,8 @@ describe('write-ahead log recovery', () => {
         fixture.disk.flipBit(fixture.segmentPath(1), bit);
         const outcome = fixture.tryOpen();
         fixture.time.settle();
-        // A flipped bit in the first unused sector could be a batch header, so recovery fails. Later sectors are
-        // erased.
+        // A flipped bit in the first unused sector looks like a corrupt batch header, so recovery fails. Recovery
+        // erases flipped bits in later sectors.
         if (outcome.error) fixture.disk.flipBit(fixture.segmentPath(1), bit);
         else expect(summarizeRecovery(fixture.recovered)).to.deep.equal(SUMMARY_WITH_ALL_BATCHES);
         expect(outcome.error === null, `bit ${bit}`).to.equal(bit >= ((end[3] ?? 0) + SECTOR_BYTES) * 8);

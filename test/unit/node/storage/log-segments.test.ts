@@ -1,4 +1,6 @@
-/** Tests log segments: each is preallocated and starts with all hard states, and few files stay open. */
+/**
+ * Tests log segments: each is preallocated and starts with every Raft group's term and vote, and few files stay open.
+ */
 import { expect } from 'chai';
 import type { LogLocation } from '../../../../node/storage/write-ahead-log.js';
 import { entryBatch, LogFixture, summarizeRecovery, vote } from '../../../support/storage/log-fixture.js';

@@ -74,7 +74,7 @@ if (process.platform === 'linux')
     });
 
     it('reports a commit only once its rows are readable, even if the next commit has no space for the root page', async () => {
-      // The writer runs both commits while this thread is blocked.
+      // The state store's writer thread runs both commits while this thread is blocked.
       const second = commit('second').then(read);
       blockThread(200);
       failRootWrites(directory);

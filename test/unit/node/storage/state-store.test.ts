@@ -209,7 +209,7 @@ describe('a state store on a real disk', () => {
     };
     await commit();
     await commit();
-    // Packing leaves garbage on this thread, which must not count as the store's memory.
+    // Packing rows leaves garbage on this thread. Collect it, so that it does not count as the store's memory.
     setFlagsFromString('--expose-gc');
     const collectGarbage = runInNewContext('gc') as () => void;
     collectGarbage();

@@ -1,4 +1,7 @@
-/** Tests that a fenced call sends its fence with every retry and with reads, and never drops the fence silently. */
+/**
+ * Tests that a call with a fence (a lock name and fencing token) sends it with every retry and read, and never drops it
+ * silently.
+ */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../../../protocol/client/index.js';
@@ -98,7 +101,7 @@ describe('client calls with a fencing token (`fence`)', () => {
     fake.inFlightPolicy = 'lose';
     const call = errorOf(queue().enqueue('late', { fence: 'deploy:9', timeout_ms: 300 }));
     expect(await call).to.include({ code: 'TIMEOUT' });
-    // The proposal is lost with the old leader, so the client still has to void its sequence number.
+    // The proposal is lost with the old leader, so the client still has to cancel the command's sequence number.
     fake.elect('s0', 'n2');
     fake.commitsBlocked = false;
     await env.result(queue().enqueue('next'));

@@ -292,7 +292,7 @@ describe('the cache controller with a single cache line', () => {
           expect(first, event).to.equal('take');
           controller.onGrant('k', createGrant(to[0] === 'S' ? 'S' : 'E', 2), 0);
         }
-        // A modified cache line is relinquished only after its write is safe, so flush it first.
+        // A modified cache line is relinquished only after the shard has stored its write, so flush it first.
         if (does === 'give' && state === 'M') controller.onFlushed('k', 1, 8, 0, 0);
         const expectedStates = does === 'take_x' ? TRANSITIONS.E.write.to : to;
         expect(expectedStates, event).to.include(controller.stateOf('k') ?? 'I');

@@ -84,7 +84,7 @@ describe('real network', () => {
       });
       network.listen('[::1]:0', echo, (_error, listening) => resolve(listening));
     });
-    if (listener === null) return; // This machine has no IPv6.
+    if (listener === null) return; // Skip the rest of the test, because this machine has no IPv6.
     expect(listener.address).to.match(/^\[::1\]:\d+$/);
     const echoed = await new Promise<string>((resolve) => {
       const socket = network.connect(listener.address, {

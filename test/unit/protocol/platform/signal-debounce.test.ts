@@ -25,7 +25,7 @@ describe('interrupt signal handler', () => {
   });
 
   it('counts one interrupt if the event loop is blocked between two duplicate signals', async () => {
-    // Continue from a timer, so that the event loop must poll again before it sees the second signal.
+    // Resume the test from a timer callback, so that the event loop must poll again before it sees the second signal.
     const firstSignal = new Promise((resolve) => process.once('SIGTERM', () => setTimeout(resolve, 0)));
     process.kill(process.pid, 'SIGTERM');
     await firstSignal;

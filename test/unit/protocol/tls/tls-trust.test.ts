@@ -22,7 +22,10 @@ function secretFor({ ca }: TestCertificateAuthority): string {
   return generateSecret('ann', { tls_name: TLS_NAME, authorityId }).text;
 }
 
-/** Connects, and resolves to "node" for a peer, to the secret that a client sent, or to "refused". */
+/**
+ * Connects and resolves to "node" if the caller is authenticated as a node, else to the secret that it sent, or to
+ * "refused".
+ */
 function handshake(network: Network, address: string): Promise<string> {
   return new Promise((resolve) => {
     const socket = network.connect(address, {

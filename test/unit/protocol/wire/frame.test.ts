@@ -1,6 +1,6 @@
 /**
- * Tests framing: any split of the stream decodes equally, limits apply before buffering, and results are never
- * overwritten.
+ * Tests framing: decoding does not depend on how the stream is split, size limits apply before buffering, and returned
+ * buffers are never overwritten.
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
@@ -104,7 +104,7 @@ describe('frame decoder', () => {
         const decoded: Buffer[] = [];
         for (const chunk of splitIntoChunks(Buffer.concat(sent.map(encodeFrame)), [length])) {
           decoder.push(chunk, (body) => decoded.push(body));
-          // Sockets reuse this memory for the next chunk.
+          // Overwrite the chunk, because a socket reuses this memory for its next read.
           chunk.fill(0);
         }
         expect(decoded).to.deep.equal(sent);

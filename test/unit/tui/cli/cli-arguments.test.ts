@@ -246,7 +246,7 @@ describe('concord command line', () => {
       ['with-lock', 'build', '--mode', 'y', '--', 'make'],
       ['with-lock', 'build', '--wait', '5', '--', 'make'],
       ['with-lock', 'build', '--note', 'x'.repeat(256), '--', 'make'],
-      // A user who names one node must not stop all nodes by accident.
+      // A node name after these commands is an error, so that `down n1` cannot stop all nodes by accident.
       ['down', 'n1'],
       ['up', 'n1'],
       ['dashboard', 'n1'],

@@ -81,7 +81,7 @@ describe('named clusters', () => {
       .to.be.an('error')
       .with.property('message')
       .that.matches(/^CONCORD_CONNECT: Expected host:port, got "b"/);
-    // The error names the variable, because a user who ran `concord size` did not type the cluster name.
+    // The error names CONCORD_CONNECT, because the cluster name came from that variable and not from the command line.
     process.env['CONCORD_CONNECT'] = 'gone';
     const unknown = await connect({}).catch((caught: Error) => caught.message);
     expect(unknown).to.match(/^CONCORD_CONNECT: "gone" is neither a host:port address nor a cluster name/);

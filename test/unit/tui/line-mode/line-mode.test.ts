@@ -1,4 +1,7 @@
-/** Tests line mode: each input line produces one reply, and the exit code reports the worst failure. */
+/**
+ * Tests line mode, the CLI without the full-screen TUI: each input line gets one reply, and the exit code reports the
+ * worst failure.
+ */
 import { PassThrough, Readable, Writable } from 'node:stream';
 import { expect } from 'chai';
 import { encode } from '../../../../protocol/encoding/codec.js';

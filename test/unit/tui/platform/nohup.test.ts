@@ -1,4 +1,4 @@
-/** Tests the detection of `nohup`, which is needed because Node resets the ignored SIGHUP. */
+/** Tests the detection of `nohup`, which is needed because Node.js stops ignoring SIGHUP at startup. */
 import { expect } from 'chai';
 import { isUnderNohup } from '../../../../tui/platform/nohup.js';
 

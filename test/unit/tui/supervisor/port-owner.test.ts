@@ -10,7 +10,8 @@ import { welcome } from '../../../support/protocol/handshake-messages.js';
 const MODULE_URL = new URL('../../../../tui/supervisor/port-owner.js', import.meta.url).href;
 
 /**
- * A script that listens on a port and prints whether it is identified as the owner, on the platform in its argument.
+ * A script that listens on a port and prints whether it is identified as the port's owner. Its argument is the platform
+ * to simulate.
  */
 const LISTENER_SCRIPT = `
   Object.defineProperty(process, 'platform', { value: process.argv[1] });

@@ -38,7 +38,7 @@ describe('last CLI attached to a supervisor', () => {
     return supervisor;
   }
 
-  /** Resolves once the supervisor reports the given value of `last`. */
+  /** Resolves once the supervisor's `isLastAttached` equals `last`. */
   function waitForLastAttached(supervisor: AttachedSupervisor, last: boolean): Promise<void> {
     return new Promise((resolve) => {
       const check = () => {

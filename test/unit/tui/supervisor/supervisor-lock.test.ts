@@ -15,7 +15,7 @@ import { expectRejection } from '../../../support/processes/local-cluster.js';
 
 const LOCK_MODULE_URL = new URL('../../../../tui/supervisor/supervisor-lock.js', import.meta.url).href;
 
-/** Script of a stub supervisor that only locks the directory in its last argument. */
+/** Script of a stub supervisor that does nothing but lock the data directory, which is its last argument. */
 const SUPERVISOR_SCRIPT = `
   const { acquireSupervisorLock } = await import('${LOCK_MODULE_URL}');
   console.log(await acquireSupervisorLock(process.argv.at(-1), '/socket'));

@@ -28,7 +28,6 @@ export async function benchCompare(
 ): Promise<void> {
   const installed = await findInstalledServers(reporter.onProgress);
   const load = { depths: inFlight, clients, size, names: 0, queues: 1, seconds };
-  // Each run cleans up its data, so that every run starts from the same state.
   const common = { ...load, timeout_ms, slow_disk_ms: null, tidy: true };
   const createMeasure = (request: Pick<LoadRequest, 'kind' | 'nodes' | 'secret' | 'pids'>): Contender['measure'] => {
     return (onResult) =>

@@ -25,7 +25,7 @@ export async function runInterleaved(
 export class ComparisonRuns {
   readonly #runsByDepth = new Map<number, Map<Contender, LoadResult[]>>();
 
-  /** Ignores a run that was interrupted. */
+  /** Records the result of a run, unless the run was interrupted. */
   add(contender: Contender, result: LoadResult): void {
     if (result.interrupted) return;
     const atDepth = this.#runsByDepth.get(result.in_flight) ?? new Map<Contender, LoadResult[]>();

@@ -12,7 +12,6 @@ import type { NodeLayout, ServerLaunchSpec } from '../drivers/servers.js';
 
 /** Three RabbitMQ nodes take up to a minute to start on two busy cores. */
 const STARTUP_TIMEOUT_MS = 120_000;
-/** Time between SIGTERM and SIGKILL when a server is stopped. */
 const STOP_GRACE_MS = 5000;
 const POLL_INTERVAL_MS = 20;
 const ERROR_LOG_TAIL_LENGTH = 400;
@@ -20,7 +19,6 @@ const ERROR_LOG_TAIL_LENGTH = 400;
 export interface RunningServer {
   /** The address on which each node of the server listens for clients. */
   readonly addresses: readonly string[];
-  /** Process IDs by node name. */
   readonly pids: Readonly<Record<string, number>>;
 }
 

@@ -1,4 +1,4 @@
-/** The subset of AMQP 0-9-1 (big-endian) that the load needs: https://www.rabbitmq.com/amqp-0-9-1-reference */
+/** The subset of AMQP 0-9-1 (big-endian) that the benchmark needs: https://www.rabbitmq.com/amqp-0-9-1-reference */
 
 export const PROTOCOL_HEADER = Buffer.from('AMQP\0\0\x09\x01', 'latin1');
 

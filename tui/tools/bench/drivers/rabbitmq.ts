@@ -20,7 +20,7 @@ import { connectionError, connectToServer, type ServerWriter, writeCoalesced, wr
 
 const SERVER_NAME = 'RabbitMQ';
 const QUEUE = 'bench';
-/** Channel 0 is reserved for connection methods. The load needs only one other channel. */
+/** AMQP reserves channel 0 for connection methods. The benchmark needs only one other channel. */
 const CONTROL_CHANNEL = 0;
 const CHANNEL = 1;
 /** Credentials of RabbitMQ's default user, which can log in only from the same machine. */

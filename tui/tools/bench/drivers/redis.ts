@@ -15,7 +15,6 @@ class RedisWriter implements ServerWriter {
   readonly #address: string;
   readonly #encodedValue: string;
   readonly #pending: OrderedRequests;
-  /** The commands of the current event loop tick, which are sent in one write. */
   #unsentCommands = '';
   #partialLine = '';
 

@@ -10,12 +10,10 @@ export type ServerDurability = 'memory' | 'majority';
 export const ZOOKEEPER_SESSION_TIMEOUT_MS = 86_400_000;
 
 export interface NodeLayout {
-  /** The node's position among the nodes of its server, starting at 0. */
   readonly index: number;
   /** The listen addresses of every node of the server. The first address of each node is for clients. */
   readonly addresses: readonly (readonly string[])[];
   readonly directory: string;
-  /** The address of the server that this server depends on; '' if there is none. */
   readonly dependencyAddress: string;
 }
 
@@ -30,7 +28,7 @@ export interface ServerLaunchSpec {
   /** Prefix of the node names, which end with a number. */
   readonly id: string;
   readonly name: string;
-  /** The executable. Its process must be the node itself, because resource usage is measured by its pid. */
+  /** The executable. It must not be a wrapper that forks, because resource usage is measured by its pid. */
   readonly program: string;
   readonly nodes: number;
   readonly portsPerNode: number;
@@ -43,7 +41,7 @@ export interface ComparedServer extends ServerLaunchSpec {
   readonly id: OtherServerId;
   readonly versionCommand: readonly [program: string, ...args: string[]];
   readonly debianPackage: string;
-  /** The name of the server's command that the load sends. */
+  /** The server's write command that the benchmark sends, such as `SET`. */
   readonly command: string;
   readonly durable: ServerDurability;
 }
@@ -91,7 +89,7 @@ const redis: ComparedServer = {
   },
 };
 
-/** The path in the Debian package. The jar's manifest lists its dependencies. */
+/** The ZooKeeper jar that the Debian package installs. Its manifest lists its dependencies. */
 const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar';
 
 const zookeeper: ComparedServer = {
@@ -139,7 +137,7 @@ const epmd: ServerLaunchSpec = {
   },
 };
 
-/** The script's path in the Debian package. The wrapper in /usr/sbin would switch to another user. */
+/** RabbitMQ's start script in the Debian package. The wrapper in /usr/sbin would switch to another user. */
 const RABBITMQ_SERVER = '/usr/lib/rabbitmq/bin/rabbitmq-server';
 /** Random, because any process that knows the Erlang cookie can run arbitrary code in the nodes. */
 const RABBITMQ_COOKIE = randomBytes(16).toString('hex');
@@ -193,5 +191,5 @@ const rabbitmq: ComparedServer = {
   },
 };
 
-/** All of them, in the order of their turns. */
+/** The servers that Concord is compared with, in the order in which they are measured. */
 export const OTHER_SERVERS: readonly ComparedServer[] = [etcd, zookeeper, rabbitmq, redis];

@@ -49,7 +49,7 @@ const ELECTION_TIMEOUT_MS = 30_000;
 const PROBE_TIMEOUT_MS = 5000;
 const POLL_INTERVAL_MS = 50;
 
-/** Finds the leader, to avoid forwarding. A failed probe counts as a follower. @throws ConcordError UNREACHABLE */
+/** Finds the leader, so that writes are not forwarded. Skips nodes that fail the probe. @throws ConcordError */
 export async function findServerLeader(
   name: string,
   addresses: readonly string[],

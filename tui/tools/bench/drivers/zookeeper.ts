@@ -1,4 +1,4 @@
-/** Writes to ZooKeeper as its `zookeeper.jute` defines: big-endian, with length-prefixed frames, strings and bytes. */
+/** Writes to ZooKeeper in its Jute wire format: big-endian, with length-prefixed frames, strings and bytes. */
 import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { parseAddress } from '../../../../protocol/platform/address.js';

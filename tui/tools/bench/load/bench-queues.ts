@@ -43,7 +43,7 @@ export class BenchQueues {
     for (const queue of this.#queues) await queue.check();
   }
 
-  /** Checks the size of each queue, and then removes all its messages. @throws ConcordError */
+  /** Checks that no queue has lost a message, and then empties the queues. @throws ConcordError */
   async drain(): Promise<void> {
     for (const queue of this.#queues) await queue.drain();
   }

@@ -13,27 +13,25 @@ import type { LoadParameters } from './workloads.js';
 export interface LoadRequest extends LoadParameters {
   /** The kind of load on Concord, or the other server that `bench compare` writes to. */
   readonly kind: LoadKind | OtherServerId;
-  /** Addresses of the nodes. */
   readonly nodes: readonly string[];
   readonly secret: string | undefined;
-  /** Timeout of each command. */
   readonly timeout_ms: number;
   /** Process IDs of the nodes that run on this machine, by node name. */
   readonly pids: Readonly<Record<string, number>>;
-  /** Numbers of commands in flight. Each gets its own measurement, in this order. */
+  /** The concurrency levels (commands in flight) to measure, in this order. */
   readonly depths: readonly number[];
   readonly clients: number;
   readonly seconds: number;
   /** The injected minimum duration of a disk sync; null if the disk is not slowed. */
   readonly slow_disk_ms: number | null;
-  /** If true, the load removes its data afterwards, because the cluster stays in use. */
+  /** If true, the load generator deletes its data afterwards, because the cluster stays in use. */
   readonly tidy: boolean;
 }
 
 /** A message to the load generator process, which also exits when the IPC channel closes. */
 export type ToLoadProcess =
   | { readonly type: 'begin'; readonly order: LoadRequest }
-  /** Stops early and reports what has been measured. */
+  /** Makes the load generator stop early and report what it has measured. */
   | { readonly type: 'stop' };
 
 /** A message from the load generator process, which exits after `done` or `failed`. */
@@ -45,7 +43,7 @@ export type FromLoadProcess =
 
 const LOAD_PROGRAM = fileURLToPath(new URL('./load-main.js', import.meta.url));
 
-/** The load generator is killed if it takes longer to stop. This is enough to drain a half-full queue. */
+/** The load generator is killed if it takes longer than this to stop. It suffices to drain a half-full queue. */
 const STOP_TIMEOUT_MS = 60_000;
 
 /** Runs a load in a child process and forwards its events. Aborting the signal ends it early. @throws ConcordError */

@@ -1,4 +1,4 @@
-/** The workload of `bench lock`: each pipeline slot repeatedly acquires and releases its own or a shared lock. */
+/** The workload of `bench lock`: concurrent callers repeatedly acquire and release private or contended locks. */
 import { performance } from 'node:perf_hooks';
 import type { Cluster, NamedLock } from '../../../../protocol/client/types.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';

@@ -12,7 +12,7 @@ export type BenchKind = (typeof BENCH_KINDS)[number];
 
 /** The options of all benchmarks. Each benchmark uses only those that apply to it. */
 export interface BenchOptions extends LoadParameters {
-  /** Numbers of commands in flight across all clients. Each gets its own measurement. */
+  /** The concurrency levels to measure: numbers of commands in flight across all clients. */
   readonly inFlight: readonly number[];
   /** Duration of each measurement, excluding the warm-up. */
   readonly seconds: number;
@@ -24,9 +24,8 @@ export interface BenchOptions extends LoadParameters {
   readonly profile: boolean;
   /** The injected minimum duration of a disk sync, in ms; 0 if the disk is not slowed. */
   readonly slowDisk: number;
-  /** Number of trials per kind of fault. */
   readonly trials: number;
-  /** Number of small files. */
+  /** Number of small files that `bench file` writes. */
   readonly files: number;
   /** Number of runs per server in `bench compare`. */
   readonly runs: number;

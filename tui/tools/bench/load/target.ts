@@ -11,7 +11,7 @@ import { pollUntil } from '../../../platform/control-flow.js';
 import type { FaultMode, Supervisor } from '../../../supervisor/types.js';
 import { isLocalNode } from '../measurement/proc.js';
 
-/** How long to wait for a temporary cluster to settle, and for the running nodes of another cluster to respond. */
+/** Time for a temporary cluster to settle. `CONNECT_TIMEOUT_MS` is the time to reach an existing cluster's nodes. */
 const SETTLE_TIMEOUT_MS = 30_000;
 const CONNECT_TIMEOUT_MS = 2000;
 const POLL_INTERVAL_MS = 20;
@@ -23,7 +23,6 @@ export interface BenchTarget {
   readonly supervisor: Supervisor | null;
   readonly reachableAddresses: readonly string[];
   readonly secret: string | undefined;
-  /** Process IDs of the nodes that run on this machine, by node name. */
   readonly pids: ReadonlyMap<string, number>;
   close(): Promise<void>;
 }
@@ -85,7 +84,7 @@ export async function waitUntilSettled(cluster: Cluster, count: number): Promise
   throw new ConcordError('START_FAILED', message);
 }
 
-/** True if all nodes responded, and the Raft group's replicas agree on leader and term and applied all entries. */
+/** True if all nodes responded, and the group's replicas agree on leader and term and have applied all entries. */
 export function hasConverged(states: readonly (Pick<NodeState, 'groups'> | null)[], group: string): boolean {
   if (states.includes(null)) return false;
   const views = states.map((state) => state?.groups[group]).filter((view) => view !== undefined);

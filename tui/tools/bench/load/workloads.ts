@@ -4,13 +4,12 @@ import type { LoadKind, Workload } from '../measurement/workload.js';
 import { BenchQueues } from './bench-queues.js';
 import { LockWorkload } from './lock-load.js';
 
-/** The queues are drained at half of a queue's capacity, in messages or in bytes. */
+/** The benchmark drains its queues when they reach half of a queue's capacity, in messages or in bytes. */
 const QUEUED_MESSAGES_MAX = 500_000;
 const QUEUED_BYTES_MAX = 512 << 20;
 export const READ_BENCH_QUEUE_LENGTH = 100;
 
 export interface LoadParameters {
-  /** Size of each message, in bytes. */
   readonly size: number;
   /** Number of locks that the clients compete for; 0 for no contention. */
   readonly names: number;

@@ -22,7 +22,7 @@ const DRIVERS = {
   zookeeper: { chooseNode: findZookeeperLeader, connect: connectZookeeper },
 };
 
-/** A stub cluster for comparison servers, whose resource usage is read from their processes and never queried. */
+/** Replaces the cluster client when another server is measured, whose resource usage is read from /proc. */
 export const STUB_CLUSTER: MonitoredCluster['cluster'] = {
   members: [],
   admin: () => Promise.reject(new ConcordError('UNKNOWN_COMMAND')),

@@ -1,6 +1,6 @@
 import { Histogram as IntegerHistogram } from '../../../../protocol/util/histogram.js';
 
-/** Records and reports latencies of up to 71 minutes in ms: exactly below 128 µs, and within 1.6 % above. */
+/** A histogram of latencies in ms, up to 71 minutes. It is exact below 128 µs, and within 1.6 % above that. */
 export class LatencyHistogram extends IntegerHistogram {
   constructor() {
     super(1000, { stepBits: 6, offset: 0 });

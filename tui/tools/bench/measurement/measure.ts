@@ -15,7 +15,6 @@ const WARM_UP_POLL_MS = 20;
 export interface MonitoredCluster {
   /** A client that only monitors the cluster and generates no load. */
   readonly cluster: Pick<Cluster, 'members' | 'admin' | 'leaderOf'>;
-  /** Process IDs of the nodes that run on this machine, by node name. */
   readonly pids: ReadonlyMap<string, number>;
 }
 
@@ -87,7 +86,7 @@ export async function measureWorkload(
   };
 }
 
-/** Stops after a quarter of `calls_max`, because large messages fill the queue and most must be left to measure. */
+/** Warms up for `ms`, or for a quarter of `calls_max` calls so that most queue capacity is left for measuring. */
 async function warmUp(ms: number, pipeline: CallPipeline, calls_max: number, signal: AbortSignal): Promise<void> {
   const deadline = performance.now() + ms;
   const isWarm = () => pipeline.isDone || performance.now() > deadline || pipeline.successCount >= calls_max / 4;

@@ -10,7 +10,7 @@ const FAILURE_BACKOFF_MS = 5;
 export const PIPELINE_FAILURES_MAX = 1000;
 
 export interface PipelineOptions {
-  /** Functions that make the call, one per client. They are assigned to the pipeline's slots round-robin. */
+  /** One function per client that makes one call. They are assigned to the pipeline's slots round-robin. */
   readonly calls: readonly (() => Promise<unknown>)[];
   /** Number of calls in flight. */
   readonly depth: number;
@@ -78,12 +78,11 @@ export class CallPipeline {
     if (this.#firstFailure !== null) throw this.#firstFailure;
   }
 
-  /** Starts no more calls. Calls in flight still complete. */
   stop(): void {
     this.#remainingCalls = 0;
   }
 
-  /** Runs one slot. Its callbacks are created once, to keep the overhead per call low. */
+  /** Makes one call after another. The callbacks are created only once, to keep the overhead per call low. */
   #runSlot(call: () => Promise<unknown>): void {
     let started = 0;
     const next = () => {

@@ -61,7 +61,7 @@ export function totalCpu_us(time: CpuTime | undefined): number {
   return time === undefined ? 0 : time.user_us + time.system_us;
 }
 
-/** Reads a value of each node's process. Nodes for which `read` returns null are left out. */
+/** Calls `read` with each node's pid, and returns the non-null results by node name. */
 export function readProcesses<T>(pids: ReadonlyMap<string, number>, read: (pid: number) => T | null): Map<string, T> {
   const values = new Map<string, T>();
   for (const [node, pid] of pids) {

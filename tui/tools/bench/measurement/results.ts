@@ -9,7 +9,6 @@ import { totalCpu_us } from './proc.js';
 export interface CpuByProcess {
   readonly client: number;
   readonly leader: number | null;
-  /** CPU time of each node other than the leader, by node name. */
   readonly followers: Readonly<Record<string, number>>;
 }
 
@@ -24,12 +23,11 @@ export interface ErrorCounts {
   readonly error_codes: Readonly<Record<string, number>>;
 }
 
-/** The results that a load on Concord and a load on another server have in common. */
+/** The result fields that benchmarks of Concord and of the comparison servers have in common. */
 interface ThroughputResult extends LoadAverages, ErrorCounts {
   readonly in_flight: number;
   /** Number of clients that took part, which is at most the number of commands in flight. */
   readonly clients: number;
-  /** Size of each message or value, in bytes. */
   readonly size: number;
   readonly seconds: number;
   readonly per_second: number;
@@ -43,12 +41,11 @@ interface ThroughputResult extends LoadAverages, ErrorCounts {
   readonly elections: number;
 }
 
-/** The result of a load benchmark at one number of commands in flight. */
+/** The result of a load benchmark at one concurrency level (commands in flight). */
 export interface LoadResult extends ThroughputResult {
   readonly bench: string;
   /** Number of locks that the clients compete for; 0 if each command has its own lock. */
   readonly names: number;
-  /** Number of queues that shared the enqueues. */
   readonly queues: number;
   /** The minimum sync duration that `--slow-disk` injected; null if the disk was not slowed. */
   readonly slow_disk_ms: number | null;
@@ -100,7 +97,6 @@ export interface BenchStepResult extends LoadAverages {
   readonly bench: 'cache' | 'work';
   readonly what: string;
   readonly in_flight: number;
-  /** Size of each value or message, in bytes. */
   readonly size: number;
   readonly seconds: number;
   readonly commands: number;
@@ -116,7 +112,6 @@ export interface FileBenchResult extends LoadAverages {
   readonly bench: 'file';
   readonly what: string;
   readonly files: number;
-  /** Size of each file, in bytes. */
   readonly size: number;
   readonly in_flight: number;
   readonly seconds: number;
@@ -127,7 +122,7 @@ export interface FileBenchResult extends LoadAverages {
   readonly rss_anon_bytes: Readonly<Record<string, number>>;
 }
 
-/** The result of one server in `bench compare` at one number of commands in flight: the medians of its runs. */
+/** The medians of one server's runs in `bench compare`, at one concurrency level (commands in flight). */
 export interface ServerComparison extends ThroughputResult {
   readonly bench: 'compare';
   readonly server: string;
@@ -135,9 +130,8 @@ export interface ServerComparison extends ThroughputResult {
   /** The server's command that the load sends, such as `SET`. */
   readonly command: string;
   readonly nodes: number;
-  /** Where a write is stored when the server acknowledges it. */
   readonly durable: ServerDurability;
-  /** The throughput of each run. */
+  /** The throughput of each run, in commands per second. */
   readonly per_second_of: readonly number[];
 }
 
@@ -149,7 +143,6 @@ export type BenchResult =
   | FileBenchResult
   | ServerComparison;
 
-/** The conditions under which a sample was measured. */
 export type LoadConditions = LoadAverages &
   Pick<LoadResult, 'bench' | 'in_flight' | 'clients' | 'size' | 'names' | 'queues' | 'slow_disk_ms'>;
 
@@ -193,7 +186,6 @@ export function countErrors(failures: ReadonlyMap<string, number>): ErrorCounts 
   return { errors, error_codes: toSortedRecord(failures, (count) => count) };
 }
 
-/** Converts a map to an object that is sorted by key, transforming each value with `toNumber`. */
 export function toSortedRecord<T>(
   values: ReadonlyMap<string, T>,
   toNumber: (value: T) => number,
@@ -256,7 +248,6 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? upper : (upper + (sorted[(sorted.length >> 1) - 1] ?? 0)) / 2;
 }
 
-/** Receives the results and progress messages of a benchmark. */
 export interface BenchReporter {
   onResult(result: BenchResult): void;
   onProgress(text: string): void;

@@ -24,7 +24,6 @@ export interface UsageSample {
   readonly clientCpu: CpuTime;
   readonly cpuByLocalNode: ReadonlyMap<string, CpuTime>;
   readonly machine_us: number | null;
-  /** Only nodes that responded have an entry. */
   readonly countersByNode: ReadonlyMap<string, NodeCounters>;
 }
 
@@ -40,13 +39,13 @@ export interface IntervalUsage {
 
 export type MetricsSource = Pick<Cluster, 'members' | 'admin'>;
 
-/** Samples the start of an interval. Queries the nodes first, so that the time for that is not measured. */
+/** Samples usage at the start of an interval. Queries the nodes first, so that this happens before the interval. */
 export async function sampleStart(cluster: MetricsSource, pids: ReadonlyMap<string, number>): Promise<UsageSample> {
   const counters = await fetchCounters(cluster);
   return { ...sampleLocalProcesses(pids), countersByNode: counters };
 }
 
-/** Samples the end of an interval. Queries the nodes last, so that the time for that is not measured. */
+/** Samples usage at the end of an interval. Queries the nodes last, so that this happens after the interval. */
 export async function sampleEnd(cluster: MetricsSource, pids: ReadonlyMap<string, number>): Promise<UsageSample> {
   const local = sampleLocalProcesses(pids);
   return { ...local, countersByNode: await fetchCounters(cluster) };

@@ -4,7 +4,7 @@ import type { LatencyHistogram } from './histogram.js';
 
 export type LoadKind = 'queue' | 'read' | 'lock';
 
-/** A load on a cluster. It implements only the hooks that it needs. */
+/** The calls that a benchmark makes, with optional hooks for setup, verification and cleanup. */
 export interface Workload {
   /** The Raft group that gets most of the load. */
   readonly group: string;

@@ -13,10 +13,7 @@ const [OWNER_SESSION, BACKUP_SESSION, OTHER_SESSION] = [1, 2, 3];
 describe('cache line that its backup replica persists with `line.save`', () => {
   const record = (text: string, version: number): [Buffer, number, number, []] => [encode(text), version, 0, []];
 
-  /**
-   * Creates a shard in which OWNER holds `city` exclusively, with BACKUP as its backup replica. `flush` writes as
-   * OWNER.
-   */
+  /** Creates a shard in which the owner's session holds the key `city` exclusively and has a backup replica. */
   function setUpOwnedLine() {
     const shard = new TestReplica(createShardMachine('s0'));
     const [grant] = shard.execute(OWNER_SESSION, 1, 'line.take', [TAKE_MODE.X, BACKUP_SESSION], { name: 'city' }) as [

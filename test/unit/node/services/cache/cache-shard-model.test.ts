@@ -34,7 +34,7 @@ type CacheStep =
   | { readonly do: 'sweep'; readonly sessions: readonly number[] }
   | { readonly do: 'void'; readonly at: number }
   | { readonly do: 'wait'; readonly ms: number }
-  /** The majority's wall clock is `ahead` ms ahead of the time that the shard has counted. */
+  /** A timestamp entry whose wall-clock time is `ahead` ms later than the shard's own estimate. */
   | { readonly do: 'date'; readonly ahead: number };
 
 const session = fc.constantFrom(...SESSION_SLOTS);
@@ -60,7 +60,8 @@ const step: fc.Arbitrary<CacheStep> = fc.oneof(
       keep: fc.constantFrom(0 as const, 1 as const, 2 as const),
       backup,
       value: fc.option(value, { nil: undefined }),
-      // Version offset. The version that the backup replica has already persisted may be newer.
+      // Offset of the written version from the shard's version. It can be 0 or less if the backup replica has saved a
+      // newer write.
       ahead: fc.constantFrom(1, 1, 1, 0, -1),
       stale: fc.integer({ min: 0, max: 9 }).map((n) => n === 0),
     }),
@@ -98,9 +99,7 @@ class ShardAndModel {
   readonly real: TestReplica;
   readonly model = new CacheLineModel();
   readonly #lastSequenceBySession = new Map<number, number>();
-  /**
-   * Current session ID of each of the four slots. IDs are never reused, so a slot gets a new ID when its session ends.
-   */
+  /** Maps each of the four session slots to its current session ID. A slot gets a new ID when its session ends. */
   readonly #sessionIdBySlot = new Map(SESSION_SLOTS.map((item) => [item, item]));
   #nextSessionId = 5;
   /** Wall-clock time at cluster time 0, or 0 before the first timestamp entry. */
@@ -164,8 +163,8 @@ class ShardAndModel {
       }
       case 'sweep': {
         const ended = item.sessions.map((of) => this.sessionIdOf(of));
-        // The leader sweeps a session without a lane in this shard only if the shard is waiting for that session to
-        // end.
+        // The leader removes (sweeps) an ended session only if that session has sent a command to this shard, or the
+        // shard is waiting for it.
         const known = new Set(real.machine.sessions());
         const applied = real.apply(encodeSweepEntry(1_000_000 + real.index, ended));
         model.removeSessions(ended.filter((id) => known.has(id)));

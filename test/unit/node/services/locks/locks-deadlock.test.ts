@@ -16,7 +16,7 @@ import {
 type CycleLink =
   /** The next owner holds the requested lock. */
   | { readonly by: 'hold'; readonly held: LockMode; readonly asked: LockMode }
-  /** Both owners hold the lock, and this owner requests exclusive mode. */
+  /** This owner and the next owner both hold the lock, and this owner requests exclusive mode. */
   | { readonly by: 'conversion'; readonly held: 's' | 'u' }
   /**
    * The lock is free, but the next owner is ahead in its wait queue, with a request that also includes an unavailable
@@ -38,7 +38,8 @@ const anyConversionLink = fc
   .map((held): CycleLink => ({ by: 'conversion', held }));
 const anyWaitQueueLink = anyConflictingModes.map(([front, asked]): CycleLink => ({ by: 'line', front, asked }));
 /**
- * The last owner has no queued request yet when others start waiting, so the last link must be a hold or a conversion.
+ * Generates a cycle of waiting lock owners. The last link is a hold or a conversion, because the owner that it waits
+ * for has no queued request yet.
  */
 const anyWaitCycle = fc.integer({ min: 2, max: 6 }).chain((length) =>
   fc.record({
@@ -201,7 +202,7 @@ describe('deadlock detection', () => {
       b.release('blue');
       a.release('red');
       a.release('blue');
-      // Session a starts again, so it is now younger than b.
+      // Session `a` has released all its locks and acquires again, so it is now a younger owner than `b`.
       a.acquire('red');
       b.acquire('blue', { birth });
       const young = a.acquire('blue', { wait: 1000 });

@@ -82,7 +82,7 @@ const step: fc.Arbitrary<LockStep> = fc.oneof(
   },
   { weight: 1, arbitrary: fc.constant<LockStep>({ do: 'nothing' }) },
 );
-/** Many owners that only acquire and wait, which produces dense wait-for graphs. */
+/** Generates steps in which many owners only acquire and wait, which produces dense wait-for graphs. */
 const anyContendedSteps = fc.array(
   fc.record({
     do: fc.constant('ask' as const),
@@ -101,7 +101,7 @@ const anyContendedSteps = fc.array(
   }),
   { maxLength: 100, size: 'max' },
 );
-/** Each step is paired with the delay before it, in ms. */
+/** Generates a list of steps, each paired with the delay before it, in ms. */
 const anyTimedSteps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 1, 3, 7)), { maxLength: 120, size: 'max' });
 
 /** Applies each step to both the real lock service and the model, and compares the results. */

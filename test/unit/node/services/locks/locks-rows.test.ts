@@ -7,7 +7,8 @@ import { createThreeSessions } from '../../../../support/services/lock-fixture.j
 import { unpackRows } from '../../../../support/services/strict-tables.js';
 
 /**
- * Creates three sessions. `changedRows` lists the lock tables of the rows changed since its last call, with '+' or '-'.
+ * Creates three sessions and `changedRows`, which lists the table of each lock row written (+) or deleted (-) since its
+ * last call.
  */
 function setUpRowTracking() {
   const sessions = createThreeSessions();

@@ -212,7 +212,8 @@ describe('lock service', () => {
       a.acquire('k', { hold: 100 });
       const second = b.acquire('k', { wait: 1000 });
       const third = c.acquire('k', { wait: 1000 });
-      // The entry first expires a's hold and grants the lock to b. Then its command revokes the lock from b.
+      // The next log entry first expires the hold of `a` and grants the lock to `b`. Its command then revokes the lock
+      // from `b`.
       group.c.time += 100;
       a.revoke('k');
       expect(second.status).to.be.an('array');
@@ -227,7 +228,7 @@ describe('lock service', () => {
       const upgrade = b.convert('k', { wait: 1000 });
       const third = c.acquire('k:s', { wait: 1000 });
       a.revoke('k', 100);
-      // The revocation removes a, which grants b's upgrade, and then removes b.
+      // The revocation removes holder `a`, which lets the upgrade of `b` through, and then removes `b` too.
       group.wait(100);
       expect(upgrade.status).to.deep.equal(['k', 3, group.c.index]);
       expect(third.status, 'a grant in this entry could not have a higher token').to.equal('PENDING');

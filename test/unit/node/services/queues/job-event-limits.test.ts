@@ -1,5 +1,6 @@
 /**
- * Tests the limits on the responses and work that job events cause in one log entry, under the old and the v4 rules.
+ * Tests the limits on the responses and work that job events cause in one log entry, before and after a shard switches
+ * to version 4 of the state machine rules.
  */
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
@@ -30,7 +31,7 @@ function switchToRulesV4({ replica }: QueueShard): void {
   });
 }
 
-/** Completes `count` jobs without a result in one entry. */
+/** Completes `count` jobs, without results, in one log entry. */
 function completeJobs({ ask, run }: QueueShard, count: number): ApplyResult {
   ask(PRODUCER, 'queue.produce', [new Array(count).fill([encode(0), 0, 4, '', 0]), 0]);
   const deliveries = ask(WORKER_A, 'queue.consume', [count, 0, 0, false]) as [number, Buffer, number][];
@@ -43,7 +44,7 @@ function finishWithResult({ ask, run }: QueueShard, bytes: number): ApplyResult 
   return run(WORKER_A, 'queue.finish', [id, 1, Buffer.alloc(bytes)]);
 }
 
-/** Returns [number of the last event, count of missed events, count of returned events]. */
+/** Polls for job events, and returns [number of the last event, count of missed events, count of returned events]. */
 function pollEvents({ ask }: QueueShard, after: number, limit: number): number[] {
   const [last, missed, events] = ask(LISTENER_SESSION, 'queue.listen', [after, limit, 0]) as [
     number,
@@ -59,7 +60,8 @@ function addListeners({ ask }: QueueShard, count: number): void {
 }
 
 /**
- * Returns the number of listeners that got a response from the entry `first`, and from each tick that is due after it.
+ * Returns how many listeners got a response from the log entry `first`, and from each tick entry that is due right
+ * after it.
  */
 function responsesPerEntry(replica: TestReplica, first: ApplyResult): number[] {
   const counts = [first.settled.length];

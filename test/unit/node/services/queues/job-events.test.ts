@@ -16,7 +16,6 @@ import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js'
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 
 const HOUR_MS = 3_600_000;
-/** Session ID of the event listener. */
 const LISTENER_SESSION = 14;
 
 describe('job events and results', () => {

@@ -108,7 +108,9 @@ class TestShard {
     this.run('queue.schedule', [name, Buffer.alloc(bytes), 4, cron, '', cron === '' ? 1000 : 0, false]);
   }
 
-  /** Writes rows to every paged table. */
+  /**
+   * Adds job events, schedules, dead letters and a message group, so that every table that is read on demand has rows.
+   */
   fillPagedTables(): void {
     this.finishJobs(10_000, 20);
     this.run('queue.progress', [this.enqueueAndConsume(), 1, encode(40)]);

@@ -1,6 +1,6 @@
 /**
- * Tests redelivery after a worker dies. A message counts as failed only if the worker received it, and of several
- * messages only the poison message is dead-lettered.
+ * Tests redelivery after a worker dies. A delivery counts as failed only if the worker received it. If a worker dies
+ * with several messages, only the poison message is dead-lettered.
  */
 import { expect } from 'chai';
 import {

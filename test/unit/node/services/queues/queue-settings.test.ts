@@ -1,4 +1,7 @@
-/** Queue settings in the state machine and in the library: atomic changes, stored rows and earlier releases. */
+/**
+ * Tests queue settings in the state machine and in the client library: atomic changes, stored rows and earlier
+ * releases.
+ */
 import { expect } from 'chai';
 import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.js';
 import { stringKey } from '../../../../../node/engine/tables/table-keys.js';
@@ -21,7 +24,9 @@ import {
 const HOUR_MS = 3_600_000;
 const SETTINGS_CHANGE = { concurrency: 3, keep_ms: HOUR_MS, rate: 10 };
 
-/** A shard, and the library's handle of its queue `jobs`. The shard rejects operations newer than `version`. */
+/**
+ * Creates a shard, and a client library handle for its queue `jobs`. The shard rejects operations newer than `version`.
+ */
 function setUpQueue(limits: Partial<QueueLimits> = {}, version = 4) {
   const jobs = createQueueShard(limits);
   const accepted: OperationName[] = [];
@@ -39,7 +44,7 @@ function setUpQueue(limits: Partial<QueueLimits> = {}, version = 4) {
   return { ...jobs, accepted, queue, configure };
 }
 
-/** The stored rows of all queue tables. */
+/** Returns the stored rows of all queue tables as text. */
 function queueRows(tables: Tables): string[] {
   return [...tables.rows()]
     .filter(([key]) => key.toString().startsWith('queues.'))

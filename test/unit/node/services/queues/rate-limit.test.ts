@@ -21,8 +21,8 @@ class LimiterFixture {
   }
 
   /**
-   * Takes every allowed delivery for `ms`, and returns their number. The simulated worker polls again `pause_ms` after
-   * each delivery, and then waits.
+   * Takes every delivery that the limiter allows for `ms`, and returns the count. The simulated worker polls again
+   * `pause_ms` after a delivery.
    */
   deliverFor(ms: number, pause_ms = 1): number {
     const [before, end] = [this.deliveryTimes.length, this.time + ms];
@@ -33,7 +33,7 @@ class LimiterFixture {
         this.rateLimiter.recordDelivery('q', this.time, this.#rules);
         this.deliveryTimes.push(this.time);
       }
-      // Only the deadline wakes a waiting worker.
+      // A throttled worker is woken only at the rate limiter's deadline.
       this.time = free > 0 ? this.time + pause_ms : this.rateLimiter.deadline();
       if (this.time === Number.POSITIVE_INFINITY) throw new Error('a waiting worker is never served');
     }
@@ -56,7 +56,8 @@ describe('queue rate limit', () => {
     it(`never exceeds ${rate} per sliding second, and nearly sustains that rate`, () => {
       for (const pause_ms of [1, 7, 80]) {
         const limiter = new LimiterFixture(rate);
-        // Every `rate` deliveries take one window, plus at most one slot and one round trip of the worker.
+        // Delivering `rate` messages takes one second, plus at most one slot of the sliding window and one poll of the
+        // worker.
         expect(limiter.deliverFor(5 * (1056 + pause_ms), pause_ms)).to.be.at.least(5 * rate);
         for (const idle_ms of [130, 990, 5000]) {
           limiter.time += idle_ms;

@@ -86,7 +86,7 @@ const anyStep = fc.oneof(
 );
 type QueueStep = typeof anyStep extends fc.Arbitrary<infer S> ? S : never;
 
-/** Generates steps in which workers die frequently. */
+/** Generates test steps in which the sessions of workers end frequently. */
 const anyWorkerDeathStep: fc.Arbitrary<QueueStep> = fc.oneof(
   {
     weight: 3,
@@ -388,7 +388,9 @@ class ModelHarness {
     }
   }
 
-  /** Confirms a response that a client waited for, or cancels a command that is waiting or unconfirmed. */
+  /**
+   * Confirms the outcome of a consume request that had to wait, or cancels a waiting or unconfirmed consume request.
+   */
   #confirmOrCancel(action: 'confirm' | 'cancel', pickIndex: number): void {
     const { model } = this;
     const asks =
@@ -515,7 +517,7 @@ const SESSION_ID_REUSE_STEPS: QueueStep[] = [
   { do: 'produce', queue: 'jobs', count: 1, priority: 4, delay: 0, expire: 0, every: 0, name: '' },
 ];
 
-/** Purging in-flight messages delivers others in their place, which must not count as remaining to be purged. */
+/** Regression case: a purge of in-flight messages triggers new deliveries, which must not count as left to purge. */
 const PURGE_THEN_DELIVER_STEPS: QueueStep[] = [
   { do: 'limit', queue: 'jobs', most: 2, failures: 2 },
   { do: 'ask', queue: 'jobs', session: 11, form: 'work', most: 2, wait: 10, visibility: 50 },

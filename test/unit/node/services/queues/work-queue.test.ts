@@ -349,9 +349,7 @@ describe('a work queue', () => {
   });
 
   describe('with message groups', () => {
-    /**
-     * Creates the queue with a `produce` helper. The first letter of a job's name, such as `a1`, is its message group.
-     */
+    /** Creates a test queue whose `produce` uses the first letter of each message name (`a1`) as the message group. */
     function createGroupedQueue() {
       const jobs = createQueueShard();
       const produce = (...names: string[]) => {

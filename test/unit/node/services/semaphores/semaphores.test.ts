@@ -186,7 +186,7 @@ describe('semaphore service', () => {
             number,
           ];
           const held = holders.reduce((sum, [, , , count]) => sum + (count ?? 0), 0);
-          // Permits that are held when the limit is lowered can stay held.
+          // Lowering the limit revokes no permits, so more than the new limit can stay held.
           held_max = Math.max(limit, Math.min(held_max, held));
           expect(held).to.be.at.most(held_max);
           expect(free).to.equal(Math.max(0, limit - held));

@@ -100,7 +100,8 @@ describe('client file storage', () => {
     expect((await read('long')).equals(data)).to.equal(true);
     const before = files.chunkWrites.length;
     await put('copy', data);
-    // The index is small enough to be sent without first checking whether a node has it.
+    // Only the file's chunk index is written, because it is small enough to send without checking whether a node has
+    // it.
     expect(files.chunkWrites.length - before).to.equal(1);
   });
 
@@ -219,7 +220,7 @@ describe('client file storage', () => {
     await env.result(cluster.files.stat('a'));
     const ended = cluster.files.put('a', { file: import.meta.filename }).catch((error) => error);
     await env.result(cluster.close());
-    // The file is real, so no virtual time passes until it has been opened.
+    // Opening the file is real I/O, so the test waits for it without advancing virtual time.
     expect(await ended).to.include({ code: 'CLOSED' });
     expect(files.chunkWrites).to.have.length(0);
   });
@@ -436,7 +437,7 @@ describe('client file storage', () => {
         sha256: sha256Hex(Buffer.concat([whole, pseudoRandomBytes(10, 9)])),
         size: whole.length + 10,
       });
-      // The two writes are the last chunk and the index.
+      // The two writes are the file's last chunk and its chunk index.
       expect(files.chunkWrites.length - before).to.equal(2);
     });
 

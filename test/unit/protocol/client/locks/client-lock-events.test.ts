@@ -1,7 +1,4 @@
-/**
- * Tests lock events: a change to a hold that its holder did not cause reaches the lock handle and the listeners exactly
- * once.
- */
+/** Tests that a lock event, such as a revocation, reaches the holder's lock handle and listeners exactly once. */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import {
@@ -193,7 +190,8 @@ describe('client lock events', () => {
     for (const send of delayedSends) send();
     expect(await call).to.include({ code: 'LOCK_LOST' });
     await env.until(() => service.holdCount('j') === 0);
-    // Shared holders have the same token, so the grant may be newer than the event. Only this client can release it.
+    // Shared holders have the same token, so the grant may be newer than the revocation. The client must therefore
+    // release the lock.
     await env.until(() => service.executed.some(([name, , lockName]) => name === 'lock.release' && lockName === 'k'));
     expect(context.held.map(({ name }) => name)).to.deep.equal(['other']);
   });

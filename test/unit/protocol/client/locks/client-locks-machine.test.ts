@@ -73,7 +73,7 @@ class LockStressRun {
     this.#holdersByName.get(lock.name)?.delete(lock);
   }
 
-  /** Runs `run` and counts its outcome. Rethrows any error that is not in `EXPECTED_CODES`. */
+  /** Runs `run` and counts its outcome. Rethrows any error that is not in `ALLOWED_ERROR_CODES`. */
   async runAndCountOutcome(run: () => Promise<void>): Promise<void> {
     let outcome = 'ok';
     try {

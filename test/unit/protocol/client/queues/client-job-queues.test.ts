@@ -208,7 +208,7 @@ describe('client job queues', () => {
         await env.pass(10);
         expect(confirmed().slice(i)).to.deep.equal([names]);
         env.resumeClient();
-        // The next message arrives while the worker is waiting, so its confirmation names the sequence number.
+        // The next message arrives while the worker is waiting, so the client confirms it by its sequence number.
         await env.pass(100);
         if (i === 0) await produce('b');
       }
@@ -499,7 +499,7 @@ describe('client job queues', () => {
       const { progress, failures } = await runWorker(2, (_, { signal, deliveries }) => {
         if (deliveries > 1) return undefined;
         fake.commitsBlocked = true;
-        // With no leader, the session can expire without the client noticing. It expires in the listener below.
+        // Without a leader, the client cannot notice that its session expires. The abort listener expires the session.
         fake.elect('c', '');
         signal.addEventListener('abort', () => {
           fake.elect('c', 'n1');

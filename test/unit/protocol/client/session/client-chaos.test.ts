@@ -152,7 +152,7 @@ async function runProducerScenario(seed: number, { nodes, placement, queues }: C
       expect(enqueued(), `${value} ran despite the definite error ${error.code}`).not.to.include(value);
   }
   for (const { clientId } of clusters) for (const shard of fake.shards) expectCallOrder(shard, clientId);
-  // Every lane must still accept commands, even after calls were abandoned.
+  // Each client must still be able to run commands on every shard, even after earlier calls timed out.
   const finalCalls = clusters.flatMap((cluster) =>
     queues.map((name) => cluster.queue(name).enqueue(`${cluster.clientId}-end ${name}`, { timeout_ms: 20_000 })),
   );

@@ -149,8 +149,8 @@ describe('client command ordering and retries', () => {
     const now = env.scheduler.now;
     let paused_ms = 0;
     Object.assign(env.scheduler, { now: () => now() + paused_ms });
-    // Pause the client just before the idle timeout. It reads what the node sent during the pause only after its timers
-    // have run.
+    // Simulate a client pause just before the idle timeout. After the pause, the client's timers run before it reads
+    // the node's data.
     leader.stop();
     await env.pass(3500);
     paused_ms = 20_000;

@@ -39,7 +39,7 @@ describe('CLI fault injection commands', () => {
       if (faults === 'down') return new ConcordError('UNREACHABLE');
       return nodeState(id, faults === null ? {} : { faults });
     };
-    // Every injection request returns one fault that names the receiving node.
+    // The fake response to every injection request is one fault that names the node that received the request.
     const injectFault = ({ options }: RecordedRequest) => ({ faults: [partitionFrom(`of ${options?.node}`)] });
     const healed = () => ({ faults: [] });
     cluster = new FakeCluster({

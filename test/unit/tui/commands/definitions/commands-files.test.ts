@@ -52,8 +52,7 @@ describe('CLI file commands', () => {
   afterEach(() => rmSync(directory, { recursive: true }));
 
   /**
-   * Creates a CLI on a fake cluster in which every file has `content`. If `content` throws, the download fails at that
-   * point.
+   * Creates a CLI on a fake cluster in which every file has `content`. If `content` throws, the download fails midway.
    */
   function createCli(content: () => Iterable<string>, streams?: RawStreams, versions: readonly FileVersion[] = []) {
     const puts: { path: string; bytes: string; ifVersion: number | undefined; copies: string | undefined }[] = [];

@@ -183,7 +183,7 @@ describe('lock inspection commands', () => {
     const context = createCommandContext(cluster);
     expect(await runForResult(context, 'locks')).to.deep.equal([
       { lock: 'build', mode: 'x', holders: 1, queue: 2, lastToken: 118, sessions: [14], clients: ['ci'] },
-      // Session 17 has ended in the meantime.
+      // Session 17 is missing from the session list because it has ended, so its client name is null.
       { lock: 'docs', mode: 's', holders: 2, queue: 0, lastToken: 90, sessions: [14, 17], clients: ['ci', null] },
     ]);
     await runForResult(context, 'locks b* @n2');

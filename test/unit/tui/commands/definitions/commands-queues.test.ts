@@ -15,7 +15,7 @@ import {
 
 const DEFAULT_SETTINGS = [1_000_000, 5, 30_000, 300_000, false];
 const QUEUE_DETAILS = [0, 0, 0, 0, 0, 0, DEFAULT_SETTINGS, 0, 0];
-/** The responses about a queue with default settings. */
+/** Fake cluster responses, by operation, for a queue with default settings. */
 const SETTINGS_RESPONSES = {
   'queue.set': DEFAULT_SETTINGS,
   'queue.find': QUEUE_DETAILS,
@@ -111,7 +111,7 @@ describe('CLI queue commands', () => {
         keep_ms: 0,
         rate: 0,
       }),
-      // The queue as it is: counts and settings.
+      // Finally, the command reads the queue's resulting counts and settings.
       ['queue.find', []],
       ['queue.settings', []],
     ]);

@@ -99,7 +99,7 @@ describe('`slowest` command', () => {
     const waits = [{ what: 'disk', where: 'n2', who: '', ms }] as const;
     return { command: 'enqueue(5)', client: 'web', group: 's0', index: ms, ms, since_ms: 1000, waits };
   };
-  /** n1 and n2 report slow commands. n3 runs an earlier release, which reports none. */
+  /** Creates a fake cluster in which n1 and n2 report slow commands. n3 runs an earlier release, which reports none. */
   const cluster = () =>
     new FakeCluster({
       status: ({ options }: RecordedRequest) => {
@@ -125,7 +125,10 @@ describe('`slowest` command', () => {
   });
 });
 
-/** Follows the JSON mapping of opentelemetry-proto: IDs in hex, 64-bit numbers as strings, and enums as numbers. */
+/**
+ * The export follows the JSON mapping of opentelemetry-proto: IDs in hex, 64-bit numbers as strings, and enums as
+ * numbers.
+ */
 describe('OpenTelemetry export of a trace', () => {
   let last = 0;
   const randomHex = (bytes: number) => (++last).toString(16).padStart(2 * bytes, '0');

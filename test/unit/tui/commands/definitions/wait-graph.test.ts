@@ -2,7 +2,10 @@
 import { expect } from 'chai';
 import { drawWaitGraph, type WaitGraphEdge } from '../../../../../tui/commands/definitions/wait-graph.js';
 
-/** Parses an edge: `14/1 a(x) 17/1(s)` means that 14/1 waits in mode x for lock `a`, which 17/1 holds in mode s. */
+/**
+ * Parses an edge. `14/1 a(x) 17/1(s)` means that session 14, owner 1 waits in mode x for lock `a`, which 17/1 holds in
+ * mode s.
+ */
 function parseEdge(text: string): WaitGraphEdge {
   const [, waiter, lock, requestedMode, holder, heldMode] = /^(\S+) (\S+)\((.)\) (.+)\((.)\)$/.exec(
     text,

@@ -1,4 +1,4 @@
-/** How a new user finds a command: help grouped by topic, and hints for commands of Redis and etcdctl. */
+/** Tests how a new user finds a command: help grouped by topic, and hints for commands of Redis and etcdctl. */
 import { expect } from 'chai';
 import { createProgram, type ProgramActions, runProgram } from '../../../../../tui/cli/program.js';
 import { listCommands, resolveCommandName } from '../../../../../tui/commands/parser/command-lookup.js';

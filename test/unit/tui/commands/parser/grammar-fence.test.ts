@@ -1,5 +1,5 @@
 /**
- * Tests the --fence flag: commands that a Raft group serves send it, and all others reject it instead of ignoring it.
+ * Tests the --fence flag (a lock's fencing token): commands that a Raft group serves send it, and all others reject it.
  */
 import { expect } from 'chai';
 import { toExecLines } from '../../../../../tui/cli/program.js';

@@ -7,7 +7,7 @@ import { failureOf } from '../../../../support/failure.js';
 
 const completionNames = { nodes: ['n1'], groups: ['c'], heldLocks: ['build', 'deploy'] };
 
-/** Parses a command line and blanks its source text, so that different spellings can be compared. */
+/** Parses a command line and clears its `line` field, so that equivalent syntaxes compare equal. */
 function parseWithoutSource(line: string): object {
   return { ...parseCommand(line), line: '' };
 }

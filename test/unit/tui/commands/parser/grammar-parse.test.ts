@@ -10,7 +10,7 @@ import {
 } from '../../../../../tui/commands/parser/index.js';
 import { failureOf } from '../../../../support/failure.js';
 
-/** Parses a command line and blanks its source text, so that different spellings can be compared. */
+/** Parses a command line and clears its `line` field, so that equivalent syntaxes compare equal. */
 function parseWithoutSource(line: string): object {
   return { ...parseCommand(line), line: '' };
 }
@@ -148,7 +148,7 @@ describe('command line parser', () => {
     expect(message('acquire')).to.match(/^missing argument <lock>; usage: acquire lock\.\.\./);
     expect(message('ack')).to.match(/^missing argument <receipt>; usage: ack receipt\.\.\./);
     expect(message('redrive jobs al')).to.equal('n must be an integer of at least 1 or all, got "al"');
-    // The missing ID is reported while parsing, so that the user is not asked to confirm an incomplete command.
+    // The parser reports the missing message ID, so that the user is not asked to confirm an incomplete command.
     expect(message('queue jobs remove --yes')).to.equal('remove needs a message ID, as listed by `peek`');
   });
 

@@ -4,7 +4,6 @@ import { describe, it } from 'mocha';
 import { CODES, ConcordError, type ErrorCode } from '../../../../../protocol/errors.js';
 import { cliHint } from '../../../../../tui/commands/runtime/execute.js';
 
-/** Only the CLI raises these errors. */
 const CLI_ONLY_CODES: readonly string[] = ['USAGE', 'UNKNOWN_WORD', 'CONFIRM'];
 
 describe('error hints', () => {

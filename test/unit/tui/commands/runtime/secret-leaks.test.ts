@@ -1,6 +1,6 @@
 /**
- * Tests that secrets stay out of recordings, history files and errors, and that backups and recordings are private
- * files that replace no unrelated file.
+ * Tests that secrets stay out of recordings, history files and errors. Also tests that saved backups and recordings are
+ * readable only by their owner, and never replace an unrelated file.
  */
 import {
   chmodSync,

@@ -35,7 +35,7 @@ describe('long values in the TUI', () => {
       const last = rows.pop();
       expect(first).to.match(/^ {2}✓ [\d.]+ [km]?B +n1 2\.0ms$/i);
       expect(last).to.match(/^ {4}[\d.]+ [km]?B in \d+ rows: PgUp scrolls to the start$/i);
-      // Trailing spaces in a row are not rendered.
+      // Compare without spaces, because trailing spaces in a row are not rendered.
       expect(rows.join('').replaceAll(' ', '')).to.equal(formatValue(value).replaceAll(' ', ''));
       for (const row of rows) expect(displayWidth(row)).to.be.at.most(SCREEN_WIDTH);
     });

@@ -36,8 +36,8 @@ const BASE_LOAD_RESULT = {
 };
 
 /**
- * Creates a fake server that reports two pipeline depths. `rates` has its throughput at the second depth, one value per
- * round.
+ * Creates a fake server to compare, with results for 1 and 64 calls in flight. `rates` has its throughput at 64, one
+ * value per round.
  */
 function createContender(name: string, rates: number[], measured: string[] = []): Contender {
   return {
@@ -179,7 +179,7 @@ describe('the benchmark client for Redis', () => {
       socket.on('data', (chunk) => {
         received += chunk;
         if (received.length < expected.length) return;
-        // A response can be split across several chunks.
+        // Split a response across two chunks, which the client must handle.
         socket.write('+OK\r\n-OOM command not al');
         setImmediate(() => socket.write('lowed\r\n+OK\r\n'));
       });
@@ -259,8 +259,8 @@ describe('the benchmark client for etcd', () => {
 
 describe('the benchmark client for ZooKeeper', () => {
   /**
-   * Encodes a length-prefixed response. A real session handshake response has another format, but the client only
-   * counts it.
+   * Encodes a length-prefixed ZooKeeper response. It also serves as the handshake response, whose contents the client
+   * ignores.
    */
   const encodeResponse = (request: number, outcome: number) => {
     const buffer = Buffer.alloc(20);
@@ -351,8 +351,8 @@ describe('the benchmark client for RabbitMQ', () => {
           const [kind, id] = [frame.content.readUInt16BE(0), frame.content.readUInt16BE(2)];
           const customResponse = override(`${kind}.${id}`);
           if (customResponse !== undefined) socket.write(customResponse);
-          // Start-ok is followed by tune. Tune-ok and publish get no response. Any other response has the next method
-          // ID.
+          // In AMQP, the server responds to start-ok with tune, not at all to tune-ok and publish, and to any other
+          // method with the next method ID.
           else if (kind === 10 && id === 11) socket.write(method(10, 30, 7, 0xff, 0, 2, 0, 0, 0, 60));
           else if (id !== 31 && kind !== 60) socket.write(method(kind, id + 1));
         }
@@ -475,7 +475,7 @@ describe('server processes for benchmark comparisons', () => {
     const listen = "net.createServer().listen(process.env.OWN, '127.0.0.1')";
     const portOf = (address = '') => address.split(':')[1] ?? '';
     const createSettings = ({ addresses, dependencyAddress }: NodeLayout) => ({
-      // The process exits if the dependency is not listening.
+      // The mock server process exits if its dependency is not listening yet.
       args: ['-e', dependencyAddress === '' ? listen : `net.connect(process.env.OTHER, '127.0.0.1', () => ${listen})`],
       extraEnv: { OWN: portOf(addresses[0]?.[0]), OTHER: portOf(dependencyAddress) },
     });
@@ -524,7 +524,8 @@ describe('server processes for benchmark comparisons', () => {
     await withFakeRedis(listen, async (hold) => {
       const interruption = new AbortController();
       const held = await hold(interruption.signal);
-      // An interrupt leaves the servers running, because the results so far are reported first.
+      // An interrupt leaves the servers running, because the benchmark reports its partial results before it stops
+      // them.
       interruption.abort();
       const pid = held.running.get('redis')?.pids['redis1'] ?? 0;
       expect(process.kill(pid, 0)).to.equal(true);

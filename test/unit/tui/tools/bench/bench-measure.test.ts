@@ -1,4 +1,4 @@
-/** Tests how `concord bench` measures a workload: which calls count, split intervals, and interrupts. */
+/** Tests how `concord bench` measures a workload: which calls count, pauses to drain the workload, and interrupts. */
 import { expect } from 'chai';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { type MonitoredCluster, measureWorkload } from '../../../../../tui/tools/bench/measurement/measure.js';
@@ -95,7 +95,7 @@ describe('benchmark measurement', () => {
       ...FAKE_TARGET.cluster,
       members: [{ id: 'n1', address: 'a:1', connected: true }],
       admin() {
-        // Each sample makes two admin requests, and the second sample starts the measured interval.
+        // Each usage sample makes two admin requests, so the fourth request marks the start of the measured interval.
         if (++adminRequests === 4) workload.runAfterCalls(100, () => interruption.abort());
         return Promise.reject(new ConcordError('UNREACHABLE'));
       },

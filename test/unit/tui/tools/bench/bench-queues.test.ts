@@ -9,7 +9,6 @@ class FakeQueues {
   readonly queues = new Map<string, unknown[]>();
   /** Name of the queue that rejects enqueues, or '' for none. */
   fullQueueName = '';
-  /** Number of enqueue calls, by client index. */
   readonly enqueueCountByClient: number[] = [];
 
   messagesOf(name: string): unknown[] {

@@ -19,7 +19,7 @@ import {
 const NODE_IDS = ['n1', 'n2', 'n3'];
 const HEALTHY_RESULT = { healthy: true, problems: [] };
 
-/** `stateOf` gets the zero-based number of the status request to that node, and returns null for no response. */
+/** Creates a CLI context. `stateOf` returns a node's status for its nth poll (from 0), or null for no response. */
 function contextWithNodeStates(stateOf: (id: string, round: number) => Partial<NodeState> | null) {
   const rounds = new Map<string, number>();
   const status = ({ options }: RecordedRequest) => {
@@ -34,7 +34,9 @@ function contextWithNodeStates(stateOf: (id: string, round: number) => Partial<N
 
 const steadyGroup = (id: string, overrides: Partial<GroupState> = {}) =>
   groupState({ role: id === 'n1' ? 'leader' : 'follower', ...overrides });
-/** The state just after a leadership transfer: the other voters do not know the new leader yet. */
+/**
+ * Returns a node's Raft group state just after a leadership transfer, when only the new leader n1 knows that it leads.
+ */
 const transferringGroup = (id: string) => steadyGroup(id, { leader: id === 'n1' ? 'n1' : '', since_ms: 2 });
 
 describe('health command', () => {

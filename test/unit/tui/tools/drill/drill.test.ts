@@ -18,7 +18,7 @@ import {
   listFailures,
 } from '../../../../../tui/tools/drill/report.js';
 
-/** A successful call that starts at `started_ms` and returns `number` 1 ms later. */
+/** Builds a successful call that starts at `started_ms` and returns `value` 1 ms later. */
 function completedCall(
   verb: LoadOperation,
   started_ms: number,
