@@ -90,7 +90,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       {
         file: CONTROLLER_FILE,
         before: '    line.newest = record;\n    line.copyUntil_ms',
-        after: '    line.safe = line.newest = record;\n    line.copyUntil_ms',
+        after: '    line.safeRecord = line.newest = record;\n    line.copyUntil_ms',
       },
     ],
   },
@@ -100,7 +100,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'A grant that was requested before another cache wrote is used to serve readers that arrived after that write.',
     test: {
       file: 'test/unit/protocol/coherence/cache-controller.test.ts',
-      title: 'does not serve later readers from a grant that was requested for rejected readers',
+      title: 'does not serve a new reader from a grant that was requested for earlier, abandoned reads',
     },
     source: 'a past Concord bug',
     edits: [{ file: CONTROLLER_FILE, before: '    line.readsBeforeTake = 0;\n', after: '' }],
@@ -169,8 +169,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       },
       {
         file: CONTROLLER_FILE,
-        before: 'now_ms >= line.safe.until_ms || !this.#hasLease)',
-        after: 'now_ms >= line.safe.until_ms)',
+        before: 'now_ms >= line.safeRecord.until_ms || !this.#hasLease)',
+        after: 'now_ms >= line.safeRecord.until_ms)',
       },
     ],
   },
@@ -201,7 +201,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     for (const line of this.#lines.values()) {
       if (line.state === 'I') continue;
       this.#actions.push({ kind: 'give', key: line.key, grant: line.grant, keep: 'I', backup: 0, record: null });
-      this.#untrack(line);
+      this.#untrackLine(line);
       this.#transition(line, 'I', 'end', 0);
     }
 `,

@@ -22,7 +22,9 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       {
         file: CHECKPOINTS_FILE,
         before: '    checkpoint.isCommitting = true;\n',
-        after: '    checkpoint.isCommitting = true;\n    this.#latest.set(replica.raft.id, metadata);\n',
+        after: `    checkpoint.isCommitting = true;
+    this.#latestFlushedByGroup.set(replica.raft.id, metadata);
+`,
       },
     ],
   },
@@ -48,7 +50,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CHECKPOINTS_FILE,
-        before: '    if (replica.raft.durableTerm < checkpoint.term) return false;\n',
+        before: '    if (replica.raft.durableTerm < checkpoint.termAtStart) return false;\n',
         after: '',
       },
     ],
@@ -74,7 +76,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: STORED_TABLE_FILE,
-        before: '    this.#preserved.put(block.keys[row] as K, this.#pack(block.values[row] as V));\n',
+        before: '    this.#preservedValues.put(block.keys[row] as K, this.#pack(block.values[row] as V));\n',
         after: '',
       },
     ],

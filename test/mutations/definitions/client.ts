@@ -136,7 +136,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RENEWER_FILE,
-        before: 'renewal.missedResponses++ === 0 && bestRoute !== undefined',
+        before: 'renewal.consecutiveMisses++ === 0 && bestRoute !== undefined',
         after: 'bestRoute !== undefined',
       },
     ],

@@ -84,8 +84,12 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     source,
     test: BOUNDARY_TEST,
     edits: [
-      { file: 'node/services/users/users.ts', before: 'saturate(at.time + ttl_ms)', after: 'at.time + ttl_ms' },
-      { file: 'node/services/users/users.ts', before: 'saturate(ends)', after: 'u53.check(ends)' },
+      {
+        file: 'node/services/users/users.ts',
+        before: 'clampToSafeInteger(at.time + ttl_ms)',
+        after: 'at.time + ttl_ms',
+      },
+      { file: 'node/services/users/users.ts', before: 'clampToSafeInteger(ends)', after: 'u53.check(ends)' },
     ],
   },
   {

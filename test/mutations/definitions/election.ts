@@ -53,7 +53,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         before: `  const hardState: HardState | null = s.isHardStateDirty ? { term: s.term, vote: s.vote } : null;
   if (hardState !== null) s.hardStateSequence = sequence;
   s.isHardStateDirty = false;`,
-        after: `  const hardState: HardState | null = s.unsaved.length === 0 ? { term: s.term, vote: s.vote } : null;
+        after: `  const hardState: HardState | null = s.unsavedBatches.length === 0 ? { term: s.term, vote: s.vote } : null;
   if (hardState !== null) s.hardStateSequence = sequence;
   s.isHardStateDirty &&= hardState === null;`,
       },
@@ -69,7 +69,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       {
         file: ELECTION_FILE,
         before: 's.out.changed = true;\n  s.votes.clear();',
-        after: 's.out.changed = true;\n  startRound(s);\n  s.votes.set(s.self, true);',
+        after: 's.out.changed = true;\n  startVoteRound(s);\n  s.votes.set(s.self, true);',
       },
     ],
   },

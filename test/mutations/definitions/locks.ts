@@ -255,8 +255,8 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SEMAPHORES_FILE,
-        before: 'if (this.#waiters.lengthOf(name) === 0 && permits <= free(semaphore)) {',
-        after: 'if (permits <= free(semaphore)) {',
+        before: 'if (this.#waiters.lengthOf(name) === 0 && permits <= freePermits(semaphore)) {',
+        after: 'if (permits <= freePermits(semaphore)) {',
       },
     ],
   },

@@ -30,8 +30,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LANES_FILE,
-        before: 'lane.responses.append(RESULT, outcome.bytes);',
-        after: 'lane.responses.append(WAITED, NO_BYTES);',
+        before: 'lane.responses.append(RESPONSE_RESULT, outcome.bytes);',
+        after: 'lane.responses.append(RESPONSE_WAITED, NO_BYTES);',
       },
     ],
   },
@@ -70,7 +70,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       { file: COMMANDS_FILE, before: 'session === 0 || machine.hasLane(session)', after: 'session >= 0' },
       {
         file: GROUP_MACHINE_FILE,
-        before: 'if (openAtIndex === undefined) return EXPIRED;',
+        before: 'if (openAtIndex === undefined) return SESSION_EXPIRED;',
         after: 'if (openAtIndex === undefined) return undefined;',
       },
     ],
@@ -118,7 +118,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       {
         file: GROUP_MACHINE_FILE,
         before: 'if (!this.#ended.includes(session)) this.#lanes',
-        after: 'if (!this.#ended.includes(session) && operation !== VOID) this.#lanes',
+        after: 'if (!this.#ended.includes(session) && operation !== VOID_OPERATION) this.#lanes',
       },
     ],
   },

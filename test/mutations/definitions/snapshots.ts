@@ -31,8 +31,12 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CHECKPOINTS_FILE,
-        before: '    const previous = this.#latest.get(group);\n    this.#latest.set(group, metadata);\n',
-        after: '    this.#latest.set(group, metadata);\n    const previous = this.#latest.get(group);\n',
+        before: `    const previous = this.#latestFlushedByGroup.get(group);
+    this.#latestFlushedByGroup.set(group, metadata);
+`,
+        after: `    this.#latestFlushedByGroup.set(group, metadata);
+    const previous = this.#latestFlushedByGroup.get(group);
+`,
       },
     ],
   },
@@ -56,8 +60,8 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CHECKPOINTS_FILE,
-        before: 'return ++this.#lastSpace;',
-        after: 'return Math.max(0, ...[...this.#latest.values()].map(({ space }) => space)) + 1;',
+        before: 'return ++this.#highestKeySpace;',
+        after: 'return Math.max(0, ...[...this.#latestFlushedByGroup.values()].map(({ space }) => space)) + 1;',
       },
     ],
   },
@@ -70,7 +74,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       {
         file: STATE_STORAGE_FILE,
         before: 'this.#groups.discardState(replica);\n    this.checkpoints.onSnapshotInstalled(',
-        after: `if (!this.#lastInstalled.has(group)) this.#groups.discardState(replica);
+        after: `if (!this.#lastSnapshotByGroup.has(group)) this.#groups.discardState(replica);
     else replica.suspend(replica.machine);
     this.checkpoints.onSnapshotInstalled(`,
       },
@@ -156,7 +160,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     description:
       "A corrupt member starts its repair after learning only one peer's term, although it may have voted for another peer in a later term.",
     source: 'protocol-aware recovery, FAST 2018',
-    edits: [{ file: NODE_REPAIR_FILE, before: '    if (this.awaitedMembers.length > 0) return;\n', after: '' }],
+    edits: [{ file: NODE_REPAIR_FILE, before: '    if (this.membersYetToReport.length > 0) return;\n', after: '' }],
   },
   {
     name: 'repair-over-before-its-target',
@@ -166,7 +170,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RAFT_REPAIR_FILE,
-        before: '  if (Math.min(s.log.durable, s.verified) < repair.target) return;\n',
+        before: '  if (Math.min(s.log.durable, s.verifiedIndex) < repair.target) return;\n',
         after: '',
       },
     ],

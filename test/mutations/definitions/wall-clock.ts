@@ -40,9 +40,9 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: TIMELINE_FILE,
-        before: '    const [date, ahead] = this.#computeNext(wall, spread, isClockReset, time, lastEntryTime);\n',
+        before: '    const [date, ahead] = this.#computeNextDate(wall, spread, isClockReset, time, lastEntryTime);\n',
         after: `    if (wall === 0 && this.hasTimestamp) return;
-    const [date, ahead] = this.#computeNext(wall, spread, isClockReset, time, lastEntryTime);
+    const [date, ahead] = this.#computeNextDate(wall, spread, isClockReset, time, lastEntryTime);
 `,
       },
     ],
