@@ -7,6 +7,7 @@ import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.j
 import { stringKey } from '../../../../../node/engine/tables/table-keys.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { validateArgument } from '../../../../../node/engine/validate.js';
+import { ENTRIES_VERSION } from '../../../../../node/raft/entry-batch.js';
 import type { QueueLimits } from '../../../../../node/services/queues/limits.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-admin.js';
@@ -14,6 +15,7 @@ import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../../../../protocol/errors.js';
 import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import { readAccess, writeAccess } from '../../../../../protocol/schema/primitives/permissions.js';
+import { SETTING_ENTRIES } from '../../../../../protocol/schema/services/queue-settings.js';
 import {
   createQueueShard,
   PRODUCER,
@@ -156,5 +158,11 @@ describe('a stored row of queue settings', () => {
     const row = [3, 5, 30_000, 300_000, false, Object.entries({ a_flag: true, later_ms: 7 })];
     tables.loadRow(Buffer.concat([keyPrefixOf('queues.settings'), stringKey.encode('jobs')]), encode(row));
     expect([...tables.rows()].map(([, value]) => decode(value))).to.deep.equal([row]);
+  });
+});
+
+describe('queue setting declarations', () => {
+  it('require no entry version newer than this release supports, which would make a setting unusable', () => {
+    for (const [name, { since }] of SETTING_ENTRIES) expect(since, name).to.be.at.most(ENTRIES_VERSION);
   });
 });
