@@ -429,7 +429,7 @@ export class ConcordError extends Error {
 
   /** Creates an error. The default for `message` is the description of the code. */
   constructor(
-    defineCode: ErrorCode,
+    code: ErrorCode,
     message?: string,
     options: {
       /** Whether the request certainly had no effect. Default: the value for this code in `CODES`. */
@@ -438,9 +438,9 @@ export class ConcordError extends Error {
       details?: ErrorDetails;
     } = {},
   ) {
-    super(message ?? CODES[defineCode].meaning);
-    this.code = defineCode;
-    this.definite = options.definite ?? CODES[defineCode].definite;
+    super(message ?? CODES[code].meaning);
+    this.code = code;
+    this.definite = options.definite ?? CODES[code].definite;
     this.details = options.details ?? {};
   }
 
