@@ -102,7 +102,7 @@ export class InputHandler {
     'step.tenth': (name) => this.#stepRewind(100, name),
     'step.seconds': (name) => this.#stepRewind(10_000, name),
     'step.event': (name) => this.#stepRewind('event', name),
-    'step.news': (name) => this.#stepRewind('news', name),
+    'step.update': (name) => this.#stepRewind('update', name),
     'step.end': (name) => this.#stepRewind('end', name),
     open: (name) => this.#togglePanel(name),
     back: () => this.#onEscape(),

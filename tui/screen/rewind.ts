@@ -14,7 +14,7 @@ export function displayedState(state: ScreenState, recording: Recording, isRepla
     .map((entry): OutputEntry => (entry.form === 'running' ? { ...entry, since: entry.since - offset_ms } : entry));
   const displayed = { ...pastState, ...pickUiState(state), output: [...pastState.output, ...newEntries] };
   if (past.log !== null) displayed.log = logAtTime(displayed, past.log);
-  return isReplay ? displayed : { ...displayed, past: { ...past, meanwhile: state } };
+  return isReplay ? displayed : { ...displayed, past: { ...past, liveState: state } };
 }
 
 /** Keeps the log entries that existed at the rewound time, each with the nodes that had it then. */
@@ -41,7 +41,7 @@ export function memoizeDisplayedState(
 }
 
 /** A rewind step: a duration in ms, or a jump to the adjacent event, update (`news`) or end of the recording. */
-export type RewindStep = number | 'event' | 'news' | 'end';
+export type RewindStep = number | 'event' | 'update' | 'end';
 
 /** Returns the time after one step back (-1) or forward (1), clamped to the recording. */
 export function timeAfterStep(
@@ -54,7 +54,7 @@ export function timeAfterStep(
   const bounds = { from: recording.startTime, to: Math.max(now, recording.endTime) };
   const to = () => {
     if (typeof step === 'number') return at + direction * step;
-    if (step === 'news') return recording.adjacentUpdateTime(at, direction);
+    if (step === 'update') return recording.adjacentUpdateTime(at, direction);
     if (step === 'end') return direction === 1 ? bounds.to : bounds.from;
     const events = feed.filter((event) => event.at >= bounds.from);
     return (

@@ -41,13 +41,13 @@ export interface CompletionList extends Completion {
 export interface EditorState {
   readonly line: InputLine;
   readonly history: CommandHistory;
-  readonly walk: HistoryPosition | null;
+  readonly browse: HistoryPosition | null;
   readonly search: HistorySearch | null;
   readonly completion: CompletionList | null;
 }
 
 export function emptyEditor(history: readonly string[] = []): EditorState {
-  return { line: EMPTY_LINE, history: cleanHistory(history), walk: null, search: null, completion: null };
+  return { line: EMPTY_LINE, history: cleanHistory(history), browse: null, search: null, completion: null };
 }
 
 export type SimpleEdit =
@@ -76,7 +76,7 @@ export function reduceEditor(state: EditorState, command: EditorCommand): Editor
   switch (command.do) {
     case 'type':
       if (state.search) return runSearch(state, state.search.query + command.text, state.history.length);
-      return { ...state, line: typeText(state.line, command.text), walk: null };
+      return { ...state, line: typeText(state.line, command.text), browse: null };
     case 'submitted':
       return {
         ...emptyEditor(),
@@ -86,7 +86,7 @@ export function reduceEditor(state: EditorState, command: EditorCommand): Editor
     case 'load':
       return { ...state, history: cleanHistory([...command.history, ...state.history]) };
     case 'history.back':
-      return showHistoryLine(state, stepHistoryBack(state.history, state.walk, state.line.text));
+      return showHistoryLine(state, stepHistoryBack(state.history, state.browse, state.line.text));
     case 'history.forward':
       return historyForward(state);
     case 'search.start':
@@ -107,29 +107,29 @@ export function reduceEditor(state: EditorState, command: EditorCommand): Editor
     case 'complete.close':
       return { ...state, completion: null };
     default:
-      return { ...state, line: LINE_EDITS[command.do](state.line), walk: null, search: null, completion: null };
+      return { ...state, line: LINE_EDITS[command.do](state.line), browse: null, search: null, completion: null };
   }
 }
 
 function clearKeepingKillBuffer(line: InputLine): InputLine {
-  return { ...EMPTY_LINE, killed: line.killed };
+  return { ...EMPTY_LINE, cutText: line.cutText };
 }
 
 function showHistoryLine(state: EditorState, browse: HistoryPosition | null): EditorState {
   if (browse === null) return state;
-  return { ...state, walk: browse, completion: null, line: setText(state.line, state.history[browse.at] ?? '') };
+  return { ...state, browse, completion: null, line: setText(state.line, state.history[browse.at] ?? '') };
 }
 
 function historyForward(state: EditorState): EditorState {
-  if (state.walk === null) return state;
-  const browse = stepHistoryForward(state.history, state.walk);
-  const text = browse ? (state.history[browse.at] ?? '') : state.walk.draft;
-  return { ...state, walk: browse, completion: null, line: setText(state.line, text) };
+  if (state.browse === null) return state;
+  const browse = stepHistoryForward(state.history, state.browse);
+  const text = browse ? (state.history[browse.at] ?? '') : state.browse.draft;
+  return { ...state, browse, completion: null, line: setText(state.line, text) };
 }
 
 function startSearch(state: EditorState): EditorState {
   const search = { query: '', at: state.history.length, failed: false, draft: state.line.text };
-  return { ...state, search, walk: null, completion: null };
+  return { ...state, search, browse: null, completion: null };
 }
 
 function runSearch(state: EditorState, query: string, before: number): EditorState {
@@ -155,7 +155,7 @@ function applyCompletion(state: EditorState, completion: Completion, refresh: bo
   if (!first) return { ...state, completion: null };
   if (!refresh && !second) {
     const text = first.text + spaceAfter(state.line, first.text);
-    return { ...state, line: replaceBeforeCursor(state.line, completion.from, text), completion: null, walk: null };
+    return { ...state, line: replaceBeforeCursor(state.line, completion.from, text), completion: null, browse: null };
   }
   const typed = state.line.text.slice(completion.from, state.line.cursor);
   if (refresh && !second && first.text === typed) return { ...state, completion: null };
@@ -163,7 +163,7 @@ function applyCompletion(state: EditorState, completion: Completion, refresh: bo
   const grows = common.length > typed.length;
   const line = grows ? replaceBeforeCursor(state.line, completion.from, common) : state.line;
   const list = { from: completion.from, candidates, selected: -1, typed: line.text.slice(0, line.cursor) };
-  return { ...state, line, completion: list, walk: null };
+  return { ...state, line, completion: list, browse: null };
 }
 
 /** Returns the space to add after a completed word; none in the middle of a line or inside parentheses. */

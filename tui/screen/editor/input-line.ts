@@ -13,13 +13,13 @@ export interface TextWithCursor {
 
 export interface InputLine extends TextWithCursor {
   /** The text that ^K, ^U, ^W or Alt-D last cut, and that ^Y pastes. */
-  readonly killed: string;
+  readonly cutText: string;
   readonly undo: readonly TextWithCursor[];
   /** The kind of the last edit. Consecutive cuts are joined, and consecutive typing is one undo step. */
   readonly last: 'typing' | 'kill' | 'other';
 }
 
-export const EMPTY_LINE: InputLine = { text: '', cursor: 0, killed: '', undo: [], last: 'other' };
+export const EMPTY_LINE: InputLine = { text: '', cursor: 0, cutText: '', undo: [], last: 'other' };
 
 type LineEditFunction = (line: InputLine) => InputLine;
 
@@ -37,7 +37,7 @@ export const LINE_EDITS = {
   'kill.chunk-left': (line) => killRange(line, tokenStartBefore(line.text, line.cursor), line.cursor),
   'kill.word-left': (line) => killRange(line, wordStartBefore(line.text, line.cursor), line.cursor),
   'kill.word-right': (line) => killRange(line, line.cursor, wordEndAfter(line.text, line.cursor)),
-  yank: (line) => insert(line, line.killed),
+  yank: (line) => insert(line, line.cutText),
   transpose,
   undo,
   clear: (line) => (line.text === '' ? line : { ...pushUndo(line), text: '', cursor: 0, last: 'other' }),
@@ -91,8 +91,8 @@ function killRange(line: InputLine, from: number, to: number): InputLine {
   if (from === to) return line;
   const piece = line.text.slice(from, to);
   const isForward = from === line.cursor;
-  const before = line.last === 'kill' ? line.killed : '';
-  return { ...deleteRange(line, from, to), killed: isForward ? before + piece : piece + before, last: 'kill' };
+  const before = line.last === 'kill' ? line.cutText : '';
+  return { ...deleteRange(line, from, to), cutText: isForward ? before + piece : piece + before, last: 'kill' };
 }
 
 /** Swaps the graphemes around the cursor, or the last two if the cursor is at the end. */

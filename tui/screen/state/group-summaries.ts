@@ -1,5 +1,5 @@
 /** Summarizes each Raft group from the replica states that the nodes report. Pure. */
-import { allGroupNames as allGroups } from '../../../protocol/schema/routing.js';
+import { allGroupNames } from '../../../protocol/schema/routing.js';
 import { computeQuorumHealth, type QuorumHealth } from '../../health/quorum-health.js';
 import type { NodeView, ReplicaView, ScreenState } from './screen-state.js';
 import { countsTowardQuorum, hasNoLeader, isLive, isPartitioned, shardCount } from './selectors.js';
@@ -31,7 +31,7 @@ function summarizeGroups(state: ScreenState): ReadonlyMap<string, GroupSummary> 
   const cached = summaryCache.get(state.nodes);
   if (cached?.now === state.now) return cached.all;
   const shards = shardCount(state);
-  const ids = shards === 0 ? [] : allGroups(shards);
+  const ids = shards === 0 ? [] : allGroupNames(shards);
   const liveness = computeLiveness(state);
   const all = new Map(ids.map((id) => [id, summarizeGroup(liveness, id)]));
   summaryCache.set(state.nodes, { now: state.now, all });

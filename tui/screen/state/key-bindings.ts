@@ -17,7 +17,7 @@ export type ScreenKeyAction =
   | 'step.tenth'
   | 'step.seconds'
   | 'step.event'
-  | 'step.news'
+  | 'step.update'
   | 'step.end'
   | 'copy'
   | 'repaint'
@@ -69,7 +69,7 @@ export const KEY_BINDINGS: readonly KeyBinding[] = [
   bind('past', 'step.event', 'up down', 'previous/next event'),
   bind('past', 'step.tenth', 'left right', 'back/forward 0.1 s'),
   bind('past', 'step.seconds', 'ctrl+left ctrl+right alt+left alt+right', 'back/forward 10 s'),
-  bind('past', 'step.news', ', .', 'back/forward one update'),
+  bind('past', 'step.update', ', .', 'back/forward one update'),
   bind('past', 'step.end', 'home end', 'jump to start/end'),
   bind('line', 'copy', 'ctrl+o', 'copy the last result'),
   bind('line', 'repaint', 'ctrl+l', 'redraw the screen'),

@@ -130,7 +130,7 @@ export interface RewindState {
   /** The focused Raft group's log entries up to the time `at`, fetched after rewinding; null until fetched. */
   readonly log: ScreenState['log'] | null;
   /** The live state, which keeps updating while the display is rewound. Absent when replaying a recording. */
-  readonly meanwhile?: ScreenState;
+  readonly liveState?: ScreenState;
 }
 
 export interface PeerMessageView {

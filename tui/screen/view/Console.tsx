@@ -75,7 +75,7 @@ function keyHints(state: ScreenState): readonly KeyHint[] {
   const rewindHints: readonly KeyHint[] = [
     ['Up Down', 'events'],
     ['Left Right', '0.1s'],
-    ...(past?.meanwhile === undefined || open !== null ? [] : [['Esc', 'live view'] as const]),
+    ...(past?.liveState === undefined || open !== null ? [] : [['Esc', 'live view'] as const]),
   ];
   return [
     ...(past !== null ? rewindHints : [isRunning ? (['^C', 'cancel'] as const) : (['Tab', 'complete'] as const)]),

@@ -38,7 +38,7 @@ function headerRow(state: ScreenState, width: number, theme: Theme): ScreenRow {
     { variants: healthVariants(health, theme), dropPriority: 0 },
     ...faultSegments(state, health),
   ];
-  const { meanwhile: liveState } = state.past ?? {};
+  const { liveState } = state.past ?? {};
   if (liveState !== undefined) {
     // While the display is rewound, the live health must stay visible.
     const liveHealth = liveHealthRow(liveState, theme);
@@ -59,7 +59,7 @@ function healthVariants({ level, label, texts, command }: HealthSummary, theme: 
 }
 
 function modeLabels({ readonly, past }: ScreenState): string[] {
-  return [...(past !== null && past.meanwhile === undefined ? ['RECORDING'] : []), ...(readonly ? ['READ ONLY'] : [])];
+  return [...(past !== null && past.liveState === undefined ? ['RECORDING'] : []), ...(readonly ? ['READ ONLY'] : [])];
 }
 
 function rewindLabelVariants(wall: number, theme: Theme): ScreenRow[] {

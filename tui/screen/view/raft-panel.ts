@@ -102,7 +102,7 @@ function fieldRows(state: ScreenState, width: number, theme: Theme): ScreenRow[]
 
 function logRows(state: ScreenState, width: number, theme: Theme): ScreenRow[] {
   if (state.log.length === 0) {
-    const canLoad = state.past === null || state.past.meanwhile !== undefined;
+    const canLoad = state.past === null || state.past.liveState !== undefined;
     return [[dim(canLoad ? 'loading the log' : 'the log was not recorded at this time')]];
   }
   const rows = state.log

@@ -174,7 +174,7 @@ describe('TUI recording', () => {
     expect(timeAfterStep(state, recording, state.now, 'event', -1)).to.equal(killed);
     expect(timeAfterStep(state, recording, killed, 'event', 1), 'no later one').to.equal(killed);
     expect(timeAfterStep(state, recording, killed, 100, 1)).to.equal(killed + 100);
-    expect(timeAfterStep(state, recording, killed, 'news', 1), 'n2 reported that it is the leader').to.equal(
+    expect(timeAfterStep(state, recording, killed, 'update', 1), 'n2 reported that it is the leader').to.equal(
       killed + 340,
     );
     expect(timeAfterStep(state, recording, killed, 'end', -1)).to.equal(recording.startTime);
@@ -220,6 +220,6 @@ describe('TUI recording', () => {
       'typed since',
     ]);
     expect(displayed.nodes['n1']?.process?.state).to.equal('running');
-    expect(displayed.past?.meanwhile?.nodes['n1']?.process?.state).to.equal('killed');
+    expect(displayed.past?.liveState?.nodes['n1']?.process?.state).to.equal('killed');
   });
 });
