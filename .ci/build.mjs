@@ -59,11 +59,11 @@ const { status } = spawnSync(process.execPath, ['node_modules/typescript/bin/tsc
 if (status !== 0) process.exit(status ?? 1);
 // The keepalive thread is started from source text. An application's bundler would transform the functions that the
 // text is derived from, so the compiled module contains it as a literal.
-const { programOfThread } = await import('../dist/protocol/client/keepalive/thread-program.js');
-const programLines = JSON.stringify(programOfThread().split('\n'), null, 2);
+const { buildThreadSource } = await import('../dist/protocol/client/keepalive/thread-program.js');
+const programLines = JSON.stringify(buildThreadSource().split('\n'), null, 2);
 writeFileSync(
   'dist/protocol/client/keepalive/thread-source.js',
-  `export const PROGRAM = ${programLines}.join('\\n');\n`,
+  `export const THREAD_SOURCE = ${programLines}.join('\\n');\n`,
 );
 const { outputs } = await import('./bundle.mjs');
 await import('./commonjs.mjs');

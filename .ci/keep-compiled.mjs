@@ -26,7 +26,7 @@ process.argv = [
 ];
 const program = compile(path);
 process.on('exit', () => {
-  program.keep();
+  program.saveCache();
   rmSync(directory, { recursive: true, force: true });
 });
 program.run();

@@ -16,10 +16,10 @@ disableOptimizer();
 
 export interface CompiledBundle {
   /** True if V8 accepted the code cache. */
-  readonly taken: boolean;
+  readonly isCacheAccepted: boolean;
   run(): void;
   /** Saves the code that V8 has compiled so far to the cache file, for the next start. */
-  keep(): void;
+  saveCache(): void;
 }
 
 /** The function that a bundle evaluates to. `meta` replaces the `import.meta` of an ES module. */
@@ -37,9 +37,9 @@ export function compile(path: string): CompiledBundle {
   const require = createRequire(path);
   const meta = { url: pathToFileURL(path).href, resolve: (name: string) => pathToFileURL(require.resolve(name)).href };
   return {
-    taken: script.cachedDataRejected === false,
+    isCacheAccepted: script.cachedDataRejected === false,
     run: () => (script.runInThisContext() as BundleFunction)(require, meta),
-    keep() {
+    saveCache() {
       // The program may have changed the V8 flags. Restore the startup flags, which the next start will use.
       limitHeapGrowth();
       disableOptimizer();

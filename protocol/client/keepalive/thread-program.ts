@@ -90,7 +90,7 @@ function threadMain(
 }
 
 /** Returns the keepalive thread's source text: an ES module that imports only Node.js built-ins. */
-export function programOfThread(): string {
+export function buildThreadSource(): string {
   return [
     "import { createHash, X509Certificate } from 'node:crypto';",
     "import dns from 'node:dns';",

@@ -1,4 +1,4 @@
 /** The keepalive thread's source. The build inlines it as a literal, because bundlers rewrite function source. */
-import { programOfThread } from './thread-program.js';
+import { buildThreadSource } from './thread-program.js';
 
-export const PROGRAM: string = programOfThread();
+export const THREAD_SOURCE: string = buildThreadSource();

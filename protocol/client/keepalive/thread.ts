@@ -4,7 +4,7 @@ import { Worker } from 'node:worker_threads';
 import { machineUptimeMs } from '../../platform/clock.js';
 import type { KeepaliveThread } from './renewer.js';
 import type { KeepaliveMessage } from './thread-program.js';
-import { PROGRAM } from './thread-source.js';
+import { THREAD_SOURCE } from './thread-source.js';
 
 const { emitWarning } = process;
 
@@ -27,7 +27,7 @@ export function createKeepaliveHandle(): KeepaliveThread {
 /** The keepalive thread needs neither the application's Node.js options nor its environment variables. */
 function startThread(): Worker | null {
   try {
-    const url = new URL(`data:text/javascript,${encodeURIComponent(PROGRAM)}`);
+    const url = new URL(`data:text/javascript,${encodeURIComponent(THREAD_SOURCE)}`);
     const worker = new Worker(url, { name: 'concord', execArgv: [], env: {} });
     worker.on('error', (error) => {
       thread = null;

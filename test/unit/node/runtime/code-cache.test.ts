@@ -38,14 +38,14 @@ describe('V8 code cache for bundles', () => {
   it("uses the saved code cache only if the bundle's source is unchanged", () => {
     const path = writeBundle('b.js', '(function () { globalThis.output = 1; })');
     const first = compile(path);
-    expect(first.taken).to.equal(false);
-    first.keep();
-    expect(compile(path).taken).to.equal(true);
+    expect(first.isCacheAccepted).to.equal(false);
+    first.saveCache();
+    expect(compile(path).isCacheAccepted).to.equal(true);
 
     // The new source has the same length as the old source.
     writeBundle('b.js', '(function () { globalThis.output = 2; })');
     const changed = compile(path);
-    expect(changed.taken).to.equal(false);
+    expect(changed.isCacheAccepted).to.equal(false);
     changed.run();
     expect(global.output).to.equal(2);
   });
@@ -63,29 +63,29 @@ describe('V8 code cache for bundles', () => {
       const original = Object.getOwnPropertyDescriptor(owner, property) ?? {};
       Object.defineProperty(owner, property, { ...original, value });
       try {
-        compile(path).keep();
+        compile(path).saveCache();
       } finally {
         Object.defineProperty(owner, property, original);
       }
-      expect(compile(path).taken).to.equal(false);
+      expect(compile(path).isCacheAccepted).to.equal(false);
     });
 
   it('ignores a code cache that is truncated or has a flipped bit', () => {
     const path = writeBundle('corrupt.js', '(function () {})');
-    compile(path).keep();
+    compile(path).saveCache();
     const intact = readFileSync(`${path}.compiled`);
     for (let at = 0; at < intact.length; at += 7) {
       const flipped = Buffer.from(intact);
       flipped.writeUInt8(intact.readUInt8(at) ^ 1, at);
       for (const corrupt of [flipped, intact.subarray(0, at)]) {
         writeFileSync(`${path}.compiled`, corrupt);
-        expect(compile(path).taken, `byte ${at}`).to.equal(false);
+        expect(compile(path).isCacheAccepted, `byte ${at}`).to.equal(false);
       }
     }
   });
 
   it('ignores a code cache that was written with other V8 flags', () => {
-    const script = `import { compile } from './dist/node/runtime/code-cache.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').taken)`;
+    const script = `import { compile } from './dist/node/runtime/code-cache.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').isCacheAccepted)`;
     const args = [...heapFlags(null), '--no-lazy-feedback-allocation', '--input-type=module', '-e', script];
     expect(execFileSync(process.execPath, args, { cwd: projectRoot(), encoding: 'utf8' })).to.equal('false\n');
   });
@@ -95,7 +95,7 @@ describe('V8 code cache for bundles', () => {
     const manualFlags = /exec node (.*) "\$0"/
       .exec(readFileSync(join(root, 'dist/node/main.js'), 'utf8'))?.[1]
       ?.split(' ');
-    const script = `import { compile } from './dist/node/runtime/code-cache.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').taken)`;
+    const script = `import { compile } from './dist/node/runtime/code-cache.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').isCacheAccepted)`;
     for (const options of [manualFlags ?? [], heapFlags(null)]) {
       const args = [...options, '--input-type=module', '-e', script];
       expect(execFileSync(process.execPath, args, { cwd: root, encoding: 'utf8' }), options.join(' ')).to.equal(

@@ -3,7 +3,7 @@ import tls from 'node:tls';
 import { Worker } from 'node:worker_threads';
 import { expect } from 'chai';
 import type { KeepaliveSession } from '../../../../protocol/client/keepalive/renewer.js';
-import { programOfThread } from '../../../../protocol/client/keepalive/thread-program.js';
+import { buildThreadSource } from '../../../../protocol/client/keepalive/thread-program.js';
 import type { Listener, Network, SocketHandlers } from '../../../../protocol/platform/env.js';
 import { generateSecret } from '../../../../protocol/secrets/secret.js';
 import { buildTrustOptions } from '../../../../protocol/tls/chain.js';
@@ -152,7 +152,7 @@ describe('trust in certificate authorities', () => {
       question: new Uint8Array(),
       yes: new Uint8Array(),
     };
-    const thread = new Worker(new URL(`data:text/javascript,${encodeURIComponent(programOfThread())}`));
+    const thread = new Worker(new URL(`data:text/javascript,${encodeURIComponent(buildThreadSource())}`));
     try {
       thread.postMessage([1, keepaliveConfig]);
       await until('the keepalive thread has sent its hello', () => received.includes(`hello ${newer}.`));
