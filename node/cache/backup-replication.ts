@@ -95,8 +95,8 @@ export class BackupReplication {
    * write. If the connected members lack a quorum, none is chosen, and writes are acknowledged only from the Raft log.
    */
   chooseBackup(): void {
-    const { alarms } = this.#host;
-    alarms.setAligned(this.#searchTimer, BACKUP_SEARCH_INTERVAL_MS);
+    const { timers } = this.#host;
+    timers.setAligned(this.#searchTimer, BACKUP_SEARCH_INTERVAL_MS);
     this.#host.watchAll();
     const ended = [...this.#cacheSessionByNode].filter(([, session]) => !this.#peers.isSessionOpen(session));
     for (const [id] of ended) this.#cacheSessionByNode.delete(id);
@@ -123,13 +123,13 @@ export class BackupReplication {
       if (!this.#peers.isSessionOpen(session)) this.#formerBackups.delete(session);
     this.#backupSession = backup;
     this.#backupNode = next;
-    alarms.clear(this.#responseTimer);
+    timers.clear(this.#responseTimer);
     this.#host.withController((controller, now_ms) => controller.setBackupReplica(backup, now_ms));
   }
 
   /** Returns the first of the best-ranked candidates, or '' if there are none. */
   #pickBestBackup(candidates: readonly string[]): string {
-    const now = this.#host.alarms.now();
+    const now = this.#host.timers.now();
     for (const [id, until] of this.#avoidedUntil) if (until <= now) this.#avoidedUntil.delete(id);
     const zone = this.#peers.zoneOf(this.#peers.self);
     const rank = (id: string) =>
@@ -157,9 +157,9 @@ export class BackupReplication {
   /** Sends a write to the backup replica. Does nothing if the cache line still names a former backup replica. */
   replicate(key: string, backup: number, record: LineRecord): void {
     if (backup !== this.#backupSession) return;
-    const bytes = encodeBackupRecord(record, this.#host.alarms.now());
+    const bytes = encodeBackupRecord(record, this.#host.timers.now());
     this.#sendRecord(this.#backupNode, { backup, flushed: 0, key, record: bytes });
-    if (this.#responseTimer.slot < 0) this.#host.alarms.set(this.#responseTimer, BACKUP_TIMEOUT_MS);
+    if (this.#responseTimer.slot < 0) this.#host.timers.set(this.#responseTimer, BACKUP_TIMEOUT_MS);
   }
 
   /** Notifies the current and former backup replicas that this version is in the Raft log, so they can drop it. */
@@ -188,7 +188,7 @@ export class BackupReplication {
       case 'kept': {
         const { owner, backup, key, version } = message;
         if (owner !== this.#host.session.id) return;
-        if (backup === this.#backupSession) this.#host.alarms.clear(this.#responseTimer);
+        if (backup === this.#backupSession) this.#host.timers.clear(this.#responseTimer);
         this.#host.withController((controller, now_ms) => controller.onBackupAck(key, backup, version, now_ms));
         break;
       }
@@ -210,7 +210,7 @@ export class BackupReplication {
     // Ignore a record sent to this cache's earlier session, and any record while the current one may have expired.
     if (backup !== this.#host.session.id || !this.#host.hasLease()) return;
     if (message.record.length === 0) return;
-    const record = decodeBackupRecord(message.record, this.#host.alarms.now());
+    const record = decodeBackupRecord(message.record, this.#host.timers.now());
     if (record === undefined || !this.records.store(owner, key, record)) return;
     this.#orphanFlusher.startChecking();
     this.#peers.send(from, { kind: 'kept', owner, backup, key, version: record.version });
@@ -237,7 +237,7 @@ export class BackupReplication {
     this.#formerBackups.clear();
     this.#backupSession = 0;
     this.#backupNode = '';
-    this.#host.alarms.clear(this.#responseTimer);
+    this.#host.timers.clear(this.#responseTimer);
     this.#host.withController((controller, now_ms) => controller.setBackupReplica(0, now_ms));
   }
 
@@ -255,7 +255,7 @@ export class BackupReplication {
 
   #onBackupTimeout(): void {
     this.#timedOutNode = this.#backupNode;
-    this.#avoidedUntil.set(this.#backupNode, this.#host.alarms.now() + AVOID_UNRESPONSIVE_MS);
+    this.#avoidedUntil.set(this.#backupNode, this.#host.timers.now() + AVOID_UNRESPONSIVE_MS);
     this.chooseBackup();
   }
 

@@ -13,7 +13,7 @@ import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/platfo
 import type { CacheState } from '../../protocol/schema/node-state.js';
 import { type LineState, READ_FLAGS } from '../../protocol/schema/services/cache.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
-import { type Client, sendFailure, toFailureFields } from '../network/client.js';
+import { type Requester, sendFailure, toFailureFields } from '../network/client.js';
 import { buildCacheState, parseCacheAdminRequest } from './admin-requests.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
 import { type CacheWriteOutcome, WriteDeduplicator } from './write-deduplicator.js';
@@ -37,7 +37,7 @@ class PendingCacheRequest implements HeapTimer {
   at_ms = 0;
   slot = UNSET_SLOT;
   readonly skipsGrace = false;
-  readonly client: Client;
+  readonly client: Requester;
   readonly correlation: number;
   readonly key: string;
   /** The session of the writing client, and the write's sequence number. Both are 0 for a read. */
@@ -48,7 +48,7 @@ class PendingCacheRequest implements HeapTimer {
   readonly fire: () => void;
 
   constructor(
-    client: Client,
+    client: Requester,
     message: MessageOf<'cache_read'> | MessageOf<'cache_write'>,
     onTimeout: (request: PendingCacheRequest) => void,
   ) {
@@ -93,7 +93,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly #onStatusChanged: () => void;
   readonly #isLowOnSpace: () => boolean;
   readonly #deduplicator = new WriteDeduplicator<PendingCacheRequest>();
-  #queuedReads: { readonly client: Client; readonly message: CacheRead }[] = [];
+  #queuedReads: { readonly client: Requester; readonly message: CacheRead }[] = [];
   readonly #pendingRequests = new Set<PendingCacheRequest>();
   readonly #tracedRequests = new Set<PendingCacheRequest>();
   readonly #leaseTimer = new CallbackTimer(() => this.#checkLease());
@@ -125,7 +125,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   }
 
   /** Hot path. Queues the read, to be served with all other reads at the end of the loop iteration. */
-  read(client: Client, message: CacheRead): void {
+  read(client: Requester, message: CacheRead): void {
     this.#queuedReads.push({ client, message });
   }
 
@@ -138,7 +138,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     return true;
   }
 
-  #serveRead(client: Client, message: CacheRead, now_ms: number): void {
+  #serveRead(client: Requester, message: CacheRead, now_ms: number): void {
     const { key, flags, correlation } = message;
     const line = this.host.tryHit(key, now_ms);
     if (line !== undefined)
@@ -148,7 +148,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     else this.host.read(key, this.#addPending(client, message));
   }
 
-  write(client: Client, message: MessageOf<'cache_write'>): void {
+  write(client: Requester, message: MessageOf<'cache_write'>): void {
     const { correlation, cache, key } = message;
     const { id } = this.host.session;
     if (cache !== 0 && cache !== id) {
@@ -167,7 +167,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
       return;
     }
     const request = this.#addPending(client, message);
-    const previous = this.#deduplicator.begin(message, request, this.host.alarms.now());
+    const previous = this.#deduplicator.begin(message, request, this.host.timers.now());
     if (previous === undefined && change.value !== null && this.#isLowOnSpace())
       this.onError(request, new ConcordError('NO_SPACE', "cannot write the key: the cluster's disks are nearly full"));
     else if (previous === undefined) this.host.write(key, change, request);
@@ -196,13 +196,13 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     done: (value: unknown) => void,
   ) {
     const { run, isDone, response } = parseCacheAdminRequest<PendingCacheRequest>(command, argument);
-    const { alarms, controller } = this.host;
-    const until_ms = alarms.now() + deadline_ms;
+    const { timers, controller } = this.host;
+    const until_ms = timers.now() + deadline_ms;
     this.host.withController(run);
     this.#onStatusChanged();
     const pollTimer = new CallbackTimer(() => {
-      if (isDone(controller) || alarms.now() >= until_ms) done(response(controller, this.backupNode));
-      else alarms.set(pollTimer, ADMIN_POLL_MS);
+      if (isDone(controller) || timers.now() >= until_ms) done(response(controller, this.backupNode));
+      else timers.set(pollTimer, ADMIN_POLL_MS);
     });
     pollTimer.fire();
   }
@@ -217,7 +217,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   }
 
   get state(): CacheState {
-    return buildCacheState(this.host.controller, this.host.alarms.now());
+    return buildCacheState(this.host.controller, this.host.timers.now());
   }
 
   get servedCount(): number {
@@ -301,16 +301,16 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     this.#replication.onPeersChanged();
   }
 
-  #addPending(client: Client, message: MessageOf<'cache_read'> | MessageOf<'cache_write'>): PendingCacheRequest {
+  #addPending(client: Requester, message: MessageOf<'cache_read'> | MessageOf<'cache_write'>): PendingCacheRequest {
     const request = new PendingCacheRequest(client, message, (expired) => this.#onTimeout(expired));
     const traced = client.traceOf(message.correlation);
     if (traced !== undefined) {
-      traced.hops = new HopTracer(() => this.host.alarms.now(), false);
+      traced.hops = new HopTracer(() => this.host.timers.now(), false);
       this.#tracedRequests.add(request);
     }
     this.#pendingRequests.add(request);
-    this.host.alarms.set(request, message.deadline_ms);
-    if (this.#leaseTimer.slot === UNSET_SLOT) this.host.alarms.set(this.#leaseTimer, LEASE_CHECK_INTERVAL_MS);
+    this.host.timers.set(request, message.deadline_ms);
+    if (this.#leaseTimer.slot === UNSET_SLOT) this.host.timers.set(this.#leaseTimer, LEASE_CHECK_INTERVAL_MS);
     return request;
   }
 
@@ -318,7 +318,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   #checkLease(): void {
     if (!this.host.hasLease())
       for (const request of this.host.controller.abandonRequests()) this.onError(request, lostContactError());
-    if (this.#pendingRequests.size > 0) this.host.alarms.set(this.#leaseTimer, LEASE_CHECK_INTERVAL_MS);
+    if (this.#pendingRequests.size > 0) this.host.timers.set(this.#leaseTimer, LEASE_CHECK_INTERVAL_MS);
   }
 
   /** Records a write's outcome before responding, because the client may have resent it on a new connection. */
@@ -335,7 +335,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
 
   /** Stops tracking a pending request. Returns false if the request was not pending. */
   #removePending(request: PendingCacheRequest): boolean {
-    this.host.alarms.clear(request);
+    this.host.timers.clear(request);
     const traced = this.#tracedRequests.delete(request) ? request.client.traceOf(request.correlation) : undefined;
     if (traced !== undefined && request.writer !== 0) traced.awaitedMember = this.backupNode;
     return this.#pendingRequests.delete(request);

@@ -20,7 +20,7 @@ export interface PeerLiveness {
 }
 
 export class OrphanFlusher {
-  readonly #cacheHost: Pick<CacheHost<unknown>, 'alarms' | 'save'>;
+  readonly #cacheHost: Pick<CacheHost<unknown>, 'timers' | 'save'>;
   readonly #peers: PeerLiveness;
   readonly #records: BackupRecords;
   /** For each node, the count of received messages and the time at which that count was last seen to change. */
@@ -30,7 +30,7 @@ export class OrphanFlusher {
   readonly #flushingOwners = new Set<number>();
   readonly #checkTimer = new CallbackTimer(() => this.checkOwners());
 
-  constructor(host: Pick<CacheHost<unknown>, 'alarms' | 'save'>, peers: PeerLiveness, records: BackupRecords) {
+  constructor(host: Pick<CacheHost<unknown>, 'timers' | 'save'>, peers: PeerLiveness, records: BackupRecords) {
     this.#cacheHost = host;
     this.#peers = peers;
     this.#records = records;
@@ -42,7 +42,7 @@ export class OrphanFlusher {
 
   /** Starts the periodic liveness check. Called whenever a backup record is stored. */
   startChecking(): void {
-    if (this.#checkTimer.slot === UNSET_SLOT) this.#cacheHost.alarms.set(this.#checkTimer, LIVENESS_CHECK_INTERVAL_MS);
+    if (this.#checkTimer.slot === UNSET_SLOT) this.#cacheHost.timers.set(this.#checkTimer, LIVENESS_CHECK_INTERVAL_MS);
   }
 
   /** Flushes the writes held for unresponsive caches. Called periodically, and when peers connect or disconnect. */
@@ -55,12 +55,12 @@ export class OrphanFlusher {
       if (this.isResponsive(node)) this.#handledOwners.delete(owner);
       else if (!this.#handledOwners.has(owner)) this.#flushOwner(owner);
     }
-    if (owners.length > 0) this.#cacheHost.alarms.set(this.#checkTimer, LIVENESS_CHECK_INTERVAL_MS);
+    if (owners.length > 0) this.#cacheHost.timers.set(this.#checkTimer, LIVENESS_CHECK_INTERVAL_MS);
   }
 
   isResponsive(node: string): boolean {
     const messages = this.#peers.messagesReceivedFrom(node);
-    const now_ms = this.#cacheHost.alarms.now();
+    const now_ms = this.#cacheHost.timers.now();
     const last = this.#lastActivity.get(node);
     if (last?.messages !== messages) this.#lastActivity.set(node, { messages, at_ms: now_ms });
     const isTimedOut = last?.messages === messages && now_ms - last.at_ms >= PEER_IDLE_TIMEOUT_MS;

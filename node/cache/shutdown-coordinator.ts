@@ -9,7 +9,7 @@ import type { MessageOf } from '../../protocol/wire/messages.js';
 /** Interval at which a stopping node asks its peers whether they still need it. */
 const SHUTDOWN_QUERY_INTERVAL_MS = 20;
 
-export type ShutdownHost = Pick<CacheHost<unknown>, 'alarms' | 'areWritesSafe' | 'trackPendingFlushes'>;
+export type ShutdownHost = Pick<CacheHost<unknown>, 'timers' | 'areWritesSafe' | 'trackPendingFlushes'>;
 
 export interface BackupControl {
   isFlushingOrphans(): boolean;
@@ -60,7 +60,7 @@ export class ShutdownCoordinator {
     this.#stoppingPeers.set(node, () => false);
     this.#backups.chooseBackup();
     // Wait until the flushes of this loop iteration are in flight.
-    this.#host.alarms.defer(() => {
+    this.#host.timers.defer(() => {
       if (!this.#stoppingPeers.has(node)) return;
       this.#stoppingPeers.set(node, this.#host.trackPendingFlushes());
       this.onQuery(node);
@@ -75,7 +75,7 @@ export class ShutdownCoordinator {
   /** Queries the peers that may still need this node. Returns true if no such peer is left. */
   isReleasedBy(peers: readonly string[]): boolean {
     const waiting = peers.filter((node) => this.#peers.supportsShutdownQuery(node) && !this.#releasedBy.has(node));
-    const now_ms = this.#host.alarms.now();
+    const now_ms = this.#host.timers.now();
     if (waiting.length > 0 && now_ms >= this.#nextQueryAt_ms) {
       this.#nextQueryAt_ms = now_ms + SHUTDOWN_QUERY_INTERVAL_MS;
       for (const node of waiting) this.#peers.send(node, { kind: 'stopping' });

@@ -156,7 +156,7 @@ export class Lanes {
         if (outcome.isReserved) lane.responses.append(RESPONSE_REJECTED, VOIDED_RECORD);
         else lane.responses.append(RESPONSE_RESULT, outcome.bytes);
         break;
-      case 'refusal':
+      case 'rejection':
         lane.responses.append(RESPONSE_REJECTED, encode([outcome.code, outcome.message, outcome.details]));
         break;
       case 'pending':
@@ -322,7 +322,7 @@ function outcomeBytes(outcome: Outcome): number {
   switch (outcome.form) {
     case 'result':
       return outcome.bytes.length;
-    case 'refusal':
+    case 'rejection':
       return REJECTION_BYTES + valueBytes(outcome.details);
     case 'pending':
       return 0;
@@ -341,7 +341,7 @@ function unpackRejection(packed: unknown): Outcome {
 
 /** Releases can word the same error differently, so replicas are compared without the message. */
 function withoutMessage(outcome: Outcome): Outcome {
-  return outcome.form === 'refusal' ? { ...outcome, message: '' } : outcome;
+  return outcome.form === 'rejection' ? { ...outcome, message: '' } : outcome;
 }
 
 function logicalRecords(responses: ResponseCache): unknown[] {
@@ -359,7 +359,7 @@ function packOutcome(outcome: Outcome): unknown {
   switch (outcome.form) {
     case 'result':
       return outcome.bytes;
-    case 'refusal':
+    case 'rejection':
       return [outcome.code, outcome.message, outcome.details];
     case 'pending':
       return null;

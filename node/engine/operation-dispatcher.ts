@@ -48,7 +48,7 @@ export class OperationDispatcher {
   /** Serves a read that did not go through the log, and so must still be checked against the declared bounds. */
   read(request: OperationRequest, now: Instant, effects: Effects): Outcome {
     const invalid =
-      this.find(request.operation)?.form === 'read' ? validateArgument(request.operation, request.body) : undefined;
+      this.find(request.operation)?.kind === 'read' ? validateArgument(request.operation, request.body) : undefined;
     return invalid === undefined
       ? this.run('read', request, now, effects, true)
       : rejection(invalid.code, invalid.message);
@@ -59,7 +59,7 @@ export class OperationDispatcher {
    * Earlier releases return `INVALID` for it, so commands must do the same until all members are upgraded.
    */
   run(
-    form: OperationKind,
+    kind: OperationKind,
     request: OperationRequest,
     at: Instant,
     effects: Effects,
@@ -68,9 +68,9 @@ export class OperationDispatcher {
     const registered = this.#operationsByNumber.get(request.operation);
     if (registered === undefined) return rejection('UNKNOWN_COMMAND');
     const { name, operation, readArgument, handle } = registered;
-    const { about, argument: field } = operation;
-    if (about !== undefined && !about.isValid(request.name)) return rejection('INVALID', about.rule);
-    if (operation.form !== form) return WRONG_KIND_REJECTIONS[form];
+    const { nameRule, argument: field } = operation;
+    if (nameRule !== undefined && !nameRule.isValid(request.name)) return rejection('INVALID', nameRule.rule);
+    if (operation.kind !== kind) return WRONG_KIND_REJECTIONS[kind];
     let argument: unknown;
     try {
       argument = readArgument?.(request.body) ?? field.check(decode(request.body));
@@ -82,9 +82,10 @@ export class OperationDispatcher {
   }
 }
 
-export function rejectMalformed(name: string, { takes }: Pick<Operation<unknown, unknown>, 'takes'> = {}): Rejection {
-  return rejection(
-    'INVALID',
-    takes ?? `invalid request: ${name} has other arguments than those sent; see protocol/docs/reference.md`,
-  );
+export function rejectMalformed(
+  name: string,
+  { malformedMessage }: Pick<Operation<unknown, unknown>, 'malformedMessage'> = {},
+): Rejection {
+  const defaultMessage = `invalid request: ${name} has other arguments than those sent; see protocol/docs/reference.md`;
+  return rejection('INVALID', malformedMessage ?? defaultMessage);
 }

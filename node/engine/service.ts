@@ -55,11 +55,11 @@ export type Outcome =
       /** If set, the service keeps this result until the session confirms that it arrived. See `Reservations`. */
       readonly isReserved?: true;
     }
-  | { readonly form: 'refusal'; readonly code: ErrorCode; readonly message: string; readonly details: ErrorDetails }
+  | { readonly form: 'rejection'; readonly code: ErrorCode; readonly message: string; readonly details: ErrorDetails }
   /** The command is in a wait queue. `Effects.settle` sets its outcome later. */
   | { readonly form: 'pending' };
 
-export type Rejection = Extract<Outcome, { form: 'refusal' }>;
+export type Rejection = Extract<Outcome, { form: 'rejection' }>;
 
 export interface Command {
   readonly session: number;
@@ -224,7 +224,7 @@ export function rejection(
   details: ErrorDetails = {},
 ): Rejection {
   const { message_length_max: max } = LIMITS;
-  return { form: 'refusal', code, message: message.length > max ? clipText(message, max) : message, details };
+  return { form: 'rejection', code, message: message.length > max ? clipText(message, max) : message, details };
 }
 
 export const TOO_MANY_PENDING: Outcome = rejection('WAIT_LIMIT', 'this session has too many waiting commands');

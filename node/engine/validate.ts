@@ -25,7 +25,7 @@ export function validateArgument(operationNumber: number, body: Buffer): Concord
   } catch (error) {
     const code = requestCodeOf(error);
     const message = `${name}: ${(error as Error).message}`;
-    return new ConcordError(code ?? 'INVALID', code === undefined ? (operation.takes ?? message) : message);
+    return new ConcordError(code ?? 'INVALID', code === undefined ? (operation.malformedMessage ?? message) : message);
   }
   const violation = findViolation(operation.argument, argument);
   return violation && new ConcordError(violation.code ?? 'INVALID', `${name}: ${violation.message}`);

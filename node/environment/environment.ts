@@ -33,19 +33,19 @@ export interface OpenOptions {
   readonly direct?: boolean;
 }
 
-/** A file system with absolute paths. Directory entries become durable only after `syncFolder`. */
+/** A file system with absolute paths. Directory entries become durable only after `syncDirectory`. */
 export interface FileSystem {
   /** Creates a directory and its parents. Succeeds if the directory already exists. */
-  makeFolder(path: string, done: Callback): void;
+  makeDirectory(path: string, done: Callback): void;
   /** Lists the names in a directory, sorted. Fails with ENOENT if the directory does not exist. */
   list(path: string, done: Callback<string[]>): void;
   /** Opens a file for reading and writing. */
   open(path: string, options: OpenOptions, done: Callback<File>): void;
   rename(from: string, to: string, done: Callback): void;
   remove(path: string, done: Callback): void;
-  syncFolder(path: string, done: Callback): void;
+  syncDirectory(path: string, done: Callback): void;
   /** Reports the free bytes on the disk that contains `directory`. A quota can allow less. */
-  room(directory: string, done: Callback<number>): void;
+  freeBytes(directory: string, done: Callback<number>): void;
 }
 
 export interface ActiveCertificate {

@@ -14,7 +14,7 @@ const DESCRIPTOR_RETRY_MS = 100;
 
 /** The machine's file system. Every call goes through the thread pool, so none blocks the event loop. */
 export const realFileSystem: FileSystem = {
-  makeFolder(path, done) {
+  makeDirectory(path, done) {
     fs.mkdir(path, { recursive: true }, (error) => finish(done, error));
   },
 
@@ -49,11 +49,11 @@ export const realFileSystem: FileSystem = {
     fs.unlink(path, (error) => finish(done, error));
   },
 
-  room(directory, done) {
+  freeBytes(directory, done) {
     fs.statfs(directory, (error, stats) => (error ? fail(done, error) : done(null, stats.bavail * stats.bsize)));
   },
 
-  syncFolder(path, done) {
+  syncDirectory(path, done) {
     retryOnFdLimit(
       (onResult: Callback<number>) => fs.open(path, fs.constants.O_RDONLY, onResult),
       (openError, fd) => {

@@ -16,8 +16,8 @@ export class FaultyFiles implements FileSystem {
     this.#scheduler = scheduler;
   }
 
-  makeFolder(path: string, done: Callback): void {
-    this.#files.makeFolder(path, done);
+  makeDirectory(path: string, done: Callback): void {
+    this.#files.makeDirectory(path, done);
   }
 
   list(path: string, done: Callback<string[]>): void {
@@ -37,12 +37,12 @@ export class FaultyFiles implements FileSystem {
     this.#files.remove(path, done);
   }
 
-  room(directory: string, done: Callback<number>): void {
-    this.#files.room(directory, (error, bytes) => done(error, this.isFull ? 0 : bytes));
+  freeBytes(directory: string, done: Callback<number>): void {
+    this.#files.freeBytes(directory, (error, bytes) => done(error, this.isFull ? 0 : bytes));
   }
 
-  syncFolder(path: string, done: Callback): void {
-    this.#delaySync((onSynced) => this.#files.syncFolder(path, onSynced), done);
+  syncDirectory(path: string, done: Callback): void {
+    this.#delaySync((onSynced) => this.#files.syncDirectory(path, onSynced), done);
   }
 
   #wrap(file: File, durable: boolean): File {

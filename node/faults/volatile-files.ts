@@ -46,11 +46,11 @@ class VolatileFiles implements FileSystem {
     this.#staging = this.#directoryAt(staging);
   }
 
-  room(directory: string, done: Callback<number>): void {
-    realFileSystem.room(this.#directoryAt(directory).realPath, done);
+  freeBytes(directory: string, done: Callback<number>): void {
+    realFileSystem.freeBytes(this.#directoryAt(directory).realPath, done);
   }
 
-  makeFolder(path: string, done: Callback): void {
+  makeDirectory(path: string, done: Callback): void {
     runWithAsyncCallback(done, () => void this.#ensureDirectory(path));
   }
 
@@ -103,14 +103,14 @@ class VolatileFiles implements FileSystem {
     });
   }
 
-  syncFolder(path: string, done: Callback): void {
+  syncDirectory(path: string, done: Callback): void {
     try {
       const directory = this.#directoryAt(path);
       for (let change = directory.pendingChanges[0]; change !== undefined; change = directory.pendingChanges[0]) {
         change();
         directory.pendingChanges.shift();
       }
-      realFileSystem.syncFolder(directory.realPath, done);
+      realFileSystem.syncDirectory(directory.realPath, done);
     } catch (error) {
       runWithAsyncCallback(done, () => {
         throw error;

@@ -8,8 +8,8 @@ import { findOperation } from '../../protocol/schema/operations.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
-import type { FileSystem as Disk } from '../environment/environment.js';
-import { type Client, sendFailure } from '../network/client.js';
+import type { FileSystem } from '../environment/environment.js';
+import { type Requester, sendFailure } from '../network/client.js';
 import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
 import { AppendQueue } from './append-queue.js';
 import { Appender } from './appender.js';
@@ -77,7 +77,7 @@ export class NodeFiles {
   readonly admin: FileAdmin;
 
   constructor(
-    env: Env & { readonly files: Disk },
+    env: Env & { readonly files: FileSystem },
     { directory, keep_ms, bootIds }: NodeFilesOptions,
     host: NodeFilesHost,
   ) {
@@ -202,7 +202,7 @@ export class NodeFiles {
   }
 
   /** Serves a chunk request from a client, or from another node acting as a client. */
-  serve(client: Client, message: ChunkRequest): void {
+  serve(client: Requester, message: ChunkRequest): void {
     const { correlation } = message;
     const traced = client.traceOf(correlation);
     if (traced !== undefined) this.#replicator.lastStoringPeer = '';

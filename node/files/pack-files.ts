@@ -97,7 +97,7 @@ export class PackFiles {
   }
 
   syncDirectory(done: Callback): void {
-    this.#files.syncFolder(this.#directory, done);
+    this.#files.syncDirectory(this.#directory, done);
   }
 
   close(done: () => void): void {
@@ -106,7 +106,7 @@ export class PackFiles {
 
   #ensureDirectoryAndSpace(useReserve: boolean, done: Callback): void {
     const checkSpace = () =>
-      this.#files.room(this.#directory, (error, freeBytes) => {
+      this.#files.freeBytes(this.#directory, (error, freeBytes) => {
         const isFull = error === null && freeBytes < RESERVED_DISK_BYTES && !useReserve;
         done(isFull ? fileError('ENOSPC', 'the remaining disk space is reserved for the write-ahead log') : null);
       });

@@ -32,13 +32,13 @@ export function createStateCopier(files: FileSystem, store: StateStore, dataDire
         );
       });
     const steps: AsyncStep[] = [
-      (next) => files.makeFolder(directory, next),
+      (next) => files.makeDirectory(directory, next),
       chooseName,
       (next) => files.remove(tempPath, () => next(null)),
       write,
       (next) => files.rename(tempPath, `${directory}/${name}`, next),
-      (next) => files.syncFolder(directory, next),
-      (next) => files.syncFolder(dataDirectory, next),
+      (next) => files.syncDirectory(directory, next),
+      (next) => files.syncDirectory(dataDirectory, next),
     ];
     runInSeries(steps, (error) => {
       chunks.close();

@@ -45,13 +45,14 @@ export function planRun({ cron, timezone, last }: UnplannedSchedule, wall: numbe
 
 /** Returns the run that must replace the planned one after a leader change or clock correction, or undefined. */
 export function reviewRun(state: PlannedCron, wall: number): NextRun | undefined {
-  const { next, problem, isByDate } = state;
+  const { next, problem, isOnTimeline } = state;
   // A plan from a legacy `plan` entry does not record the last run, and a slow clock must not repeat that run.
-  const plan = planRun(state, isByDate && next !== 0 ? wall + SMALL_CORRECTION_MS : wall);
+  const plan = planRun(state, isOnTimeline && next !== 0 ? wall + SMALL_CORRECTION_MS : wall);
   const shouldKeep =
-    next !== 0 && (plan.isBlocked || next <= wall || (isByDate && (plan.next === 0 || next <= plan.next)));
-  if (shouldKeep) return isByDate ? { next, problem: plan.isBlocked ? '' : plan.problem, isBlocked: false } : undefined;
-  if (isByDate) return planRun(state, wall);
+    next !== 0 && (plan.isBlocked || next <= wall || (isOnTimeline && (plan.next === 0 || next <= plan.next)));
+  if (shouldKeep)
+    return isOnTimeline ? { next, problem: plan.isBlocked ? '' : plan.problem, isBlocked: false } : undefined;
+  if (isOnTimeline) return planRun(state, wall);
   return plan.next === next && plan.problem === problem ? undefined : plan;
 }
 

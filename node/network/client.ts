@@ -34,7 +34,7 @@ export class RequestTrace {
   }
 }
 
-export interface Client {
+export interface Requester {
   /** Increases with each new connection, so a higher number identifies a newer connection. */
   readonly number: number;
   /** The authenticated user. Undefined for nodes and if authentication is disabled, and then everything is allowed. */
@@ -56,7 +56,7 @@ export interface Client {
   traceOf(correlation: number): RequestTrace | undefined;
 }
 
-export function sendFailure(client: Client, correlation: number, error: ConcordError): void {
+export function sendFailure(client: Requester, correlation: number, error: ConcordError): void {
   client.respond({ kind: 'failure', correlation, ...toFailureFields(error) });
 }
 
@@ -69,14 +69,14 @@ export function toFailureFields(error: ConcordError): Omit<MessageOf<'failure'>,
  * Wraps `client` for one request, and calls `observe` before the response is sent. Matching by correlation number
  * instead would let a client substitute the response of another request that has the same number.
  */
-export function observeResponse(client: Client, observe: (response: WireMessage) => void): Client {
+export function observeResponse(client: Requester, observe: (response: WireMessage) => void): Requester {
   const respond = (response: WireMessage) => {
     observe(response);
     client.respond(response);
   };
   return new Proxy(client, {
     get(target, name) {
-      const member: unknown = name === ('respond' satisfies keyof Client) ? respond : Reflect.get(target, name);
+      const member: unknown = name === ('respond' satisfies keyof Requester) ? respond : Reflect.get(target, name);
       // Bind methods to the connection, because its private fields are not accessible through the proxy.
       return typeof member === 'function' ? member.bind(target) : member;
     },

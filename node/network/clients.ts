@@ -8,7 +8,7 @@ import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
 import { type Connection, createTrafficCounters } from '../../protocol/wire/connection.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
 import { ByteBudget } from './byte-budget.js';
-import { type Client, type Login, type RequestDescription, type RequestTrace, toFailureFields } from './client.js';
+import { type Login, type RequestDescription, type Requester, type RequestTrace, toFailureFields } from './client.js';
 import { FairScheduler, UserShare } from './fair-scheduler.js';
 import { OpenRequests } from './open-requests.js';
 
@@ -23,7 +23,7 @@ export interface TrackedRequest {
 }
 
 /** The connection of one client. A request is in flight from `beginRequest` until `respond`. */
-export class ClientConnection implements Client {
+export class ClientConnection implements Requester {
   readonly connection: Connection;
   readonly number: number;
   /** The name that the client sent in its `hello`. */

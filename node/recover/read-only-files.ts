@@ -10,11 +10,11 @@ const discardChange = (done: Callback): void => void setImmediate(() => done(nul
 
 export const readOnlyFiles: FileSystem = {
   list: realFileSystem.list,
-  room: realFileSystem.room,
-  makeFolder: (_path, done) => discardChange(done),
+  freeBytes: realFileSystem.freeBytes,
+  makeDirectory: (_path, done) => discardChange(done),
   rename: (_from, _to, done) => discardChange(done),
   remove: (_path, done) => discardChange(done),
-  syncFolder: (_path, done) => discardChange(done),
+  syncDirectory: (_path, done) => discardChange(done),
   open(path, _options, done) {
     fs.open(path, 'r', (error, fd) =>
       done(error, error === null ? toReadOnlyFile(fileFromDescriptor(fd)) : (undefined as never)),
@@ -25,7 +25,7 @@ export const readOnlyFiles: FileSystem = {
 function toReadOnlyFile(file: File): File {
   return {
     size: (done) => file.size(done),
-    read: (offset, length, done, room) => file.read(offset, length, done, room),
+    read: (offset, length, done, buffer) => file.read(offset, length, done, buffer),
     close: (done) => file.close(done),
     write: (_offset, _data, done) => discardChange(done),
     sync: discardChange,

@@ -1,7 +1,7 @@
 /** Sends cache line recalls to caches, each on the connection on which that cache last sent `line.watch`. */
 import { LIMITS } from '../../protocol/limits.js';
 import type { CacheNotice, CacheNotices } from '../engine/service.js';
-import type { Client } from '../network/client.js';
+import type { Requester } from '../network/client.js';
 import { SessionConnections } from './session-connections.js';
 
 export class CacheNotifier extends SessionConnections {
@@ -13,7 +13,7 @@ export class CacheNotifier extends SessionConnections {
   }
 
   /** Handles `line.watch`: registers the cache's connection, and pushes the notices that exceed the response. */
-  watch(session: number, client: Client, { recalls, orphans }: CacheNotices): void {
+  watch(session: number, client: Requester, { recalls, orphans }: CacheNotices): void {
     this.add(session, client);
     this.#push(session, recalls.slice(LIMITS.recalls_max), orphans.slice(LIMITS.recalls_max));
   }

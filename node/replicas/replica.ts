@@ -13,7 +13,7 @@ import { readArgument } from '../engine/fast-codec.js';
 import { ENTRY_KINDS, encodeTickEntry } from '../engine/log-entries.js';
 import { RULES_V4 } from '../engine/rules.js';
 import type { LogPosition, Outcome, ProposedCommand } from '../engine/service.js';
-import type { Client } from '../network/client.js';
+import type { Requester } from '../network/client.js';
 import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/entry-batch.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { Proposal } from '../raft/types.js';
@@ -40,7 +40,7 @@ const LOAD_BYTES_MAX = 1 << 20;
 const TICK_MS_MIN = 10;
 const OUTCOME_COUNTERS = {
   result: REQUEST_OUTCOMES.done,
-  refusal: REQUEST_OUTCOMES.refused,
+  rejection: REQUEST_OUTCOMES.refused,
   pending: REQUEST_OUTCOMES.pending,
 } as const;
 const LINE_WATCH = CACHE_SERVICE.operations['line.watch'].number;
@@ -50,7 +50,7 @@ const FIRST_APPLICATION_KIND = 16;
 
 /** A client that waits for the outcome of a proposed command. `session` is 0 if the command has no session. */
 export interface CommandWaiter {
-  readonly client: Client;
+  readonly client: Requester;
   readonly correlation: number;
   readonly session: number;
   readonly operation: number;
@@ -305,7 +305,7 @@ export class Replica {
   }
 
   /** Serves a read from the applied state. Returns false if the state machine rejected the read. */
-  serveRead(client: Client, request: MessageOf<'read'>): boolean {
+  serveRead(client: Requester, request: MessageOf<'read'>): boolean {
     const wall = this.#host.wall(this.raft) ?? 0;
     const spread = this.#host.spread?.(this.raft) ?? 0;
     const outcome = this.#machine.read(request.operation, request.body, request.name, this.time, wall, spread);
@@ -396,7 +396,7 @@ export class Replica {
   }
 
   /** Stops sending outcomes and recalls to a closed connection. */
-  detach(client: Client): void {
+  detach(client: Requester): void {
     this.#connections.detach(client);
     this.#cacheNotifier.detach(client);
   }
@@ -532,13 +532,13 @@ export class Replica {
     slowest.add(now - arrivedAt, { command, group, index, session, at: now, ms: now - arrivedAt, waits }, now);
   }
 
-  #registerCache(client: Client, body: Buffer): void {
+  #registerCache(client: Requester, body: Buffer): void {
     const [session] = readArgument('line.watch', body) ?? [];
     if (session !== undefined) this.#cacheNotifier.watch(session, client, this.#machine.noticesOf(session));
   }
 
   #countFenced(outcome: Outcome): void {
-    if (outcome.form === 'refusal' && outcome.code === 'FENCED') this.counts.fencedCommands++;
+    if (outcome.form === 'rejection' && outcome.code === 'FENCED') this.counts.fencedCommands++;
   }
 
   #rejectWaiter(waiter: CommandWaiter, error: ConcordError): void {

@@ -1,15 +1,15 @@
 /** Maps each session to the newest connection that sent one of its commands, which receives its pending outcomes. */
-import type { Client } from '../network/client.js';
+import type { Requester } from '../network/client.js';
 
 export class SessionConnections {
-  readonly #clients = new Map<number, Client>();
+  readonly #clients = new Map<number, Requester>();
 
-  get(session: number): Client | undefined {
+  get(session: number): Requester | undefined {
     return this.#clients.get(session);
   }
 
   /** Keeps the newest connection, because a command from an older connection can be read after one from a newer one. */
-  add(session: number, client: Client): void {
+  add(session: number, client: Requester): void {
     if (client.number >= (this.get(session)?.number ?? 0)) this.#clients.set(session, client);
   }
 
@@ -18,7 +18,7 @@ export class SessionConnections {
   }
 
   /** Removes a closed connection from all sessions. */
-  detach(client: Client): void {
+  detach(client: Requester): void {
     for (const [session, current] of this.#clients) if (current.number === client.number) this.#clients.delete(session);
   }
 

@@ -11,7 +11,7 @@ import type { MessageOf } from '../../protocol/wire/messages.js';
 import { isCacheAdminRequest } from '../cache/admin-requests.js';
 import { type FaultCommand, type FaultInjection, isFaultCommand } from '../faults/injection.js';
 import { isFileAdminRequest } from '../files/file-admin.js';
-import { type Client, RequestTrace, sendFailure } from '../network/client.js';
+import { type Requester, RequestTrace, sendFailure } from '../network/client.js';
 import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/entry-batch.js';
 import { CONFIGURATION_ENTRY, NOOP_ENTRY } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
@@ -114,7 +114,7 @@ export class AdminHandler {
   }
 
   /** Always responds to the client, immediately or later. */
-  handle(client: Client, message: MessageOf<'admin'>): void {
+  handle(client: Requester, message: MessageOf<'admin'>): void {
     const { word: command, correlation } = message;
     const respond: AdminResponder = (error, value) => {
       if (error === null) client.respond({ kind: 'answer', correlation, value });
@@ -131,7 +131,7 @@ export class AdminHandler {
   }
 
   #dispatch(
-    client: Client,
+    client: Requester,
     { word: command, argument: rawArgument, deadline_ms }: MessageOf<'admin'>,
     respond: AdminResponder,
   ): void {
@@ -268,7 +268,7 @@ export class AdminHandler {
    * Reports the timings of a log entry, or of a request that this client is about to send, once it has a response. The
    * times are on this node's clock, so only differences between them are meaningful on other machines.
    */
-  #trace(client: Client, argument: AdminRequestArgument, respond: AdminResponder): void {
+  #trace(client: Requester, argument: AdminRequestArgument, respond: AdminResponder): void {
     const { now } = this.#host;
     if (argument['group'] !== undefined) {
       const { raft } = requireReplica(this.#host, groupField.check(argument['group']));

@@ -7,7 +7,7 @@ import { parseSecret } from '../../protocol/secrets/secret.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
-import { type Client, observeResponse } from '../network/client.js';
+import { observeResponse, type Requester } from '../network/client.js';
 import { hostOf } from '../network/peer-links.js';
 import { type AuditAction, auditActionOf, auditActionOfCommand } from './audit-actions.js';
 import { LogRateLimiter } from './log-rate-limiter.js';
@@ -86,16 +86,16 @@ export class AuditLog {
   }
 
   /** Wraps the client of a read or an admin request. Responding through the wrapper logs the request's outcome. */
-  watch(client: Client, message: WireMessage): Client {
+  watch(client: Requester, message: WireMessage): Requester {
     return this.#watch(client, auditActionOf(message));
   }
 
   /** Wraps the client of a decoded command. Responding through the wrapper logs the command's outcome. */
-  watchCommand(client: Client, envelope: Envelope): Client {
+  watchCommand(client: Requester, envelope: Envelope): Requester {
     return this.#watch(client, auditActionOfCommand(envelope));
   }
 
-  logRejection(client: Client, message: WireMessage, { code }: ConcordError): void {
+  logRejection(client: Requester, message: WireMessage, { code }: ConcordError): void {
     const { user = null, address = '' } = client;
     if (code === 'LOGIN_FAILED') this.#logLogin(user, address, code);
     else {
@@ -123,7 +123,7 @@ export class AuditLog {
     for (const limiter of [this.#loginLimiter, this.#relayLimiter, this.#failureLimiter]) limiter.flush();
   }
 
-  #watch(client: Client, action: AuditAction | undefined): Client {
+  #watch(client: Requester, action: AuditAction | undefined): Requester {
     if (action === undefined) return client;
     // Read the user and address now, because the connection can close before the action ends.
     const { user = null, address = '' } = client;

@@ -8,7 +8,7 @@ import { readArgument } from '../engine/fast-codec.js';
 import { ENTRY_KINDS, encodeFirstCommandEntry } from '../engine/log-entries.js';
 import { validateArgument } from '../engine/validate.js';
 import type { Groups } from '../groups/groups.js';
-import { type Client, sendFailure } from '../network/client.js';
+import { type Requester, sendFailure } from '../network/client.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/sessions.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
@@ -46,11 +46,11 @@ export interface CommandHost {
   /** Rechecks the permissions for a command that was delayed at this node. Returns null if it is still allowed. */
   checkPermissions?(user: string, envelope: Buffer): ConcordError | null;
   /** Wraps the client of a command. Responding through the wrapper lets the node observe the outcome. */
-  watch?(client: Client, command: Envelope): Client;
+  watch?(client: Requester, command: Envelope): Requester;
 }
 
 interface PendingCommand {
-  readonly client: Client;
+  readonly client: Requester;
   readonly correlation: number;
   readonly session: number;
   readonly operation: number;
@@ -103,7 +103,7 @@ export class CommandHandler {
   }
 
   /** Always responds to the client, immediately or later. */
-  submit(client: Client, message: MessageOf<'command'>, isVerified = false): void {
+  submit(client: Requester, message: MessageOf<'command'>, isVerified = false): void {
     const { correlation, envelope: bytes } = message;
     let envelope: Envelope;
     try {
@@ -153,7 +153,7 @@ export class CommandHandler {
    * Handles a forbidden command that can end a hold: runs it if it only releases what its session holds, and otherwise
    * consumes its sequence number. Returns false for all other commands, which the caller must reject.
    */
-  submitForbidden(client: Client, message: MessageOf<'command'>, error: ConcordError): boolean {
+  submitForbidden(client: Requester, message: MessageOf<'command'>, error: ConcordError): boolean {
     let envelope: Envelope;
     try {
       envelope = decodeEnvelope(message.envelope);
@@ -174,7 +174,7 @@ export class CommandHandler {
 
   /** Proposes, delays or parks a valid command. `replaces` is the operation that this `lane.void` replaces, or 0. */
   #accept(
-    client: Client,
+    client: Requester,
     correlation: number,
     envelope: Envelope,
     bytes: Buffer,
@@ -242,7 +242,7 @@ export class CommandHandler {
   }
 
   /** Returns true if an asynchronous check has started, which later submits or rejects the command. */
-  #startVerification(client: Client, message: MessageOf<'command'>, command: Envelope): boolean {
+  #startVerification(client: Requester, message: MessageOf<'command'>, command: Envelope): boolean {
     let retained = message;
     const isAsync = this.#host.verify(command, (error) => {
       const failure = error ?? this.#checkRevoked(client, retained.envelope);
@@ -254,7 +254,7 @@ export class CommandHandler {
   }
 
   /** Without this check, a delayed command could enter the log after the revocation that should have ended it. */
-  #checkRevoked({ user }: Client, envelope: Buffer): ConcordError | null {
+  #checkRevoked({ user }: Requester, envelope: Buffer): ConcordError | null {
     const error =
       user === undefined || this.#coordination.suspended ? null : this.#host.checkPermissions?.(user, envelope);
     return error?.code === 'RETRY' ? null : (error ?? null);

@@ -4,7 +4,7 @@ import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
 import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { Groups } from '../groups/groups.js';
-import { type Client, sendFailure } from '../network/client.js';
+import { type Requester, sendFailure } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import { withLeader } from './redirects.js';
@@ -44,7 +44,7 @@ export class ReadHandler {
   }
 
   /** Always responds to the client, immediately or later. */
-  read(client: Client, message: MessageOf<'read'>): void {
+  read(client: Requester, message: MessageOf<'read'>): void {
     const { correlation, operation, group } = message;
     const replica = this.#groups.replica(group);
     if (replica === undefined) {
@@ -75,7 +75,7 @@ export class ReadHandler {
   }
 
   /** Sends the read's response, or returns the error that the caller must send instead. */
-  #serveWithinBudget(replica: Replica, client: Client, message: MessageOf<'read'>): ConcordError | undefined {
+  #serveWithinBudget(replica: Replica, client: Requester, message: MessageOf<'read'>): ConcordError | undefined {
     const { operation } = message;
     const budget = this.#budgets.get(operation);
     if (budget?.isExhausted)
@@ -93,7 +93,7 @@ export class ReadHandler {
     }
   }
 
-  keepalive(client: Client, { correlation, session }: MessageOf<'keepalive'>): void {
+  keepalive(client: Requester, { correlation, session }: MessageOf<'keepalive'>): void {
     this.keepaliveCount++;
     const { coordination, sessionExpirer } = this.#groups;
     sessionExpirer.keepalive(session, this.#host.now() + KEEPALIVE_WAIT_MS_MAX, (error) => {

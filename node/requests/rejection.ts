@@ -7,7 +7,7 @@ import type { ConcordError } from '../../protocol/errors.js';
 import { ERROR_RESULT, OPERATIONS } from '../../protocol/schema/operations.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
-import { type Client, toFailureFields } from '../network/client.js';
+import { type Requester, toFailureFields } from '../network/client.js';
 
 const LANE_VOID = { operation: OPERATIONS['lane.void'].number, body: encode([]) };
 
@@ -25,7 +25,7 @@ export function encodeUnfencedVoidFor(command: Envelope): Buffer {
  * Wraps `client` so that it receives `error` in place of the VOID error. Other responses pass unchanged: if an earlier
  * leader has accepted the command, the `lane.void` returns the cached response.
  */
-export function replaceVoidWith(client: Client, error: ConcordError): Client {
+export function replaceVoidWith(client: Requester, error: ConcordError): Requester {
   const { code, message, details } = toFailureFields(error);
   const result = encode([code, message, details]);
   return {

@@ -1,6 +1,6 @@
 /** The last known client address of each session. Not replicated: a new leader learns them from the keepalives. */
 import { decode } from '../../protocol/encoding/codec.js';
-import { type Client, observeResponse } from '../network/client.js';
+import { observeResponse, type Requester } from '../network/client.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
 
 /** Number of ended sessions whose addresses can stay in memory, in addition to one per open session. */
@@ -19,13 +19,13 @@ export class SessionAddresses {
   }
 
   /** Wraps the client of a `session.open`. Responding through the wrapper records the new session's address. */
-  watchOpen(client: Client): Client {
+  watchOpen(client: Requester): Requester {
     return observeResponse(client, (response) => {
       if (response.kind === 'reply' && response.ok) this.record(Number(decode(response.result)), client);
     });
   }
 
-  record(session: number, { address }: Client): void {
+  record(session: number, { address }: Requester): void {
     const { sessions } = this.#provider;
     if (!address || !sessions.isOpen(session)) return;
     this.#addressBySession.set(session, address);

@@ -43,7 +43,7 @@ export function loadIdentity(env: Environment, options: IdentityOptions, done: C
         }
         const identity = newIdentity(cluster, id, generateIncarnation(random));
         // The later sync of the identity file also makes the log directory's name durable.
-        files.makeFolder(`${data}/log`, (makeError) =>
+        files.makeDirectory(`${data}/log`, (makeError) =>
           done(makeError, makeError === null ? withBootId(null, identity) : null),
         );
       });
@@ -74,7 +74,7 @@ export function persistIdentity(
     return;
   }
   // Also sync the parent, because another process may have created the data directory without syncing its name.
-  runInParallel([write, (next) => files.syncFolder(dirname(data), next)], onPersisted);
+  runInParallel([write, (next) => files.syncDirectory(dirname(data), next)], onPersisted);
 }
 
 export function startError(message: string): ConcordError {

@@ -31,13 +31,13 @@ export async function markRestoring(files: FileSystem, data: string): Promise<vo
   await fromCallback<void>((done) => makeDurableDirectory(files, `${data}/log`, done));
   const marker = await fromCallback<File>((done) => files.open(restoreMarkerPath(data), { create: true }, done));
   await fromCallback<void>((done) => marker.close(done));
-  await fromCallback<void>((done) => files.syncFolder(`${data}/log`, done));
+  await fromCallback<void>((done) => files.syncDirectory(`${data}/log`, done));
 }
 
 /** Removes the restore marker. The log must have a segment, which then blocks a start until the identity exists. */
 export async function unmarkRestoring(files: FileSystem, data: string): Promise<void> {
   await fromCallback<void>((done) => files.remove(restoreMarkerPath(data), done));
-  await fromCallback<void>((done) => files.syncFolder(`${data}/log`, done));
+  await fromCallback<void>((done) => files.syncDirectory(`${data}/log`, done));
 }
 
 /** Deletes everything that a restore has written, and the marker last. */

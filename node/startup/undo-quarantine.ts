@@ -66,7 +66,7 @@ class QuarantineUndo {
     const store = `base.damaged-${Math.max(0, ...quarantineNumbers)}`;
     const rename = async (from: string, to: string) => {
       await fromCallback<void>((done) => this.#env.files.rename(this.#path(from), this.#path(to), done));
-      await fromCallback<void>((done) => this.#env.files.syncFolder(this.#dataDirectory, done));
+      await fromCallback<void>((done) => this.#env.files.syncDirectory(this.#dataDirectory, done));
       names.delete(from);
       names.add(to);
     };

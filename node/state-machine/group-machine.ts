@@ -479,10 +479,10 @@ export class GroupMachine {
   }
 
   #execute(envelope: Envelope, at: Position, isFenced: boolean): Outcome {
-    const { since = 1, form = 'command' } = this.#operations.find(envelope.operation) ?? {};
+    const { since = 1, kind = 'command' } = this.#operations.find(envelope.operation) ?? {};
     if (at.version !== undefined && since > at.version) return rejection('UNKNOWN_COMMAND');
     // Fenced reads go through the log like writes: a value read before the token is recorded could still change.
-    const outcome = this.#operations.run(isFenced ? form : 'command', envelope, at, this.#effects, at.hasTimestamp);
+    const outcome = this.#operations.run(isFenced ? kind : 'command', envelope, at, this.#effects, at.hasTimestamp);
     this.afterOperation?.(envelope.operation);
     return outcome;
   }

@@ -54,7 +54,7 @@ function ignoreFullDisk(done: Callback): Callback {
 function createMarker(files: FileSystem, directory: string, name: string, done: Callback): void {
   files.open(`${directory}/${name}`, { create: true }, (openError, file) => {
     if (openError) return done(openError);
-    file.close((closeError) => (closeError ? done(closeError) : files.syncFolder(directory, done)));
+    file.close((closeError) => (closeError ? done(closeError) : files.syncDirectory(directory, done)));
   });
 }
 
@@ -62,7 +62,7 @@ function createMarker(files: FileSystem, directory: string, name: string, done: 
 function removeMarkers(files: FileSystem, directory: string, done: Callback): void {
   const removeFrom = (index: number): void => {
     const name = MARKER_FILES[index];
-    if (name === undefined) files.syncFolder(directory, (error) => done(error?.code === 'ENOENT' ? null : error));
+    if (name === undefined) files.syncDirectory(directory, (error) => done(error?.code === 'ENOENT' ? null : error));
     else removeIfExists(files, `${directory}/${name}`, (error) => (error ? done(error) : removeFrom(index - 1)));
   };
   removeFrom(MARKER_FILES.length - 1);

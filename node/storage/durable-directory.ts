@@ -10,8 +10,8 @@ export function makeDurableDirectory(files: FileSystem, path: string, done: Call
   files.list(path, (error) => {
     if (error?.code !== 'ENOENT') return done(error);
     const parent = dirname(path);
-    const create: Callback = (stepError) => (stepError ? done(stepError) : files.makeFolder(path, syncParent));
-    const syncParent: Callback = (stepError) => (stepError ? done(stepError) : files.syncFolder(parent, done));
+    const create: Callback = (stepError) => (stepError ? done(stepError) : files.makeDirectory(path, syncParent));
+    const syncParent: Callback = (stepError) => (stepError ? done(stepError) : files.syncDirectory(parent, done));
     if (parent === path) done(error);
     else makeDurableDirectory(files, parent, create);
   });
@@ -26,7 +26,7 @@ export function quarantineDirectory(files: FileSystem, directory: string, done: 
     files.rename(directory, path, (error) => {
       if (error && error.code !== 'ENOENT') return done(error, null);
       // Sync even if the directory was missing, because an earlier attempt may have crashed between rename and sync.
-      files.syncFolder(parent, (syncError) => done(syncError, error || syncError ? null : path));
+      files.syncDirectory(parent, (syncError) => done(syncError, error || syncError ? null : path));
     });
   });
 }

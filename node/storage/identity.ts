@@ -82,7 +82,7 @@ export function readIdentity(files: FileSystem, directory: string, done: Callbac
         const identity = decodeIdentity(bytes, path);
         if (identity instanceof StorageError) return done(identity, null);
         // The node may have crashed right after renaming the file. Make the rename durable before acting on the file.
-        files.syncFolder(directory, (error) => done(error, error ? null : identity));
+        files.syncDirectory(directory, (error) => done(error, error ? null : identity));
       });
     });
   });
@@ -106,7 +106,7 @@ export function writeIdentity(files: FileSystem, directory: string, identity: Id
       (next) => files.remove(temporary, () => next(null)),
       (next) => writeNewFile(files, temporary, bytes, next),
       (next) => files.rename(temporary, path, next),
-      (next) => files.syncFolder(directory, next),
+      (next) => files.syncDirectory(directory, next),
     ],
     done,
   );

@@ -58,7 +58,7 @@ export function createLmdbStores(files: FileSystem, detectCopyOnWrite = isCopyOn
           } catch (error) {
             return fail(toFileError(toStoreFailure(error), directory));
           }
-          files.syncFolder(directory, (error) => {
+          files.syncDirectory(directory, (error) => {
             // LMDB keeps the mode of the first open handle, so open the store before closing this writable handle.
             const store = error === null ? openStore(directory, copyOnWrite) : error;
             void db.close();

@@ -227,7 +227,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     const { segment, scan } = scanned;
     const { file } = segment;
     const { files, directory } = this.#options;
-    const syncDirectory = () => this.#retryUntilSpace((next) => files.syncFolder(directory, next), done);
+    const syncDirectory = () => this.#retryUntilSpace((next) => files.syncDirectory(directory, next), done);
     const rewrite = this.#orFail((bytes: Buffer) =>
       this.#retryUntilSpace((next) => file.write(scan.lastBatchAt, bytes, next), syncDirectory),
     );

@@ -113,7 +113,7 @@ export class SegmentPreallocator {
     // Check the free space first, because a futile attempt would briefly fill the disk and make appends fail.
     this.#state = 'making';
     const { files, directory, segment_bytes } = this.#options;
-    files.room(directory, (error, free_bytes) => {
+    files.freeBytes(directory, (error, free_bytes) => {
       const hasSpace = error !== null || free_bytes >= segment_bytes + Math.min(segment_bytes, HEADROOM_BYTES);
       if (hasSpace || this.#state === 'closed') return this.#createNextSegment();
       this.#isDiskFull = true;

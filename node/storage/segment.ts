@@ -73,7 +73,7 @@ export function createSegment(
       if (fillError) return discard(fillError);
       files.rename(temporary, path, (renameError) => {
         if (renameError) return discard(renameError);
-        files.syncFolder(directory, (syncError) => {
+        files.syncDirectory(directory, (syncError) => {
           if (syncError) file.close(() => done(syncError, null));
           else done(null, { id, size, path, file });
         });
@@ -112,7 +112,7 @@ export function removeSegment(files: FileSystem, directory: string, id: number, 
   files.remove(segmentPath(directory, id), (error) => {
     // An earlier attempt may have deleted the file but failed to sync the directory.
     if (error && error.code !== 'ENOENT') done(error);
-    else files.syncFolder(directory, done);
+    else files.syncDirectory(directory, done);
   });
 }
 

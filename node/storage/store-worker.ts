@@ -23,7 +23,7 @@ import {
   type WriterRequest,
 } from './writer-messages.js';
 
-type WriteJob = Exclude<WriterRequest, { readonly order: 'close' | 'reopen' }>;
+type WriteJob = Exclude<WriterRequest, { readonly kind: 'close' | 'reopen' }>;
 
 const DROP_BATCH_ROWS = 4_096;
 
@@ -68,9 +68,9 @@ class StoreWorker {
   }
 
   enqueue(request: WriterRequest): void {
-    if (request.order === 'close') this.#isClosing = true;
-    else if (request.order === 'reopen') this.#handleState = 'reopening';
-    else (request.order === 'commit' ? this.#commitJobs : this.#dropJobs).push(request);
+    if (request.kind === 'close') this.#isClosing = true;
+    else if (request.kind === 'reopen') this.#handleState = 'reopening';
+    else (request.kind === 'commit' ? this.#commitJobs : this.#dropJobs).push(request);
     this.#wake();
     if (!this.#isWorking) void this.#drainQueues();
   }
@@ -99,7 +99,7 @@ class StoreWorker {
       if (this.#fatalFailure === null) {
         if (this.#handleState === 'reopening') this.#reopen();
         if (this.#handleState === 'closed' || !this.#hasSpaceFor(job)) return NO_SPACE;
-        isComplete = this.#transact(() => (job.order === 'commit' ? this.#commit(job) : this.#dropKeySpace(job)));
+        isComplete = this.#transact(() => (job.kind === 'commit' ? this.#commit(job) : this.#dropKeySpace(job)));
         await this.#db.flushed;
       }
     } catch (error) {
@@ -117,7 +117,7 @@ class StoreWorker {
   /** On a copy-on-write file system, a futile transaction would use up the space that the write-ahead log needs. */
   #hasSpaceFor(job: WriteJob): boolean {
     if (!this.#isCopyOnWrite) return true;
-    const rows = job.order === 'commit' ? job.rows : [];
+    const rows = job.kind === 'commit' ? job.rows : [];
     const { bavail, bsize } = statfsSync(this.#directory);
     return bavail * bsize >= rows.reduce((sum, { packed }) => sum + packed.byteLength, HEADROOM_BYTES);
   }
@@ -126,7 +126,7 @@ class StoreWorker {
     if (!this.#isCopyOnWrite || this.#handleState !== 'open' || !hasPanicked(this.#db)) return;
     this.#handleState = 'closed';
     await this.#db.close();
-    this.#post({ report: 'panic' });
+    this.#post({ kind: 'panic' });
   }
 
   #reopen(): void {
@@ -157,7 +157,7 @@ class StoreWorker {
     if (Atomics.load(this.#sharedState, 0) === WRITER_STATE.stop) throw new ExitingError();
   }
 
-  #commit({ rows, head }: Extract<WriteJob, { order: 'commit' }>): boolean {
+  #commit({ rows, metadata }: Extract<WriteJob, { kind: 'commit' }>): boolean {
     for (const { space, packed } of rows) {
       const bytes = Buffer.from(packed.buffer, packed.byteOffset, packed.byteLength);
       forEachPackedRow(bytes, (key, value) => {
@@ -166,11 +166,11 @@ class StoreWorker {
         else this.#put(rowKey(space, key), value);
       });
     }
-    if (head !== null) this.#put(metadataKey(head.group), Buffer.from(head.bytes));
+    if (metadata !== null) this.#put(metadataKey(metadata.group), Buffer.from(metadata.bytes));
     return true;
   }
 
-  #dropKeySpace({ space }: Extract<WriteJob, { order: 'drop' }>): boolean {
+  #dropKeySpace({ space }: Extract<WriteJob, { kind: 'drop' }>): boolean {
     const keys = [...this.#db.getKeys({ ...rowRangeAfter(space, null), limit: DROP_BATCH_ROWS })];
     for (const key of keys) this.#db.removeSync(key);
     return keys.length < DROP_BATCH_ROWS;
@@ -186,9 +186,9 @@ class StoreWorker {
   #completeJob(queue: WriteJob[], failure: StoreFailure | null): void {
     const job = queue.shift();
     if (job === undefined) return;
-    const memory = job.order === 'commit' ? rowBuffersOf(job.rows) : [];
+    const memory = job.kind === 'commit' ? rowBuffersOf(job.rows) : [];
     if (failure === null) this.#reportDiskFull(false);
-    this.#post({ report: 'over', id: job.id, failure, bytes: databaseSize(this.#directory), memory }, memory);
+    this.#post({ kind: 'done', id: job.id, failure, bytes: databaseSize(this.#directory), memory }, memory);
   }
 
   #post(report: WriterReport, transferList: readonly ArrayBuffer[] = []): void {
@@ -196,7 +196,7 @@ class StoreWorker {
   }
 
   #reportDiskFull(full: boolean): void {
-    if (full !== this.#isDiskFull) this.#post({ report: 'full', full });
+    if (full !== this.#isDiskFull) this.#post({ kind: 'full', full });
     this.#isDiskFull = full;
   }
 

@@ -45,23 +45,23 @@ export class StoreWriter {
 
   /** Writes rows and checkpoint metadata in one transaction. The rows' buffers are transferred to the thread. */
   commit(rows: readonly KeySpaceRows[], metadata: StoredMetadata | null, done: Callback): void {
-    this.#submit({ order: 'commit', id: this.#nextId++, rows, head: metadata }, done, rowBuffersOf(rows));
+    this.#submit({ kind: 'commit', id: this.#nextId++, rows, metadata }, done, rowBuffersOf(rows));
   }
 
   drop(space: number, done: Callback): void {
-    this.#submit({ order: 'drop', id: this.#nextId++, space }, done, []);
+    this.#submit({ kind: 'drop', id: this.#nextId++, space }, done, []);
   }
 
   /** Lets the thread continue after an LMDB panic. The database must be open again. */
   reopen(): void {
-    this.#worker?.postMessage({ order: 'reopen' } satisfies WriterRequest);
+    this.#worker?.postMessage({ kind: 'reopen' } satisfies WriterRequest);
   }
 
   /** Stops the thread once all requests have completed, or have failed because the disk is full. */
   close(onClosed: () => void): void {
     this.#onClosed = onClosed;
     if (this.#hasExited || this.#worker === undefined) setImmediate(onClosed);
-    else this.#worker.postMessage({ order: 'close' } satisfies WriterRequest);
+    else this.#worker.postMessage({ kind: 'close' } satisfies WriterRequest);
   }
 
   #startWorker(): Worker {
@@ -111,9 +111,9 @@ export class StoreWriter {
   }
 
   #onReport(report: WriterReport): void {
-    if (report.report === 'full') this.isDiskFull = report.full;
-    if (report.report === 'panic') this.#onPanic();
-    if (report.report !== 'over') return;
+    if (report.kind === 'full') this.isDiskFull = report.full;
+    if (report.kind === 'panic') this.#onPanic();
+    if (report.kind !== 'done') return;
     const done = this.#callbackByRequestId.get(report.id);
     this.#callbackByRequestId.delete(report.id);
     this.bytes = report.bytes;

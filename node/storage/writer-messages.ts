@@ -27,15 +27,15 @@ export function rowBuffersOf(rows: readonly KeySpaceRows[]): ArrayBuffer[] {
 
 export type WriterRequest =
   | {
-      readonly order: 'commit';
+      readonly kind: 'commit';
       readonly id: number;
       readonly rows: readonly KeySpaceRows[];
-      readonly head: { readonly group: string; readonly bytes: Uint8Array } | null;
+      readonly metadata: { readonly group: string; readonly bytes: Uint8Array } | null;
     }
-  | { readonly order: 'drop'; readonly id: number; readonly space: number }
+  | { readonly kind: 'drop'; readonly id: number; readonly space: number }
   /** The response to a 'panic' report: the main thread has reopened the database. */
-  | { readonly order: 'reopen' }
-  | { readonly order: 'close' };
+  | { readonly kind: 'reopen' }
+  | { readonly kind: 'close' };
 
 /**
  * Reports that a request is complete, or that the disk became full or has space again. `bytes` is the size of the
@@ -43,15 +43,15 @@ export type WriterRequest =
  */
 export type WriterReport =
   | {
-      readonly report: 'over';
+      readonly kind: 'done';
       readonly id: number;
       readonly failure: StoreFailure | null;
       readonly bytes: number;
       readonly memory: readonly ArrayBuffer[];
     }
-  | { readonly report: 'full'; readonly full: boolean }
+  | { readonly kind: 'full'; readonly full: boolean }
   /** A write of the meta page failed for lack of space, and the writer thread has closed its database handle. */
-  | { readonly report: 'panic' };
+  | { readonly kind: 'panic' };
 
 const WRITER_NICENESS = 10;
 

@@ -23,9 +23,9 @@ export type CacheAction<R> =
   | { readonly kind: 'take'; readonly key: string; readonly mode: TakeMode; readonly backup: number }
   | GiveAction
   | { readonly kind: 'record'; readonly key: string; readonly backup: number; readonly record: LineRecord }
-  | { readonly kind: 'tell'; readonly request: R; readonly record: LineRecord; readonly state: LineState }
+  | { readonly kind: 'respond'; readonly request: R; readonly record: LineRecord; readonly state: LineState }
   /** A conditional write failed. `record` is the key's current value and version. */
-  | { readonly kind: 'refuse'; readonly request: R; readonly record: LineRecord }
+  | { readonly kind: 'conflict'; readonly request: R; readonly record: LineRecord }
   /** Fails a request because the cache's session has ended. If `definite` is true, the request had no effect. */
   | { readonly kind: 'drop'; readonly request: R; readonly definite: boolean }
   /** Clients that read this key from this cache must read it again. */

@@ -130,7 +130,7 @@ export class CacheController<R> {
       line.takeMode = '';
       const record = { value, version, until_ms: now_ms };
       for (const request of line.reads.splice(0, line.readsBeforeTake))
-        this.#actions.push({ kind: 'tell', request, record, state: 'I' });
+        this.#actions.push({ kind: 'respond', request, record, state: 'I' });
       this.#advanceLine(line, now_ms);
       return;
     }
@@ -387,7 +387,7 @@ export class CacheController<R> {
 
   #serveReads(line: CacheLine<R>, count: number): void {
     for (const request of line.reads.splice(0, count))
-      this.#actions.push({ kind: 'tell', request, record: line.safeRecord, state: line.state });
+      this.#actions.push({ kind: 'respond', request, record: line.safeRecord, state: line.state });
   }
 
   /**
@@ -465,7 +465,7 @@ export class CacheController<R> {
       line.safeRecord = record;
       if (request === undefined) continue;
       this.#actions.push(
-        isConflict ? { kind: 'refuse', request, record } : { kind: 'tell', request, record, state: line.state },
+        isConflict ? { kind: 'conflict', request, record } : { kind: 'respond', request, record, state: line.state },
       );
     }
     if (ackedCount === line.unconfirmed.length) line.unconfirmed = [];

@@ -26,7 +26,7 @@ import {
 } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { connect, createServer } from 'node:net';
-import { resolve as absolute, join } from 'node:path';
+import { join, resolve as resolvePath } from 'node:path';
 import { ConcordError } from '../errors.js';
 
 /** Socket paths are limited to 103 bytes on macOS, and slightly more elsewhere. This leaves space for the file name. */
@@ -165,7 +165,7 @@ async function withShortPath<T>(directory: string, task: (path: string) => Promi
   if (!IS_LINUX) {
     // The user's temporary directory is not used, because its path on macOS is long too.
     const link = `/tmp/concord-${randomBytes(6).toString('hex')}`;
-    symlinkSync(absolute(directory), link);
+    symlinkSync(resolvePath(directory), link);
     try {
       return await task(link);
     } finally {

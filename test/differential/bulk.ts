@@ -85,7 +85,7 @@ export class BulkLoader {
     const options = this.#workload.generatorOptions({ ...filled, result: null });
     const listOperations = operations.filter(({ operation }) => hasList(operation.result));
     for (const form of ['read', 'command'])
-      for (const declared of listOperations.filter(({ operation }) => operation.form === form)) {
+      for (const declared of listOperations.filter(({ operation }) => operation.kind === form)) {
         const extremes = Array.from({ length: PROBES_PER_OPERATION }, () =>
           valueGenerator.generateExtreme(declared.operation.argument, options),
         );
@@ -119,7 +119,7 @@ export class BulkLoader {
         unknown,
       ];
       const outcome = this.#workload.clients.send({ ...request, name, argument });
-      if (outcome === undefined || outcome.form === 'refusal') return done;
+      if (outcome === undefined || outcome.form === 'rejection') return done;
     }
     return times;
   }

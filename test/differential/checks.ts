@@ -22,7 +22,7 @@ export function formatValue(value: unknown): string {
 
 /** Formats a command's outcome as one short line. */
 export function formatOutcome(outcome: Outcome | undefined): string {
-  if (outcome?.form !== 'result') return outcome?.form === 'refusal' ? outcome.code : (outcome?.form ?? '');
+  if (outcome?.form !== 'result') return outcome?.form === 'rejection' ? outcome.code : (outcome?.form ?? '');
   return formatBytes(outcome.bytes);
 }
 

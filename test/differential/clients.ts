@@ -90,7 +90,7 @@ export class SimulatedClients {
     const body = encodeArgument(argument);
     if (body === undefined) return undefined;
     const describe = () => `${declared.name} ${formatValue(name)} ${formatValue(argument)} ${fence}`;
-    if (declared.operation.form === 'read' && fence === '') {
+    if (declared.operation.kind === 'read' && fence === '') {
       const outcome = this.#pair.read(declared, name, body, describe);
       this.#receiveOutcome(request, outcome, false);
       return outcome;
@@ -120,7 +120,7 @@ export class SimulatedClients {
     if (session !== undefined) this.#recordSent(session, sequence, request);
     const originalRequest = session?.sent.get(sequence) ?? request;
     if (applied.outcome !== undefined) this.#receiveOutcome(originalRequest, applied.outcome, true);
-    if (declared.name === 'lane.void' && applied.outcome?.form === 'refusal' && applied.outcome.code === 'VOID')
+    if (declared.name === 'lane.void' && applied.outcome?.form === 'rejection' && applied.outcome.code === 'VOID')
       this.#onSuccess({ ...request, result: null });
     if (isOpen && applied.outcome?.form === 'result') this.#addSession(this.#pair.index);
     this.#dispatchCompletions(applied);

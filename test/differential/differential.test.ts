@@ -39,7 +39,7 @@ describe('a replica that is rebuilt from its stored rows', function () {
     const notSucceeded = new Set<string>(ALL_OPERATIONS.map(({ name }) => name));
     for (let seed = 0; seed < ROUNDS_MAX * FOCUS_COMMANDS.length; seed++) {
       const { name: focus, service } = focusCommandOf(seed);
-      const isWanted = (name: string) => name === focus || service.operations[name]?.form === 'read';
+      const isWanted = (name: string) => name === focus || service.operations[name]?.kind === 'read';
       if (seed >= FOCUS_COMMANDS.length && ![...notSucceeded].some(isWanted)) continue;
       for (const name of withTrace(() => runSequence(seed))) notSucceeded.delete(name);
     }

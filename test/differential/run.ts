@@ -20,7 +20,7 @@ export const ALL_OPERATIONS: readonly DeclaredOperation[] = Object.keys(OPERATIO
  * The commands that seeds focus on, one per seed in rotation. Lane commands are excluded because every run sends them.
  */
 export const FOCUS_COMMANDS = ALL_OPERATIONS.filter(
-  ({ operation, service }) => operation.form === 'command' && service.home !== 'any',
+  ({ operation, service }) => operation.kind === 'command' && service.home !== 'any',
 );
 
 const TARGET_LIMITS: readonly TargetLimit[] = ['rows', 'bytes', 'items'];

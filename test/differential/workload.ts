@@ -88,7 +88,7 @@ export class DifferentialWorkload {
     else {
       const declared = random.pick(mix.operations);
       const isSearch =
-        declared.operation.form === 'command' && random.chance(this.#lastSuccessByOperation.has(declared) ? 0.1 : 0.3);
+        declared.operation.kind === 'command' && random.chance(this.#lastSuccessByOperation.has(declared) ? 0.1 : 0.3);
       this.findAcceptedRequest(declared, isSearch ? ATTEMPTS_MAX : 1);
     }
   }
@@ -122,7 +122,7 @@ export class DifferentialWorkload {
         if (related !== undefined) this.#predecessorByOperation.set(declared, related.declared);
         return request;
       }
-      const message = outcome?.form === 'refusal' ? outcome.message : '';
+      const message = outcome?.form === 'rejection' ? outcome.message : '';
       if (message === '' || !seenErrors.has(message)) best = request;
       seenErrors.add(message);
     }
@@ -161,14 +161,14 @@ export class DifferentialWorkload {
     options: GeneratorOptions,
   ): ClientRequest {
     const [random, mix] = [this.#random, this.#mix];
-    const { argument: field, about } = declared.operation;
+    const { argument: field, nameRule } = declared.operation;
     const earlier = random.chance(0.3) ? this.#lastSuccessByOperation.get(declared) : undefined;
     const argument = earlier
       ? this.valueGenerator.mutate(field, earlier.argument, options)
       : this.valueGenerator.generate(field, options);
     const isSameSession = related !== undefined && this.clients.findSession(related.session) && random.chance(0.7);
     const session = isSameSession ? related.session : this.pickSession();
-    const isFreeName = random.chance(about === undefined ? 0.2 : mix.boundary);
+    const isFreeName = random.chance(nameRule === undefined ? 0.2 : mix.boundary);
     const usualName = related?.name || random.pick(mix.names);
     const name = isFreeName ? (this.valueGenerator.generate(ENVELOPE_FIELDS.name, options) as string) : usualName;
     return { declared, session, name, argument, fence: random.chance(mix.fence) ? this.#generateFence() : '' };

@@ -115,7 +115,7 @@ describe('a blocking dequeue', () => {
     expect(outcome('n1'), 'cached in case the client retries').to.equal('result');
     cluster.heal();
     expect(await cluster.result(call)).to.equal('once');
-    const isForgotten = () => cluster.ids.every((node) => outcome(node) === 'refusal');
+    const isForgotten = () => cluster.ids.every((node) => outcome(node) === 'rejection');
     await cluster.until(isForgotten, STEP_TIMEOUT_MS);
   });
 

@@ -33,7 +33,7 @@ const FAULTY_OPERATIONS: readonly [DiskOperation, ...DiskOperation[]] = [
   'sync',
   'write',
   'read',
-  'syncFolder',
+  'syncDirectory',
   'open',
   'rename',
 ];

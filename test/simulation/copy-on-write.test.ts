@@ -28,7 +28,7 @@ describe('a full copy-on-write disk', () => {
   function fillDisk(id: string, operation: DiskOperation = 'write'): void {
     const { faults } = cluster.disk(id);
     faults.setFreeSpace(0);
-    for (const failing of [operation, 'syncFolder'] as const)
+    for (const failing of [operation, 'syncDirectory'] as const)
       faults.fail({ operation: failing, code: 'ENOSPC', times: Number.POSITIVE_INFINITY });
   }
 

@@ -224,8 +224,8 @@ class MountedFiles implements FileSystem {
     this.#owner = owner;
   }
 
-  makeFolder(path: string, done: Callback): void {
-    this.#perform('makeFolder', path, done, () => {
+  makeDirectory(path: string, done: Callback): void {
+    this.#perform('makeDirectory', path, done, () => {
       let directory = this.#disk.getDirectory('/');
       for (const name of splitPath(path)) {
         const found = directory.entries.get(name);
@@ -286,12 +286,12 @@ class MountedFiles implements FileSystem {
     });
   }
 
-  room(directory: string, done: Callback<number>): void {
-    this.#perform('room', directory, done, () => () => this.#disk.faults.free_bytes);
+  freeBytes(directory: string, done: Callback<number>): void {
+    this.#perform('freeBytes', directory, done, () => () => this.#disk.faults.free_bytes);
   }
 
-  syncFolder(path: string, done: Callback): void {
-    this.#perform('syncFolder', path, done, () => {
+  syncDirectory(path: string, done: Callback): void {
+    this.#perform('syncDirectory', path, done, () => {
       const directory = this.#disk.getDirectory(path);
       const covered = directory.unsyncedChanges();
       return () => directory.markSynced(covered);

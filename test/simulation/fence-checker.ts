@@ -30,7 +30,7 @@ export class FenceChecker {
     const fence = parseFence(decoded.envelope.fence);
     const key = `${session}/${lane}`;
     if (fence === undefined || this.#executedCommands.has(key)) return;
-    const code = outcome.form === 'refusal' ? outcome.code : '';
+    const code = outcome.form === 'rejection' ? outcome.code : '';
     if (NOT_EXECUTED_CODES.has(code)) return;
     this.#executedCommands.add(key);
     const { lock, token } = fence;

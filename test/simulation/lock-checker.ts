@@ -192,7 +192,7 @@ export class LockChecker {
   }
 
   #checkOutcome(session: number, lane: number, outcome: Outcome | undefined, { time }: LogPosition): void {
-    if (outcome?.form !== 'refusal') return;
+    if (outcome?.form !== 'rejection') return;
     const { code, details } = outcome;
     const waited = this.#previousSnapshot.requests.find((one) => one.session === session && one.lane === lane);
     if (code === 'LOCK_TIMEOUT' && waited !== undefined && waited.deadline > time)

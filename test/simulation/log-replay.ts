@@ -95,7 +95,7 @@ export function replayLog(
       rebuildChecker.onApplied(entry, at);
       const { session, outcome, ended, settled } = applied;
       for (const served of [{ session, outcome }, ...settled])
-        if (endedSessions.has(served.session) && served.outcome?.form !== 'refusal')
+        if (endedSessions.has(served.session) && served.outcome?.form !== 'rejection')
           throw new InvariantViolation(`a command of session ${served.session} was executed after the session ended`);
       for (const id of ended) endedSessions.add(id);
     } catch (error) {
@@ -148,7 +148,7 @@ class MessageChecker {
   ): void => {
     const command = decodeCommand(entry);
     const { operation, name } = command;
-    const isVoid = operation === VOID_OP && outcome?.form === 'refusal' && outcome.code === 'VOID';
+    const isVoid = operation === VOID_OP && outcome?.form === 'rejection' && outcome.code === 'VOID';
     this.#recordConfirmations(command);
     this.#requeueUnconfirmed(
       (item) => ended.includes(item.session) || (isVoid && item.session === session && item.lane === lane),

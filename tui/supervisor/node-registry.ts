@@ -65,10 +65,10 @@ export class LocalNodeRegistry {
   }
 
   /** @throws ConcordError START_FAILED if the node has served and its data directory is missing or empty */
-  assertDataExists(id: string, folder: string): void {
-    if (!this.all.some((node) => node.id === id && node.born) || hasData(folder)) return;
-    const message = `The data directory of ${id}, ${folder}, is missing or empty. Starting without it would lose the node's votes and acknowledged writes: restore the directory.`;
-    throw new ConcordError('START_FAILED', message, { details: { node: id, folder } });
+  assertDataExists(id: string, directory: string): void {
+    if (!this.all.some((node) => node.id === id && node.born) || hasData(directory)) return;
+    const message = `The data directory of ${id}, ${directory}, is missing or empty. Starting without it would lose the node's votes and acknowledged writes: restore the directory.`;
+    throw new ConcordError('START_FAILED', message, { details: { node: id, folder: directory } });
   }
 
   markServed(id: string): void {

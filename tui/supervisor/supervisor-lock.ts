@@ -47,17 +47,18 @@ export async function hasDeadSupervisor(directory: string): Promise<boolean> {
 }
 
 /** Locks the directory until this process exits. Resolves to false if another supervisor holds the lock. */
-export async function acquireSupervisorLock(folder: string, socket: string): Promise<boolean> {
-  if (!(await lockDirectory(folder, DIRECTORY_LOCK_NAME)) || (await findLiveLockHolder(folder)) !== null) return false;
-  const holder: SupervisorRecord = { pid: process.pid, socket, folder, place: readNamespaces() };
-  const newest = newestLockNumber(folder);
-  const file = lockFile(folder, newest + 1);
+export async function acquireSupervisorLock(directory: string, socket: string): Promise<boolean> {
+  if (!(await lockDirectory(directory, DIRECTORY_LOCK_NAME)) || (await findLiveLockHolder(directory)) !== null)
+    return false;
+  const holder: SupervisorRecord = { pid: process.pid, socket, folder: directory, place: readNamespaces() };
+  const newest = newestLockNumber(directory);
+  const file = lockFile(directory, newest + 1);
   // Overwriting the old file needs no free space. A cluster must start on a full disk so that data can be deleted.
-  if (newest > 0) renameSync(lockFile(folder, newest), file);
+  if (newest > 0) renameSync(lockFile(directory, newest), file);
   const text = JSON.stringify(holder);
   writeFileSync(file, text, { flag: newest > 0 ? 'r+' : 'w' });
   truncateSync(file, Buffer.byteLength(text));
-  for (const old of listLockNumbers(folder)) if (old <= newest) rmSync(lockFile(folder, old), { force: true });
+  for (const old of listLockNumbers(directory)) if (old <= newest) rmSync(lockFile(directory, old), { force: true });
   return true;
 }
 

@@ -1,5 +1,5 @@
 /**
- * A page of consecutive messages of one queue: a typed-array index and an arena of bodies, with no object per message.
+ * A page of consecutive messages of one backlog: a typed-array index and an arena of bodies, with no message objects.
  *
  * The state store has two rows per page: the bodies, and the message states that have changed since. Removing a message
  * changes only the states row. The bodies row is rewritten for new messages only while it is small.
@@ -46,7 +46,7 @@ export const NEW_RECORD: StateRecord = { bits: NEW_BITS, due: 0, holder: 0, expi
 const REMOVED_RECORD: StateRecord = { bits: REMOVED_BITS, due: 0, holder: 0, expiry: 0 };
 
 export class MessagePage implements PageSource {
-  readonly queue: string;
+  readonly backlogName: string;
   readonly baseId: number;
   liveCount = 0;
   readyCount = 0;
@@ -84,13 +84,13 @@ export class MessagePage implements PageSource {
 
   /** The page updates its queue's `counts`. `expectedBytes` is a hint for the size of the body arena. */
   constructor(
-    queue: string,
+    backlogName: string,
     baseId: number,
     context: StoreContext<MessagePage>,
     counts: StateCounts,
     expectedBytes = 0,
   ) {
-    this.queue = queue;
+    this.backlogName = backlogName;
     this.baseId = baseId;
     this.context = context;
     this.#counts = counts;
@@ -197,11 +197,12 @@ export class MessagePage implements PageSource {
 
   /** Sets the page's timer on `clock`. Infinity cancels the timer. */
   setTimer(clock: TimerClock, time: number): void {
-    const { queue, baseId } = this;
+    const { backlogName, baseId } = this;
     const timers = this.context.timers[clock];
-    if (this.#timerTimes[clock] < Number.POSITIVE_INFINITY) timers.delete([this.#timerTimes[clock], queue, baseId]);
+    if (this.#timerTimes[clock] < Number.POSITIVE_INFINITY)
+      timers.delete([this.#timerTimes[clock], backlogName, baseId]);
     this.#timerTimes[clock] = time;
-    if (time < Number.POSITIVE_INFINITY) timers.put([time, queue, baseId], this);
+    if (time < Number.POSITIVE_INFINITY) timers.put([time, backlogName, baseId], this);
   }
 
   forEachInFlight(visit: (id: number, session: number) => void): void {
@@ -443,20 +444,18 @@ export class MessagePage implements PageSource {
 
   /** Throws if the stored row is missing or does not match the index, which indicates corruption beyond this page. */
   #readBodiesRow(): BodiesRow {
-    const { queue, baseId } = this;
-    const value = this.context.readRow(encodePageKey(queue, baseId, ROW_KIND.bodies));
-    if (value === undefined)
-      throw new Error(`the message page at ${baseId} of queue ${queue} is neither in memory nor in the state store`);
+    const { backlogName, baseId } = this;
+    const value = this.context.readRow(encodePageKey(backlogName, baseId, ROW_KIND.bodies));
+    const page = `the message page at ${baseId} of queue ${backlogName}`;
+    if (value === undefined) throw new Error(`${page} is neither in memory nor in the state store`);
     const row = new BodiesRow(value);
     if (row.count !== this.#storedSlots)
-      throw new Error(
-        `the message page at ${baseId} of queue ${queue} should have ${this.#storedSlots} messages, but the state store has ${row.count}`,
-      );
+      throw new Error(`${page} should have ${this.#storedSlots} messages, but the state store has ${row.count}`);
     for (let slot = 0; slot < row.count; slot++) {
       const length = this.lengthAt(slot);
       if (row.idOffsetAt(slot) !== this.index.get(slot, ID_OFFSET) || row.bodyLengthAt(slot) !== length)
         throw new Error(
-          `message ${this.idAt(slot)} of queue ${queue} has ${length} bytes, but in the state store` +
+          `message ${this.idAt(slot)} of queue ${backlogName} has ${length} bytes, but in the state store` +
             ` message ${baseId + row.idOffsetAt(slot)} has ${row.bodyLengthAt(slot)}`,
         );
     }
@@ -465,7 +464,7 @@ export class MessagePage implements PageSource {
 }
 
 function clockOf(state: number): TimerClock {
-  return state === STATES.taken ? CLOCKS.counted : CLOCKS.date;
+  return state === STATES.taken ? CLOCKS.cluster : CLOCKS.wall;
 }
 
 /** True if a message is neither new nor removed, so that the one-bit format of the states row cannot store it. */

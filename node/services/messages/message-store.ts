@@ -107,15 +107,15 @@ export class MessageStore implements RowStore {
 
   /** Returns the message whose timer is the most overdue, if any. Backlog name and message ID break ties. */
   firstDue({ time, date }: Instant): DueMessage | undefined {
-    const byClusterTime = this.#firstDueOnClock(CLOCKS.counted, time);
-    const byWallClock = this.#firstDueOnClock(CLOCKS.date, date);
+    const byClusterTime = this.#firstDueOnClock(CLOCKS.cluster, time);
+    const byWallClock = this.#firstDueOnClock(CLOCKS.wall, date);
     const first =
       byClusterTime === undefined || (byWallClock !== undefined && isDueBefore(byWallClock, byClusterTime))
         ? byWallClock
         : byClusterTime;
     if (first === undefined) return undefined;
     const { page, slot, overdue_ms } = first;
-    return { queue: parseBacklogName(page.queue).queue, id: page.idAt(slot), overdue_ms };
+    return { queue: parseBacklogName(page.backlogName).queue, id: page.idAt(slot), overdue_ms };
   }
 
   get inFlight(): InFlightCounts {
@@ -128,9 +128,9 @@ export class MessageStore implements RowStore {
     let inFlightCount = 0;
     for (const session of sessions) inFlightCount += this.inFlight.countOf(session);
     if (inFlightCount === 0) return messages;
-    for (const [, page] of this.#context.timers[CLOCKS.counted].scan())
+    for (const [, page] of this.#context.timers[CLOCKS.cluster].scan())
       page.forEachInFlight((id, session) => {
-        if (sessions.has(session)) messages.push([parseBacklogName(page.queue).queue, id, session]);
+        if (sessions.has(session)) messages.push([parseBacklogName(page.backlogName).queue, id, session]);
       });
     return messages.sort(([queueA, idA], [queueB, idB]) => compareStrings(queueA, queueB) || idA - idB);
   }
@@ -174,7 +174,7 @@ export class MessageStore implements RowStore {
     if (this.#checkpointPages !== undefined)
       throw new Error('a checkpoint view of the messages began before the previous one was flushed');
     const pages = [...this.#context.dirtyPages].filter((page) => page.beginCheckpoint());
-    this.#checkpointPages = pages.sort((a, b) => compareStrings(a.queue, b.queue) || a.baseId - b.baseId);
+    this.#checkpointPages = pages.sort((a, b) => compareStrings(a.backlogName, b.backlogName) || a.baseId - b.baseId);
     this.#nextPageToWrite = 0;
     this.#context.generation++;
     this.#context.dirtyPages = new Set();
@@ -274,8 +274,8 @@ export class MessageStore implements RowStore {
 
 function isDueBefore(a: DueSlot, b: DueSlot): boolean {
   const order = compareTimerKeys(
-    [-a.overdue_ms, a.page.queue, a.page.baseId],
-    [-b.overdue_ms, b.page.queue, b.page.baseId],
+    [-a.overdue_ms, a.page.backlogName, a.page.baseId],
+    [-b.overdue_ms, b.page.backlogName, b.page.baseId],
   );
   return order < 0 || (order === 0 && a.slot < b.slot);
 }

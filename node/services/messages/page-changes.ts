@@ -10,7 +10,7 @@ import { BodiesRowWriter, encodePageKey, encodeStatesRow, ROW_KIND } from './row
 export type PageRowChange = 'none' | 'put' | 'delete';
 
 export interface PageSource {
-  readonly queue: string;
+  readonly backlogName: string;
   readonly baseId: number;
   readonly index: PageIndex;
   readonly arena: BodyArena;
@@ -46,19 +46,19 @@ export class PageChanges {
 
   /** Writes the pending rows until `out` is full. Returns true if all rows have been written. */
   writeRows(out: RowSink): boolean {
-    const { queue, baseId } = this.#source;
+    const { backlogName, baseId } = this.#source;
     if (this.#bodiesChange !== 'none') {
       if (out.isFull) return false;
-      const key = encodePageKey(queue, baseId, ROW_KIND.bodies);
+      const key = encodePageKey(backlogName, baseId, ROW_KIND.bodies);
       if (this.#bodiesChange === 'put') this.#writeBodies((bytes) => out.reserve(key, bytes));
       else out.delete(key);
       this.#bodiesChange = 'none';
     }
     if (this.#statesChange !== 'none') {
       if (out.isFull) return false;
-      if (this.#statesChange === 'put')
-        out.put(encodePageKey(queue, baseId, ROW_KIND.states), this.#capturedStates ?? this.#encodeCurrentStates());
-      else out.delete(encodePageKey(queue, baseId, ROW_KIND.states));
+      const key = encodePageKey(backlogName, baseId, ROW_KIND.states);
+      if (this.#statesChange === 'put') out.put(key, this.#capturedStates ?? this.#encodeCurrentStates());
+      else out.delete(key);
     }
     return true;
   }

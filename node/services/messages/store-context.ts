@@ -13,7 +13,7 @@ export const compareTimerKeys = TIMER_KEY.compare;
  * The clocks for message timers. In-flight messages use cluster time, which stops while the cluster is down, so that
  * workers lose none of their visibility timeout. Delays and expiry use wall-clock time.
  */
-export const CLOCKS = { counted: 0, date: 1 } as const;
+export const CLOCKS = { cluster: 0, wall: 1 } as const;
 export type TimerClock = (typeof CLOCKS)[keyof typeof CLOCKS];
 
 export class StoreContext<Page = unknown, Backlog = unknown> {

@@ -69,7 +69,7 @@ export class QueueCommands {
     for (const body of bodies) {
       const rejection = this.#lifecycle.capacity.checkAdd(queue, volumeOf(body), at);
       // Stop if the queue cannot be created: that applies to every message, and the check is expensive.
-      if (rejection?.form === 'refusal' && rejection.code !== 'QUEUE_FULL') return rejection;
+      if (rejection?.form === 'rejection' && rejection.code !== 'QUEUE_FULL') return rejection;
       firstRejection ??= rejection;
       if (rejection === undefined) accepted++;
       ids.push(rejection === undefined ? this.#lifecycle.add(queue, body) : 0);

@@ -404,7 +404,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   deadline(): number {
     const { quarantine, events, rates, groupHolds } = this.#lifecycle;
     const messageDeadline = Math.min(
-      this.#messages.nextTimerTime(CLOCKS.counted),
+      this.#messages.nextTimerTime(CLOCKS.cluster),
       quarantine.deadline(),
       rates.deadline(),
     );
@@ -413,7 +413,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
 
   dateDeadline(): number {
     return Math.min(
-      this.#messages.nextTimerTime(CLOCKS.date),
+      this.#messages.nextTimerTime(CLOCKS.wall),
       this.#lifecycle.events.dateDeadline(),
       this.schedules.deadline(),
     );

@@ -62,7 +62,7 @@ export interface PlannedCron extends UnplannedSchedule {
   /** Why the leader could not compute the next run, or why the times may not be the intended ones; otherwise ''. */
   readonly problem: string;
   /** True if the next run comes from a `plan` entry of release 0.2.0, which does not preserve `last`. */
-  readonly isByDate: boolean;
+  readonly isOnTimeline: boolean;
 }
 
 const NAME_FIELD = text(LIMITS.name_length_max);
@@ -119,7 +119,7 @@ const UNPLANNED_ROW: PagedRowCodec<ScheduleKey, UnplannedSchedule> = {
 const CRON_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53, u53, PROBLEM_FIELD, flag);
 const CRON_ROW: PagedRowCodec<ScheduleDueKey, PlannedCron> = {
   bytesOf: ([, queue, name], { cron, problem }) => 150 + queue.length + name.length + cron.length + problem.length,
-  pack: ({ made, cron, timezone, last, next, problem, isByDate: isOnTimeline }) => [
+  pack: ({ made, cron, timezone, last, next, problem, isOnTimeline }) => [
     made,
     cron,
     timezone,
@@ -130,7 +130,7 @@ const CRON_ROW: PagedRowCodec<ScheduleDueKey, PlannedCron> = {
   ],
   unpack(packed, [, queue, name]) {
     const [made, cron, timezone, last, next, problem, isOnTimeline] = CRON_FIELDS.check(packed);
-    return { queue, name, made, cron, timezone, last, next, problem, isByDate: isOnTimeline };
+    return { queue, name, made, cron, timezone, last, next, problem, isOnTimeline };
   },
 };
 
@@ -356,7 +356,7 @@ export class Schedules {
       last,
       next: wallTime,
       problem: wallPlan?.problem ?? '',
-      isByDate: isOnTimeline,
+      isOnTimeline,
     };
     this.#byWallTime.put([dueWallTimeOf(schedule), queue, name], state, true);
   }

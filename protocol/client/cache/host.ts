@@ -94,7 +94,7 @@ const NEAR_CACHE_CLOSE_POLICY: ClosePolicy = {
 };
 
 export class CacheHost<R> implements ClientService {
-  readonly alarms: TimerHeap;
+  readonly timers: TimerHeap;
   readonly links: LinkPool;
   readonly controller: CacheController<R>;
   readonly #connection: ClusterConnection;
@@ -123,7 +123,7 @@ export class CacheHost<R> implements ClientService {
     const session = { clientId, ttl_ms: CACHE_SESSION_TTL_MS, follow: true, purpose: CACHE_SESSION_MARKER };
     this.#connection = new ClusterConnection({ ...session, cluster, nodes: [], timeout_ms: CACHE_SESSION_TTL_MS }, env);
     this.#connection.watch(this);
-    this.alarms = this.#connection.timers;
+    this.timers = this.#connection.timers;
     this.links = this.#connection.links;
     this.controller = new CacheController(settings);
     this.#nodes = settings.nodes;
@@ -137,7 +137,7 @@ export class CacheHost<R> implements ClientService {
   }
 
   /** Returns the cache line if a read can use its value immediately. This is the hot path of every cache hit. */
-  tryHit(key: string, now_ms = this.alarms.now()): CacheLine<R> | undefined {
+  tryHit(key: string, now_ms = this.timers.now()): CacheLine<R> | undefined {
     return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms) : undefined;
   }
 
@@ -156,7 +156,7 @@ export class CacheHost<R> implements ClientService {
 
   /** Runs `operation` on the controller, and schedules the actions that result. */
   withController<T>(operation: (controller: CacheController<R>, now_ms: number) => T): T {
-    const now_ms = this.alarms.now();
+    const now_ms = this.timers.now();
     // After the machine wakes, messages arrive before timers fire, so first check whether the session may have expired.
     this.#session.hasValidLease(now_ms);
     const result = operation(this.controller, now_ms);
@@ -260,7 +260,7 @@ export class CacheHost<R> implements ClientService {
       for (const [key, { version }] of records) onWritten(key, version);
     };
     const [name = ''] = records[0] ?? [];
-    const task: CommandSpec = { ...command, body: command.encodeBodyAt(this.alarms.now()), name, fence: '', toResult };
+    const task: CommandSpec = { ...command, body: command.encodeBodyAt(this.timers.now()), name, fence: '', toResult };
     this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, onEnd);
   }
 
@@ -299,7 +299,7 @@ export class CacheHost<R> implements ClientService {
   close(done: () => void, policy: ClosePolicy = NEAR_CACHE_CLOSE_POLICY): void {
     const { isNeeded, isCutOff, timeout_ms } = policy;
     this.#isClosing = true;
-    const start_ms = this.alarms.now();
+    const start_ms = this.timers.now();
     const pollTimer = new CallbackTimer(() => {
       let inFlight = 0;
       for (const { lines } of this.#givesInFlight.values()) inFlight += lines;
@@ -308,7 +308,7 @@ export class CacheHost<R> implements ClientService {
       const isUnavailable = isCutOff();
       const isWaiting = isNeeded() || this.hasUnflushedWrites || (this.holdsLines && !isUnavailable);
       const limit_ms = isUnavailable ? CLOSE_TIMEOUT_MS : timeout_ms;
-      if (isWaiting && this.alarms.now() < start_ms + limit_ms) this.alarms.set(pollTimer, 5);
+      if (isWaiting && this.timers.now() < start_ms + limit_ms) this.timers.set(pollTimer, 5);
       else this.#endSession(done, isUnavailable);
     });
     if (this.#isStarted && !this.#isClosed) pollTimer.fire();
@@ -391,7 +391,7 @@ export class CacheHost<R> implements ClientService {
   #scheduleActions(): void {
     if (this.#isDrainScheduled || this.#isClosed) return;
     this.#isDrainScheduled = true;
-    this.alarms.defer(() => {
+    this.timers.defer(() => {
       this.#isDrainScheduled = false;
       if (!this.#isClosed) this.#runActions();
     });
@@ -412,16 +412,16 @@ export class CacheHost<R> implements ClientService {
     }
     for (const group of [...gives.keys()]) this.#sendGives(group, gives);
     const due_ms = this.controller.deadline();
-    if (due_ms === Number.POSITIVE_INFINITY) this.alarms.clear(this.#tickTimer);
-    else this.alarms.set(this.#tickTimer, due_ms - this.alarms.now());
+    if (due_ms === Number.POSITIVE_INFINITY) this.timers.clear(this.#tickTimer);
+    else this.timers.set(this.#tickTimer, due_ms - this.timers.now());
   }
 
   #notifyHandlers(action: Exclude<CacheAction<R>, { kind: 'take' | 'give' }>): void {
     switch (action.kind) {
-      case 'tell':
+      case 'respond':
         this.#handlers.onResult(action.request, action.record, action.state);
         return;
-      case 'refuse':
+      case 'conflict':
         this.#handlers.onConflict(action.request, action.record);
         return;
       case 'drop':
@@ -440,7 +440,7 @@ export class CacheHost<R> implements ClientService {
 
   #queueTake(group: string, key: string, mode: TakeMode, backup: number): void {
     this.#subscribeToRecalls(group);
-    const takeWindow = this.#takeWindows.get(group) ?? new TakeWindow(this.alarms);
+    const takeWindow = this.#takeWindows.get(group) ?? new TakeWindow(this.timers);
     this.#takeWindows.set(group, takeWindow);
     takeWindow.add(() => this.#sendTake(takeWindow, group, key, mode, backup));
   }
@@ -501,7 +501,7 @@ export class CacheHost<R> implements ClientService {
       operation: LINE_OPERATIONS.give,
       name: gives[0]?.key ?? '',
       tracer: this.#firstTrace(gives),
-      body: encodeGive(gives, this.alarms.now()),
+      body: encodeGive(gives, this.timers.now()),
       // A retry with the original remaining time would delay the key's expiry by the time that the command has waited.
       encodeBodyAt: gives.some(hasExpiry) ? (now_ms) => encodeGive(gives, now_ms) : undefined,
       fence: '',
@@ -544,7 +544,7 @@ export class CacheHost<R> implements ClientService {
   #rejectIfClosing(request: R): boolean {
     if (!this.#isClosing) return false;
     const error = new ConcordError('CLOSED', 'the cache is closing', { definite: true });
-    this.alarms.defer(() => this.#handlers.onError(request, error));
+    this.timers.defer(() => this.#handlers.onError(request, error));
     return true;
   }
 

@@ -201,7 +201,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
   onLineDropped(key: string): void {
     // Run after any promise that was just resolved with the old value, or the application would keep that value.
     for (const listener of this.#listeners)
-      this.#host.alarms.defer(() => {
+      this.#host.timers.defer(() => {
         if (this.#listeners.has(listener)) listener(key);
       });
   }
@@ -244,7 +244,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
       pending.reject = createRejecter(resolve);
     });
     this.#pendingReads.add(pending);
-    this.#host.alarms.set(pending, timeout_ms);
+    this.#host.timers.set(pending, timeout_ms);
     const unlisten = onAbort(signal, () => fail(abandonedQueryError('CANCELLED', true)));
     this.#host.read(key, pending);
     try {
@@ -256,7 +256,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
 
   /** Removes a pending read and clears its timeout. Returns false if the read was no longer pending. */
   #removePending(pending: NearCacheRead): boolean {
-    this.#host.alarms.clear(pending);
+    this.#host.timers.clear(pending);
     return this.#pendingReads.delete(pending);
   }
 }

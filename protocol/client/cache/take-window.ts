@@ -19,8 +19,8 @@ export class TakeWindow {
   #outgoing: (() => void)[] = [];
   #inFlight = 0;
 
-  constructor(alarms: TimerHeap) {
-    this.#timers = alarms;
+  constructor(timers: TimerHeap) {
+    this.#timers = timers;
   }
 
   /** Calls `send` once a slot is free. The caller must then call either `onResponse` or `releaseSlot`, once. */

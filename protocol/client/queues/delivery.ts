@@ -27,7 +27,7 @@ type QueueOperations = (typeof QUEUE_SERVICE)['operations'];
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
 
 /** A delivered message in wire format: [id, body, delivery, failures]. */
-export type WireMessage = FieldValue<QueueOperations['queue.consume']['result']>[number];
+export type DeliveryFields = FieldValue<QueueOperations['queue.consume']['result']>[number];
 
 /** The queue that delivered a message, with the connection and helpers that are needed to settle the message. */
 export interface QueueContext {
@@ -44,7 +44,7 @@ export class Delivery<Job> implements Message<Job> {
   readonly deliveries: number;
   readonly failures: number;
   /** `done`: acked. `back`: nacked or rejected. `lost`: redelivered or removed. Unset until the cluster responds. */
-  finalState: 'done' | 'back' | 'lost' | undefined;
+  finalState: 'done' | 'returned' | 'lost' | undefined;
   outcome: NackResult | undefined;
   /** True once the application has acked, nacked or rejected. The command is sent even if no caller awaits it. */
   isDecided = false;
@@ -54,7 +54,7 @@ export class Delivery<Job> implements Message<Job> {
   readonly #deliveryKey: DeliveryKey;
   #hasWarned = false;
 
-  constructor(context: QueueContext, [id, body, delivery, failures]: WireMessage) {
+  constructor(context: QueueContext, [id, body, delivery, failures]: DeliveryFields) {
     this.#context = context;
     this.id = id;
     this.body = decodeBody(body) as Job;
@@ -91,7 +91,7 @@ export class Delivery<Job> implements Message<Job> {
   }
 
   nack(rawOptions?: NackOptions): Promise<NackResult> {
-    return this.#settleOrWarn('nack', 'back', async () => {
+    return this.#settleOrWarn('nack', 'returned', async () => {
       const { delay_ms, release, error, ...options } = checkOptions(QUEUE_OPTIONS.nack.check(rawOptions));
       const delay = delay_ms === undefined || delay_ms === null ? null : checkDuration('delay_ms', delay_ms);
       const decode = (value: unknown) => {
@@ -122,7 +122,7 @@ export class Delivery<Job> implements Message<Job> {
   }
 
   reject(reason = '', options?: CallOptions): Promise<void> {
-    return this.#settleOrWarn('reject', 'back', () => {
+    return this.#settleOrWarn('reject', 'returned', () => {
       const argument: ArgumentOf<'queue.reject'> = [
         this.id,
         this.deliveries,
@@ -207,7 +207,7 @@ export class Delivery<Job> implements Message<Job> {
     );
   }
 
-  #settleOrWarn<T>(method: string, state: 'done' | 'back', run: () => Promise<T>): Promise<T> {
+  #settleOrWarn<T>(method: string, state: 'done' | 'returned', run: () => Promise<T>): Promise<T> {
     const settling = this.#settle(state, run);
     this.settling = settling;
     return this.warnIfIgnored(method, settling, () => {
@@ -215,7 +215,7 @@ export class Delivery<Job> implements Message<Job> {
     });
   }
 
-  async #settle<T>(state: 'done' | 'back', run: () => Promise<T>): Promise<T> {
+  async #settle<T>(state: 'done' | 'returned', run: () => Promise<T>): Promise<T> {
     try {
       const result = await this.#runTracked(run);
       this.#markEnded(state);
@@ -244,7 +244,7 @@ export class Delivery<Job> implements Message<Job> {
     }
   }
 
-  #markEnded(state: 'done' | 'back' | 'lost'): void {
+  #markEnded(state: 'done' | 'returned' | 'lost'): void {
     this.finalState ??= state;
     this.#context.inFlight.delete(this.#deliveryKey);
   }

@@ -20,7 +20,7 @@ import { responseNumber, responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { AckBatcher } from './ack-batcher.js';
 import { checkDedupId, checkMessageCount, checkMessageId, checkPriority, checkVisibility } from './arguments.js';
-import { Delivery, type QueueContext, type WireMessage } from './delivery.js';
+import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { InFlightMessages } from './in-flight-messages.js';
 import { JobEventSubscription } from './job-events.js';
@@ -188,7 +188,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     ];
     const context = this.#context();
     const decode = ({ value }: CallResponse) =>
-      (value as WireMessage[]).map((wireMessage) => new Delivery<Job>(context, wireMessage));
+      (value as DeliveryFields[]).map((fields) => new Delivery<Job>(context, fields));
     return await this.#connection.runAt(context.target, 'queue.consume', argument, options, decode, {
       confirmsEagerly: true,
     });

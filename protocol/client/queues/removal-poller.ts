@@ -75,7 +75,7 @@ export class RemovalPoller<Job> {
   /** True if the handler is running and has not acked, nacked or rejected its job. An ack also removes the message. */
   #isActive(task: WorkerTask<Job>): boolean {
     const isSettled =
-      task.isDecided || task.settling !== undefined || task.finalState === 'done' || task.finalState === 'back';
+      task.isDecided || task.settling !== undefined || task.finalState === 'done' || task.finalState === 'returned';
     return this.#running.has(task) && !task.isAborted && !isSettled;
   }
 }

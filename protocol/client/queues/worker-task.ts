@@ -9,7 +9,7 @@ import { tryAsync } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import type { AckBatcher } from './ack-batcher.js';
 import { checkVisibility } from './arguments.js';
-import { Delivery, describeError, type QueueContext, type WireMessage } from './delivery.js';
+import { Delivery, type DeliveryFields, describeError, type QueueContext } from './delivery.js';
 import { QUEUE_OPTIONS } from './options.js';
 import { ProgressReporter } from './progress-reporter.js';
 import { checkJobValueSize, encodeResultError } from './results.js';
@@ -52,7 +52,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   #lastReport: { readonly sent: Promise<void>; readonly returned: Promise<void> } | undefined;
 
   /** `limit_ms` is the job timeout (0: none), and `now_ms` is the time at which the message arrived. */
-  constructor(context: QueueContext, acks: AckBatcher, message: WireMessage, limit_ms: number, now_ms: number) {
+  constructor(context: QueueContext, acks: AckBatcher, message: DeliveryFields, limit_ms: number, now_ms: number) {
     super(context, message);
     this.#context = context;
     this.#acks = acks;
@@ -138,7 +138,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
 
   /** True once this worker has acked, nacked or rejected the job, so that its progress no longer matters. */
   get #isSettled(): boolean {
-    return this.isDecided || this.finalState === 'done' || this.finalState === 'back';
+    return this.isDecided || this.finalState === 'done' || this.finalState === 'returned';
   }
 
   get #isUndecided(): boolean {

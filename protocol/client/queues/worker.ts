@@ -18,7 +18,7 @@ import { callListener, emitErrorWarning } from '../session/callbacks.js';
 import type { CallResponse } from '../session/types.js';
 import { AckBatcher } from './ack-batcher.js';
 import { checkMessageCount } from './arguments.js';
-import type { QueueContext, WireMessage } from './delivery.js';
+import type { DeliveryFields, QueueContext } from './delivery.js';
 import { RemovalPoller } from './removal-poller.js';
 import { shutdownSignals } from './shutdown-signals.js';
 import type { Handler, WorkFailure, WorkOptions, WorkProgress } from './types.js';
@@ -174,9 +174,9 @@ export class QueueWorker<Job> {
       const argument: [number, number, number, boolean] = [limit, LONG_POLL_MS, visibilityFor(this.#limit_ms), false];
       const decode = ({ value }: CallResponse) => {
         const now_ms = timers.now();
-        const toTask = (message: WireMessage) =>
+        const toTask = (message: DeliveryFields) =>
           new WorkerTask<Job>(this.#context, this.#acks, message, this.#limit_ms, now_ms);
-        return (value as WireMessage[]).map(toTask);
+        return (value as DeliveryFields[]).map(toTask);
       };
       const tasks = await connection.runAt(target, 'queue.consume', argument, options, decode, CONFIRM_FIRST);
       this.#backoff.reset();

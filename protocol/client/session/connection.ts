@@ -138,11 +138,11 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     options: CallOptions | undefined,
     toResult: (response: CallResponse) => T,
     policy?: CommandPolicy,
-    form: 'command' | 'read' = 'command',
+    kind: 'command' | 'read' = 'command',
   ): Promise<T> {
     return tryAsync(() => {
       const resolved = this.checkCall(options, policy?.spansSessions);
-      const body = encodeRequestBody(name, form, argument);
+      const body = encodeRequestBody(name, kind, argument);
       if (ACQUIRING_OPERATIONS.has(name)) this.session.keepaliveBridge.activate();
       // List each field, because V8 uses a slow path for an object literal with a spread in the middle.
       const spec: CommandSpec = {

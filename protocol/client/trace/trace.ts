@@ -121,10 +121,10 @@ export class CallTrace extends HopTracer implements Trace {
   }
 
   /** Sends an admin request to `node`. Returns undefined if it fails, for example as forbidden or unsupported. */
-  async #queryAdmin<T>(node: string, word: string, argument: object): Promise<T | undefined> {
+  async #queryAdmin<T>(node: string, command: string, argument: object): Promise<T | undefined> {
     const options = { timeout_ms: QUERY_TIMEOUT_MS, signal: undefined, node, fence: '', onReceipt: undefined };
     const buildMessage = (correlation: number, deadline_ms: number) =>
-      ({ kind: 'admin', correlation, deadline_ms, word, argument }) as const;
+      ({ kind: 'admin', correlation, deadline_ms, word: command, argument }) as const;
     try {
       const kind = { hasEffect: false, responseKind: 'answer', group: '' } as const;
       return (await this.#connection.query(options, kind, buildMessage, fullResponse)).value as T;

@@ -22,7 +22,7 @@ export const BACKUP_SERVICE = {
       needs: BACKUP_ACCESS,
       argument: tuple(identifier('client_time', u53)),
       result: named('recorded time', u53),
-      meaning:
+      description:
         "Records the time at which a complete backup was written. Argument: `[client time in ms since 1970]`. Result: the recorded time. If the cluster knows the wall-clock time, it records its own time instead of the client's.",
       text: () => 'backup completed',
     }),

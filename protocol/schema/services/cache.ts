@@ -131,9 +131,9 @@ const LIST_LINES = read(87, {
   since: 2,
   needs: READ_ALL_ACCESS,
   argument: tuple(key, key, pageSize),
-  takes: 'invalid argument for line.list: expected [glob, after, limit]',
+  malformedMessage: 'invalid argument for line.list: expected [glob, after, limit]',
   result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
-  meaning:
+  description:
     'Lists the cache lines (cached keys) of one shard in key order. Argument: `[glob, key after which to start, maximum rows]`. Result: one row per key, `[key, version, ownership, owner, sharers, waiting requests]`. Ownership is 0 (free), 1 (shared), 2 (owned by one cache) or 3 (owned by a cache whose session has ended).',
   text: ([glob]) => `lines ${glob}`,
 });
@@ -143,7 +143,7 @@ const LIST_KEYS = read(89, {
   needs: READ_ALL_ACCESS,
   argument: tuple(key, key, pageSize),
   result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
-  meaning:
+  description:
     'Lists the cache keys of one shard in order, one page at a time. Argument: `[prefix, key after which to start, page size]`. Result: one row `[key, whether it has a value]` per key. The second item is nil if a cache holds the key exclusively, because only that cache knows. A page can be short, so continue until a page is empty.',
   text: ([prefix]) => `keys ${prefix}`,
 });
@@ -210,11 +210,11 @@ export const CACHE_SERVICE = {
       lasting: ['wait', 'hold'],
       since: 2,
       needs: ([mode], name) => [mode === TAKE_MODE.S ? readAccess('key', name) : writeAccess('key', name)],
-      about: KEY_NAMING,
+      nameRule: KEY_NAMING,
       argument: tuple(named('u32', identifier('mode', between(TAKE_MODE.S, TAKE_MODE.X))), session),
-      takes: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
+      malformedMessage: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
       result: tuple(u53, u32, record, session),
-      meaning:
+      description:
         "Acquires a cache line: the right of the sending cache to keep a copy of a key. Argument: `[mode, backup]`. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. `backup` is the session of the backup replica, the second cache that keeps the owner's unflushed writes. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
       text: ([mode], name) => `take ${name} ${letterOf(TAKE_MODE, mode)}`,
     }),
@@ -229,9 +229,9 @@ export const CACHE_SERVICE = {
         tuple(key, identifier('grant', u53), ranged('state', u32, HOLD_STATE.I, HOLD_STATE.E), session, orNull(record)),
         lines_per_command_max.value,
       ),
-      takes: 'invalid argument for line.give: expected [[key, grant, state, backup, record]...]',
+      malformedMessage: 'invalid argument for line.give: expected [[key, grant, state, backup, record]...]',
       result: list(flag, lines_per_command_max.value),
-      meaning:
+      description:
         "Relinquishes or downgrades the sender's cache lines (its copies of keys), and writes their values back to the shard. Argument: one item `[key, grant, state to keep, backup, record]` per key, all of the same shard. Result: a success flag per item. `grant` and `backup` are as in `line.take`, and an item fails if its grant is not the current one. The state to keep is 0 (none), 1 (shared) or 2 (exclusive). `record` has the value and its version, or is nil if the shard already has the value. A record whose last item is `[[0, 0, 0]]` keeps the stored expiry.",
       text: (lines) => {
         const [key, , keptState] = lines[0] ?? [];
@@ -244,9 +244,9 @@ export const CACHE_SERVICE = {
       since: 2,
       needs: ([, , records]) => records.map(([key]) => writeAccess('key', key)),
       argument: tuple(session, flag, list(tuple(key, record), lines_per_command_max.value)),
-      takes: 'invalid argument for line.recover: expected [owner, last, [[key, record]...]]',
+      malformedMessage: 'invalid argument for line.recover: expected [owner, last, [[key, record]...]]',
       result: u53,
-      meaning:
+      description:
         "Stores the unflushed writes of a cache whose session has ended. The sender is that cache's backup replica, which has copies of those writes. Argument: `[session of the ended cache, last, [[key, record]...]]`. Result: the number of records that were newer than the stored ones. If `last` is true, the shard also frees the ended cache's lines for which the sender is the backup replica.",
       text: ([owner, , lines]) => `recover ${lines.length} lines of ${owner}`,
     }),
@@ -254,9 +254,9 @@ export const CACHE_SERVICE = {
       since: 3,
       needs: ([, records]) => records.map(([key]) => writeAccess('key', key)),
       argument: tuple(session, list(tuple(key, record), lines_per_command_max.value)),
-      takes: 'invalid argument for line.save: expected [owner, [[key, record]...]]',
+      malformedMessage: 'invalid argument for line.save: expected [owner, [[key, record]...]]',
       result: u53,
-      meaning:
+      description:
         "Stores the unflushed writes of a cache that has become unreachable. That cache's backup replica, which has copies of the writes, sends them in case it fails too. Argument: `[session of the unreachable cache, [[key, record]...]]`. Result: the number of records that were newer than the stored ones. The unreachable cache keeps its cache lines, but from then on the shard accepts its records only if they are newer.",
       text: ([owner, lines]) => `save ${lines.length} lines of ${owner}`,
     }),
@@ -265,7 +265,7 @@ export const CACHE_SERVICE = {
       needs: OPERATE_ACCESS,
       argument: tuple(session, flag),
       result: u53,
-      meaning:
+      description:
         'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. The leader of a shard sends it if a cache does not relinquish a line in time. Argument: `[session, as backup]`. Result: the number of cache lines. If `as backup` is true, the command instead frees the lines whose owner has ended and whose backup replica is that session.',
       text: ([sessionId, asBackup]) => `reclaim lines ${asBackup ? 'with backup' : 'of'} ${sessionId}`,
     }),
@@ -274,11 +274,11 @@ export const CACHE_SERVICE = {
       since: 2,
       needs: { fromName: (name) => writeAccess('key', name) },
       grows: writesValue,
-      about: KEY_NAMING,
+      nameRule: KEY_NAMING,
       argument: tuple(value, expire_ms, WRITE_CONDITION),
-      takes: 'invalid argument for line.write: expected [value, expire_ms, condition]',
+      malformedMessage: 'invalid argument for line.write: expected [value, expire_ms, condition]',
       result: tuple(u53),
-      meaning:
+      description:
         "Writes a cache key through the Raft log. Argument: `[value or nil to delete the key, TTL in ms or 0 for none, condition]`. Result: `[new version]`. If the condition on the key's version or value does not hold, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.",
       text: ([newValue, expire_ms, condition], name) => {
         const [kind, expected] = condition ?? [];
@@ -294,22 +294,22 @@ export const CACHE_SERVICE = {
       since: 4,
       needs: { fromName: (name) => writeAccess('key', name) },
       grows: true,
-      about: KEY_NAMING,
+      nameRule: KEY_NAMING,
       argument: tuple(opaque('value', limits.value_bytes_max.value), version),
       result: tuple(u53),
-      meaning:
+      description:
         'Replaces the value of a cache key if the key has the expected version, and keeps its expiry. Argument: `[value, expected version]`, where version 0 means that the key does not exist. Result: `[new version]`. For any other version, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: ([newValue, version], name) => `update ${name} ${formatMsgpack(newValue)} --if-version ${version}`,
     }),
     'line.read': command(84, {
       lasting: ['wait'],
       since: 2,
-      about: KEY_NAMING,
+      nameRule: KEY_NAMING,
       needs: { fromName: (name) => readAccess('key', name) },
       argument: tuple(),
-      takes: 'invalid argument for line.read: expected []',
+      malformedMessage: 'invalid argument for line.read: expected []',
       result: tuple(value, u53),
-      meaning:
+      description:
         'Reads a cache key through the Raft log, which is required for a read with a fencing token. Argument: `[]`. Result: `[value, version]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: (_, name) => `read ${name}`,
     }),
@@ -317,9 +317,9 @@ export const CACHE_SERVICE = {
       since: 2,
       needs: ([session]) => [{ session }],
       argument: tuple(session),
-      takes: 'invalid argument for line.watch: expected [session]',
+      malformedMessage: 'invalid argument for line.watch: expected [session]',
       result: tuple(list(tuple(key, u53, u32), LIMITS.items_max), list(tuple(session, key), LIMITS.items_max)),
-      meaning:
+      description:
         "Subscribes a cache to a shard's requests to relinquish or recover cache lines (copies of keys). Send it to the shard's leader, and again after a leader change or a reconnect. Argument: `[session of the cache]`. Result: two lists of open requests. The first has `[key, grant, state to keep]` for each line that the cache must relinquish. The second has `[owner, key]` for each line that the cache must recover, as the backup replica of an owner whose session has ended. Later requests arrive as `recalls` messages on the same connection.",
       text: ([sessionId]) => `watch lines of ${sessionId}`,
     }),
@@ -334,7 +334,7 @@ export const CACHE_SERVICE = {
           tuple(u53, u32, session, session, list(session, sharers_max.value), u53, u53, u53),
         ),
       ),
-      meaning:
+      description:
         'Returns which caches hold a key, according to its shard. Argument: `[]`. Result: nil, or `[version, ownership, session of the owner, session of its backup replica, [sessions with a shared copy], waiting requests, bytes, remaining TTL in ms]`. Ownership is 0 (free), 1 (shared), 2 (owned by one cache) or 3 (owned by a cache whose session has ended).',
       text: (_, name) => `line ${name}`,
     }),

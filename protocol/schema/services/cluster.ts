@@ -44,7 +44,7 @@ export const CLUSTER_SERVICE = {
       needs: OPERATE_ACCESS,
       grows: true,
       argument: tuple(id, address, incarnation),
-      takes: 'invalid argument for member.join: expected [id, address, incarnation]',
+      malformedMessage: 'invalid argument for member.join: expected [id, address, incarnation]',
       result: tuple(
         named('cluster', text(LIMITS.name_length_max)),
         named('shards', u32),
@@ -52,7 +52,7 @@ export const CLUSTER_SERVICE = {
         list(tuple(...member), LIMITS.members_max),
         index,
       ),
-      meaning:
+      description:
         "Adds a node to the cluster. Argument: `[node ID, address, incarnation]`, where the incarnation is the random ID of the node's data directory. Result: `[full cluster name, shard count, initial members, current members, index]`. The log of every Raft group starts with the initial members. `index` is the log entry as of which the member list is current. The command is idempotent. For an existing member, it records a changed address and cancels a removal in progress. A node ID belongs to one incarnation permanently: joining with another fails with `NAME_TAKEN`.",
       text: ([nodeId, nodeAddress]) => `join ${nodeId} at ${nodeAddress}`,
     }),
@@ -60,9 +60,9 @@ export const CLUSTER_SERVICE = {
       since: 4,
       needs: OPERATE_ACCESS,
       argument: tuple(id, address, incarnation),
-      takes: 'invalid argument for member.move: expected [id, address, incarnation]',
+      malformedMessage: 'invalid argument for member.move: expected [id, address, incarnation]',
       result: flag,
-      meaning:
+      description:
         'Records the new address of a cluster member. A node sends it when its address has changed. Argument: `[node ID, address, incarnation]`. Result: whether the node is a member. Unlike `member.join`, it never admits a node and never cancels a removal.',
       text: ([nodeId, nodeAddress]) => `move ${nodeId} to ${nodeAddress}`,
     }),
@@ -70,9 +70,9 @@ export const CLUSTER_SERVICE = {
       since: 1,
       needs: OPERATE_ACCESS,
       argument: tuple(id),
-      takes: 'invalid argument for member.leave: expected [id]',
+      malformedMessage: 'invalid argument for member.leave: expected [id]',
       result: state,
-      meaning:
+      description:
         'Starts to remove a member from the cluster. The member gets no new replicas, and is removed when all its data has moved. Argument: `[node ID]`. Result: `"leaving"`, or `"removed"` once the removal is complete. Fails with `LAST_MEMBER` if no other member would remain.',
       text: ([nodeId]) => `leave ${nodeId}`,
     }),
@@ -80,9 +80,9 @@ export const CLUSTER_SERVICE = {
       since: 1,
       needs: READ_ALL_ACCESS,
       argument: tuple(),
-      takes: 'invalid argument for member.list: expected []',
+      malformedMessage: 'invalid argument for member.list: expected []',
       result: MEMBER_ROWS,
-      meaning:
+      description:
         'Lists all current and former members of the cluster, in ID order. Argument: `[]`. Result: one row `[node ID, address, incarnation, state, index]` per member. The state is `"member"`, `"leaving"` or `"removed"`, and `index` is the log entry that last admitted the member. If the rows do not fit one response, the read fails with `TOO_BIG`: use `member.page`.',
       text: () => 'member.list',
     }),
@@ -91,7 +91,7 @@ export const CLUSTER_SERVICE = {
       needs: READ_ALL_ACCESS,
       argument: tuple(id, clamped('most', u32, LIMITS.member_names_max)),
       result: tuple(MEMBER_ROWS, named('more', flag)),
-      meaning:
+      description:
         'Lists the current and former members of the cluster, one page at a time. Argument: `[node ID after which to start, page size]`. Result: `[rows as in member.list, whether more members follow]`.',
       text: () => 'member.page',
     }),
@@ -100,7 +100,7 @@ export const CLUSTER_SERVICE = {
       needs: OPERATE_ACCESS,
       argument: tuple(id, named('zone', text(ZONE_LENGTH_MAX))),
       result: named('changed', flag),
-      meaning:
+      description:
         'Sets the zone (failure domain) of a member. A node sends it whenever the zone that the cluster has recorded differs from its own `zone` setting. Argument: `[node ID, zone or "" for none]`. Result: whether the zone changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
       text: ([nodeId, zone]) => (zone === '' ? `${nodeId} has no zone` : `${nodeId} is in zone ${zone}`),
     }),
@@ -109,7 +109,7 @@ export const CLUSTER_SERVICE = {
       needs: OPERATE_ACCESS,
       argument: tuple(ranged('replicas', u32, 1, REPLICAS_MAX)),
       result: named('previous', u32),
-      meaning:
+      description:
         'Sets the replication factor: the number of replicas of each shard. Argument: `[replication factor]`. Result: the previous replication factor. Each shard then moves in the background to that many members, or to all members if there are fewer. `shard.map` shows the progress.',
       text: ([replicas]) => `replicas ${replicas}`,
     }),
@@ -117,7 +117,7 @@ export const CLUSTER_SERVICE = {
       since: 1,
       needs: READ_ALL_ACCESS,
       argument: tuple(),
-      takes: 'invalid argument for shard.map: expected []',
+      malformedMessage: 'invalid argument for shard.map: expected []',
       result: list(
         tuple(
           named('shard', text(LIMITS.group_length_max)),
@@ -128,7 +128,7 @@ export const CLUSTER_SERVICE = {
         ),
         LIMITS.shards_max,
       ),
-      meaning:
+      description:
         'Returns the nodes on which each shard should be placed. Argument: `[]`. Result: one row per shard, `[shard, nodes that should have a replica, preferred leader or "", epoch, settled]`. The epoch increases with every change of the placement. `settled` is true once the shard has reached that placement.',
       text: () => 'shard.map',
     }),

@@ -131,9 +131,9 @@ const LIST_FILES = read(118, {
     text(limits.path_bytes_max.value),
     clamped('limit', u32, limits.files_per_list_max.value),
   ),
-  takes: 'invalid argument for file.list: expected [prefix, after, limit]',
+  malformedMessage: 'invalid argument for file.list: expected [prefix, after, limit]',
   result: list(tuple(path, version, size, hash, age_ms, nodes), limits.files_per_list_max.value),
-  meaning:
+  description:
     'Lists files in path order, one page at a time. Argument: `[path prefix, path after which to start, page size]`. Result: one row per file, `[path, version, size, sha256, age_ms, nodes that have the file]`. A page can be short, so continue until a page is empty.',
   text: ([prefix]) => `ls ${prefix}`,
 });
@@ -166,10 +166,10 @@ export const FILE_SERVICE = {
       grows: true,
       argument: PUT_ARGUMENT,
       staged: toStagedFile,
-      takes:
+      malformedMessage:
         'invalid argument for file.put: expected [path, root, size, sha256, hash state, staged_at, nodes, condition]',
       result: tuple(version),
-      meaning:
+      description:
         'Commits a new version of a file whose chunks the client has already uploaded. Argument: `[path, root hash, size, sha256, hash state, staged_at, nodes, condition]`. Result: `[new version]`. `nodes` and `staged_at` are the nodes and the time that the `chunks_spread` request returned. `sha256` is nil for a file of at most one chunk, whose root hash is its SHA-256. The hash state lets later appends continue the SHA-256: it is the eight big-endian state words after the last full chunk, or nil. The condition can require that the file has a given version, whose content type and metadata the new version then keeps. If the condition does not hold, the command fails with `CONFLICT` and the detail `version`. If it fails with `RESTAGE`, send `chunks_spread` again and retry.',
       text: ([name, , bytes, , , , , condition]) => `put ${name}, ${bytes} bytes${formatCondition(condition)}`,
     }),
@@ -177,9 +177,9 @@ export const FILE_SERVICE = {
       since: 2,
       needs: ([path]) => [writeAccess('file', path)],
       argument: tuple(path, condition),
-      takes: 'invalid argument for file.remove: expected [path, condition]',
+      malformedMessage: 'invalid argument for file.remove: expected [path, condition]',
       result: tuple(version),
-      meaning:
+      description:
         "Removes a file. Its versions can still be read and restored for 24 hours. Argument: `[path, condition on the file's version or nil]`. Result: `[version that records the removal]`.",
       text: ([name, condition]) => `rm ${name}${formatCondition(condition)}`,
     }),
@@ -188,9 +188,9 @@ export const FILE_SERVICE = {
       needs: ([from, to]) => [writeAccess('file', from), writeAccess('file', to)],
       grows: true,
       argument: tuple(path, path, condition),
-      takes: 'invalid argument for file.move: expected [from, to, condition]',
+      malformedMessage: 'invalid argument for file.move: expected [from, to, condition]',
       result: tuple(version),
-      meaning:
+      description:
         'Renames a file. Earlier versions stay at the old path. Argument: `[old path, new path, condition on the version at the new path or nil]`. Result: `[version of the file at the new path]`.',
       text: ([from, to, condition]) => `mv ${from} ${to}${formatCondition(condition)}`,
     }),
@@ -199,9 +199,9 @@ export const FILE_SERVICE = {
       needs: ([path]) => [writeAccess('file', path)],
       grows: true,
       argument: tuple(path, version),
-      takes: 'invalid argument for file.revert: expected [path, version]',
+      malformedMessage: 'invalid argument for file.revert: expected [path, version]',
       result: tuple(version),
-      meaning:
+      description:
         'Restores an earlier version of a file as a new version, even if the file was removed. Argument: `[path, version to restore]`. Result: `[new version]`.',
       text: ([name, to]) => `revert ${name} ${to}`,
     }),
@@ -209,9 +209,9 @@ export const FILE_SERVICE = {
       since: 2,
       needs: OPERATE_ACCESS,
       argument: tuple(node, version, list(version, limits.missing_max.value)),
-      takes: 'invalid argument for file.holds: expected [node, version, [missing version...]]',
+      malformedMessage: 'invalid argument for file.holds: expected [node, version, [missing version...]]',
       result: flag,
-      meaning:
+      description:
         'Records which file versions a node has on its disk. Only nodes send it. Argument: `[node, version, missing]`: the node has the chunks of all file versions up to `version`, except those in the list `missing`. Result: whether the node is a member.',
       text: ([id, upTo, missing]) => `${id} has all file versions up to ${upTo}, with ${missing.length} missing`,
     }),
@@ -219,9 +219,9 @@ export const FILE_SERVICE = {
       since: 2,
       needs: ([path]) => [readAccess('file', path)],
       argument: tuple(path, version),
-      takes: 'invalid argument for file.find: expected [path, version]',
+      malformedMessage: 'invalid argument for file.find: expected [path, version]',
       result: orNull(FIND_RESULT),
-      meaning:
+      description:
         'Looks up one version of a file. Argument: `[path, version or 0 for the newest]`. Result: nil, or `[version, root hash, size, sha256, hash state, age_ms, nodes that have the file, nodes that lack it]`. The hashes are as in `file.put`. For a removed file, version 0 returns nil.',
       text: ([name, fileVersion]) => `stat ${name}${fileVersion === 0 ? '' : ` --version ${fileVersion}`}`,
     }),
@@ -231,9 +231,9 @@ export const FILE_SERVICE = {
       since: 2,
       needs: ([path]) => [readAccess('file', path)],
       argument: tuple(path),
-      takes: 'invalid argument for file.versions: expected [path]',
+      malformedMessage: 'invalid argument for file.versions: expected [path]',
       result: list(tuple(version, size, orNull(hash), age_ms), limits.versions_max.value + 1),
-      meaning:
+      description:
         'Lists the versions of a file, newest first. Argument: `[path]`. Result: one row `[version, size, sha256, age_ms]` per version. `sha256` is nil for a version that records a removal. The list is empty if the file has not existed within the last 24 hours.',
       text: ([name]) => `versions ${name}`,
     }),
@@ -244,7 +244,7 @@ export const FILE_SERVICE = {
       argument: tuple(PUT_ARGUMENT, description),
       staged: ([put]) => toStagedFile(put),
       result: tuple(version),
-      meaning:
+      description:
         'Commits a new version of a file, as `file.put` does, and also sets its content type and metadata. Argument: `[argument of file.put, [content type, [[metadata name, value]...]]]`. Pass `""` for no content type and `[]` for no metadata. Result: `[new version]`.',
       text: ([[name, , bytes, , , , , condition], [type]]) =>
         `put ${name}, ${bytes} bytes${type === '' ? '' : ` of ${type}`}${formatCondition(condition)}`,
@@ -254,7 +254,7 @@ export const FILE_SERVICE = {
       needs: ([path]) => [readAccess('file', path)],
       argument: tuple(path, version),
       result: orNull(tuple(FIND_RESULT, description)),
-      meaning:
+      description:
         'Looks up one version of a file, including its content type and metadata. Argument: `[path, version]`. Result: nil, or `[result of file.find, [content type, [[metadata name, value]...]]]`.',
       text: ([name, fileVersion]) => `stat ${name}${fileVersion === 0 ? '' : ` --version ${fileVersion}`}`,
     }),

@@ -40,7 +40,7 @@ export const LANE_SERVICE = {
       argument: tuple(),
       ignoresArgument: true,
       result: named('the reply of the cancelled command', any),
-      meaning:
+      description:
         'Cancels an earlier command of the session. Send it with the sequence number of the command to cancel. Argument: `[]`. If that command was already executed, the result is its cached reply. Otherwise `lane.void` fails with `VOID`.',
       text: (_argument, _name, lane) => `void command ${lane}`,
     }),
@@ -48,9 +48,9 @@ export const LANE_SERVICE = {
       since: 1,
       needs: NO_PERMISSION,
       argument: tuple(list(identifier('number', u53), LIMITS.window_max)),
-      takes: 'invalid argument for lane.confirm: expected [[sequence number...]]',
+      malformedMessage: 'invalid argument for lane.confirm: expected [[sequence number...]]',
       result: named('nil', any),
-      meaning:
+      description:
         'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take` or `queue.consume`. Argument: `[[sequence number of a command...]]`. Result: nil.',
       text: ([numbers]) => `confirm ${numbers.slice(0, SHOWN_SEQUENCE_NUMBERS_MAX).join(' ')}`,
     }),

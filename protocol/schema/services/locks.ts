@@ -106,12 +106,12 @@ const LIST_LOCKS = read(38, {
   since: 1,
   needs: READ_ALL_ACCESS,
   argument: either(tuple(name, sessionArg, pageSize), tuple(name, sessionArg, pageSize, name)),
-  takes: 'invalid argument for lock.list: expected [glob, session, limit] or [glob, session, limit, after]',
+  malformedMessage: 'invalid argument for lock.list: expected [glob, session, limit] or [glob, session, limit, after]',
   result: list(
     tuple(lock, token, mode, count('holders'), count('waiters'), list(session, limits.lock_sessions_max.value)),
     rows_max,
   ),
-  meaning:
+  description:
     'Lists the locks that are held or waited for, in name order. Argument: `[glob, session, limit]` or `[glob, session, limit, after]`, which selects up to `limit` locks whose names match `glob` and sort after the name `after`. A `session` other than 0 selects only the locks of that session.',
   text: ([glob, sessionId]) => (sessionId === 0 ? `locks ${glob}` : `locks ${glob} of ${sessionId}`),
 });
@@ -120,12 +120,12 @@ const LIST_WAITS = read(39, {
   since: 1,
   needs: READ_ALL_ACCESS,
   argument: either(tuple(pageSize), tuple(pageSize, skip)),
-  takes: 'invalid argument for lock.waits: expected [limit] or [limit, skip]',
+  malformedMessage: 'invalid argument for lock.waits: expected [limit] or [limit, skip]',
   result: list(
     tuple(session, owner, named('mode requested', u32), session, owner, lock, named('mode held', u32)),
     rows_max,
   ),
-  meaning:
+  description:
     'Lists which lock requests are blocked by which owners: the edges of the wait-for graph. Argument: `[maximum rows]` or `[maximum rows, rows to skip]`. Each row of the result names a waiter and then the owner that blocks it. The mode held is 0 if that owner does not hold the lock, but is ahead in the wait queue.',
   text: () => 'waits',
 });
@@ -193,15 +193,15 @@ export const LOCK_SERVICE = {
         birth,
         note,
       ),
-      takes:
+      malformedMessage:
         'invalid argument for lock.acquire: expected [owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]',
       result: list(grant, limits.locks_per_request_max.value),
-      meaning:
+      description:
         'Acquires one or more locks atomically. Argument: `[owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]`. Result: `[lock, mode, fencing token]` for each lock, in request order. `owner` is a number that the client chooses to identify the holder within its session. The modes are 1 (shared), 2 (update) and 3 (exclusive). If the owner already holds a lock in that mode or a stronger one, its hold count increases. If a lock is unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`. A `hold_ms` above 0 releases the locks automatically after that time. If the session ends while it holds the locks, they stay unavailable for `delay_ms`. `birth` is 0, except in a retry after `DEADLOCK`: pass the `birth` detail of that error, so that the owner keeps its seniority in later deadlocks.',
       text: ([ownerId, locks, wait_ms, hold_ms, delay_ms, , noteText]) => {
         const names = locks.map(([lockName]) => lockName).join(' ');
         const modes = locks.map(([, number]) => modeLetter(number));
-        const modeText = modes.every((lockName) => lockName === modes[0]) ? (modes[0] ?? 'x') : modes.join(',');
+        const modeText = modes.every((mode) => mode === modes[0]) ? (modes[0] ?? 'x') : modes.join(',');
         const verb = wait_ms === 0 ? 'try' : 'acquire';
         const flags = `${formatMsFlag('wait', wait_ms)}${formatMsFlag('hold', hold_ms)}${formatMsFlag('delay', delay_ms)}`;
         return `${verb} ${names} --mode ${modeText}${flags}${noteText === '' ? '' : ` --note ${noteText}`}${formatOwner(ownerId)}`;
@@ -212,9 +212,9 @@ export const LOCK_SERVICE = {
       // No permission is needed, because a release affects and reveals only a hold of the caller's own session.
       needs: NO_PERMISSION,
       argument: tuple(ownerArg, name, tokenArg, quantity('times', u32)),
-      takes: 'invalid argument for lock.release: expected [owner, lock, token, times]',
+      malformedMessage: 'invalid argument for lock.release: expected [owner, lock, token, times]',
       result: tuple(mode, count('times still held'), token),
-      meaning:
+      description:
         "Releases a reentrant lock. Argument: `[owner, lock, fencing token or 0, times]`. The owner's hold count decreases by `times`; if `times` is 0, the lock is released completely. Fails with `STALE_TOKEN` if the token is neither 0 nor the lock's current token.",
       text: ([ownerId, lockName, lockToken, times]) =>
         `release ${lockName}${lockToken === 0 ? '' : ` --token ${lockToken}`}${times === 0 ? '' : ` x${times}`}${formatOwner(ownerId)}`,
@@ -225,9 +225,9 @@ export const LOCK_SERVICE = {
       // Converting to shared mode needs no permission, because it can only weaken the caller's own hold.
       needs: ([, lockName, newMode]) => (newMode === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', lockName)]),
       argument: tuple(ownerArg, name, modeArg, wait_ms, birth),
-      takes: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',
+      malformedMessage: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',
       result: grant,
-      meaning:
+      description:
         'Changes the mode in which an owner holds a lock. Argument: `[owner, lock, new mode, wait_ms, birth]`, with the fields of `lock.acquire`. A downgrade is immediate. An upgrade waits for the other holders, but goes ahead of all waiters.',
       text: ([ownerId, lockName, newMode, wait_ms]) =>
         `convert ${lockName} ${modeLetter(newMode)}${formatMsFlag('wait', wait_ms)}${formatOwner(ownerId)}`,
@@ -236,9 +236,9 @@ export const LOCK_SERVICE = {
       since: 1,
       needs: OPERATE_ACCESS,
       argument: tuple(name, quantity('after_ms', u32)),
-      takes: 'invalid argument for lock.revoke: expected [lock, after_ms]',
+      malformedMessage: 'invalid argument for lock.revoke: expected [lock, after_ms]',
       result: tuple(named('token or 0', u53), count('holders')),
-      meaning:
+      description:
         'Takes a lock away from all its holders, and notifies them through `lock.news`. Argument: `[lock, after_ms]`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`.',
       text: ([lockName, after_ms]) => `revoke ${lockName}${formatMsFlag('after', after_ms)}`,
     }),
@@ -247,12 +247,12 @@ export const LOCK_SERVICE = {
       since: 1,
       needs: NO_PERMISSION,
       argument: tuple(identifier('seq', u53), wait_ms),
-      takes: 'invalid argument for lock.news: expected [seq, wait_ms]',
+      malformedMessage: 'invalid argument for lock.news: expected [seq, wait_ms]',
       result: list(
         tuple(named('seq', u53), named('kind', u53), owner, lock, token, named('ms', u53)),
         limits.session_news_max.value,
       ),
-      meaning:
+      description:
         "Returns the events that affect a session's locks, and can wait for the next one. Argument: `[seq, wait_ms]`. The command confirms the events up to the number `seq`, and returns the later ones. Event kind 1: the lock was held longer than its `hold_ms`. Kind 2: the lock was revoked. Kind 3: the holder is asked to release the lock within the event's `ms`. Kind 4: the user has lost the permission for this lock (kind 2 follows) or semaphore (the token is 0). If there are no events, the leader responds with `pending` and sends the result later: an empty list if `wait_ms` passes first. A second `lock.news` of the session ends the wait of the first.",
       text: ([seq, wait_ms]) => `lock events after ${seq}${formatMsFlag('wait', wait_ms)}`,
     }),
@@ -260,7 +260,7 @@ export const LOCK_SERVICE = {
       since: 1,
       needs: ([lockName]) => [readAccess('lock', lockName)],
       argument: either(tuple(name), tuple(name, skip, skip)),
-      takes: 'invalid argument for lock.find: expected [lock] or [lock, holders to skip, waiters to skip]',
+      malformedMessage: 'invalid argument for lock.find: expected [lock] or [lock, holders to skip, waiters to skip]',
       result: orNull(
         tuple(
           lock,
@@ -272,7 +272,7 @@ export const LOCK_SERVICE = {
           duration('delay_left'),
         ),
       ),
-      meaning:
+      description:
         'Returns up to 500 holders and 500 waiters of a lock, and their total counts. Argument: `[lock]`, or `[lock, holders to skip, waiters to skip]` for a later page.',
       text: ([lockName]) => `lock ${lockName}`,
     }),
@@ -284,9 +284,9 @@ export const LOCK_SERVICE = {
       since: 1,
       needs: ([lockName]) => [readAccess('lock', lockName)],
       argument: tuple(name, tokenArg),
-      takes: 'invalid argument for lock.fence: expected [lock, token]',
+      malformedMessage: 'invalid argument for lock.fence: expected [lock, token]',
       result: tuple(named('valid', flag), token),
-      meaning:
+      description:
         'Checks whether a fencing token is still valid, which means that the lock is currently held under that token. Argument: `[lock, token]`. Result: `[valid, current token or 0]`.',
       text: ([lockName, lockToken]) => `fence ${lockName}:${lockToken}`,
     }),

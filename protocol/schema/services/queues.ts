@@ -176,11 +176,11 @@ const SETTINGS_REFERENCE = SETTING_ENTRIES.map(([name, setting]) => {
 
 const LIST_QUEUES = read(31, {
   since: 2,
-  about: QUEUE_NAMING,
+  nameRule: QUEUE_NAMING,
   needs: READ_ALL_ACCESS,
   argument: tuple(name, name, maxCount),
   result: list(either(tuple(name, ...SUMMARY_FIELDS), tuple(name, ...SUMMARY_FIELDS, u32)), batchLimit.value),
-  meaning: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_COUNT_NOTE}`,
+  description: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_COUNT_NOTE}`,
   text: ([glob]) => `queues ${glob}`,
 });
 
@@ -297,56 +297,56 @@ export const QUEUE_SERVICE = {
       since: 1,
       needs: QUEUE_WRITE_ACCESS,
       grows: true,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       argument: tuple(body),
-      takes: 'invalid argument for queue.enqueue: expected [body], with the body as bytes',
+      malformedMessage: 'invalid argument for queue.enqueue: expected [body], with the body as bytes',
       result: u53,
-      meaning:
+      description:
         'Appends a message with priority 4 to a queue. Argument: `[body]`, where the body is any MessagePack value, encoded as bytes. Result: the message ID, which is higher than all earlier IDs in this queue.',
       text: ([value], queue) => `${queuePrefix(queue)}enqueue(${formatMsgpack(value)})`,
     }),
     'queue.dequeue': command(17, {
       lasting: ['wait'],
       since: 1,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(wait_ms),
-      takes: 'invalid argument for queue.dequeue: expected [wait_ms]',
+      malformedMessage: 'invalid argument for queue.dequeue: expected [wait_ms]',
       result: orNull(tuple(id, body)),
-      meaning:
+      description:
         'Removes the first message of a queue and returns it. The message is gone even if the reply is lost, so prefer `queue.take`. Argument: `[wait_ms]`, the longest time to wait if the queue is empty (0: do not wait). Result: `[id, body]`, or nil if no message arrived in time. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: formatDequeue,
     }),
     'queue.take': command(19, {
       lasting: ['wait'],
       since: 2,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(wait_ms),
-      takes: 'invalid argument for queue.take: expected [wait_ms]',
+      malformedMessage: 'invalid argument for queue.take: expected [wait_ms]',
       result: orNull(tuple(id, body)),
-      meaning:
+      description:
         'Returns the first message of a queue, and removes it only when the client confirms that it has received the result. Argument: `[wait_ms]`, the longest time to wait if the queue is empty, as in `queue.dequeue`. Result: `[id, body]`, or nil if there is no message. If the client cancels the command or its session ends before it confirms, the message is requeued. Cancelling with `lane.void` returns `VOID`, even if a message was delivered.',
       text: formatDequeue,
     }),
     'queue.size': read(18, {
       since: 1,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(),
-      takes: 'invalid argument for queue.size: expected []',
+      malformedMessage: 'invalid argument for queue.size: expected []',
       result: u53,
-      meaning: 'Counts the messages of a queue that are ready for delivery. Argument: `[]`. Result: the count.',
+      description: 'Counts the messages of a queue that are ready for delivery. Argument: `[]`. Result: the count.',
       text: (_, queue) => `${queuePrefix(queue)}queue.size`,
     }),
     'queue.produce': command(20, {
       since: 2,
       needs: QUEUE_WRITE_ACCESS,
       grows: true,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       argument: tuple(NEW_MESSAGES, every_ms),
       result: list(tuple(id, flag), batchLimit.value),
-      meaning:
+      description:
         'Adds several messages to a queue atomically. Argument: `[[message...], every_ms]`, where a message is `[body, delay_ms, priority, deduplication ID or "", expire_ms]`. Result: `[id, whether it is a duplicate]` for each message. Priority 9 is delivered first; `queue.enqueue` uses 4. If a deduplication ID was used within the deduplication window of the queue, nothing is added and the result has the ID of the earlier message. A message expires if it is not taken within `expire_ms` after its delay ends (0: never). If `every_ms` is above 0, each message is delayed by that interval and recurs until its ID is removed. A recurring message replaces one with the same deduplication ID if the body, priority or interval differs.',
       text: ([messages, every_ms], queue) => {
         const [first] = messages;
@@ -362,11 +362,11 @@ export const QUEUE_SERVICE = {
     'queue.consume': command(21, {
       lasting: ['wait', 'hold'],
       since: 2,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(clamped('most', u32, batchLimit.value, 1), wait_ms, visibility_ms, flag),
       result: list(tuple(id, body, delivery, u32), batchLimit.value),
-      meaning:
+      description:
         "Delivers ready messages to a worker, which must then acknowledge them. Argument: `[most, wait_ms, visibility_ms, auto_ack]`. Result: `[id, body, delivery number, failure count]` for up to `most` messages, as many as fit one response. If no message is ready and `wait_ms` is above 0, the leader responds with `pending` and sends the result later: `[]` if `wait_ms` passes first. The worker must confirm that it has received the result, which starts the visibility timeout `visibility_ms` (0: the queue's setting). A message that is not acknowledged within that timeout counts as failed and becomes ready again. The messages are requeued without a failure if the worker cancels the command, or does not confirm it before the session ends or within `visibility_ms` (at most 30 s). If `auto_ack` is true, the confirmation itself removes the messages, as with `queue.take`.",
       text: ([maxCount, wait_ms, visibility_ms, auto_ack], queue) =>
         `${queuePrefix(queue)}consume${maxCount === 1 ? '' : ` --n ${maxCount}`}${formatMsFlag('wait', wait_ms)}${formatMsFlag('visibility', visibility_ms)}${auto_ack ? ' --auto-ack' : ''}`,
@@ -378,13 +378,13 @@ export const QUEUE_SERVICE = {
           writeAccess('queue', queueOrDefault(queueName)),
         ),
       grows: hasFollowUps,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       argument: tuple(
         list(tuple(id, delivery), batchLimit.value),
         list(tuple(name, body, delay_ms, priority), batchLimit.value),
       ),
       result: list(tuple(u32, delivery), batchLimit.value),
-      meaning:
+      description:
         'Acknowledges delivered messages, and can add follow-up messages in the same atomic step. Argument: `[[receipt...], [follow-up...]]`. A receipt is `[id, delivery number]`, and a follow-up is `[queue, body, delay_ms, priority]`. Result: `[status, current delivery number]` for each receipt. Status 0: acknowledged. Status 1: acknowledged late (the message was requeued but not yet redelivered, or is already gone). Status 2: stale (the message was redelivered, and stays in the queue). Status 3: unknown delivery. If there are follow-ups, the whole command fails with `STALE_RECEIPT` for status 2, and with `NOT_FOUND` for status 3 or a message that is gone. It also fails if the queue of a follow-up is full, or is in another shard (`INVALID`).',
       text: ([receipts, followUps], queue) => {
         const subject = receipts.length === 1 ? receipts.flat().join('.') : `${receipts.length} messages`;
@@ -394,70 +394,70 @@ export const QUEUE_SERVICE = {
     }),
     'queue.nack': command(23, {
       since: 2,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id, delivery, orNull(delay_ms), flag),
       result: tuple(state, u53),
-      meaning:
+      description:
         'Reports that a worker failed to process a message, so that the message is retried after a delay. Argument: `[id, delivery number, delay_ms or nil, release]`. Result: `[new state of the message, ms until it is ready]`. A nil delay selects exponential backoff: 1 s, doubling with each failure up to 5 minutes, reduced by a random jitter of up to 50 %. After `max_deliver` failures (a setting of the queue), the message becomes a dead letter. If `release` is true, no failure is counted, and a nil delay requeues the message immediately.',
       text: ([messageId, delivery, delay_ms, release], queue) =>
         `${queuePrefix(queue)}nack ${messageId}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`}${release ? ' --release' : ''}`,
     }),
     'queue.extend': command(24, {
       since: 2,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id, delivery, visibility_ms),
       result: u53,
-      meaning:
+      description:
         "Gives a worker more time for a message by restarting its visibility timeout. Argument: `[id, delivery number, visibility_ms]`, where a `visibility_ms` of 0 selects the queue's setting. Result: the new visibility timeout in ms. If the timeout has expired but the message was not redelivered, the worker gets the message back, unless the queue is at its concurrency limit.",
       text: ([messageId, delivery, visibility_ms], queue) =>
         `${queuePrefix(queue)}extend ${messageId}.${delivery}${visibility_ms === 0 ? '' : ` ${formatExactMs(visibility_ms)}`}`,
     }),
     'queue.reject': command(25, {
       since: 2,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id, delivery, reason),
       result: state,
-      meaning:
+      description:
         'Moves a delivered message to the dead-letter queue without a retry. Argument: `[id, delivery number, reason]`. Result: the new state, `dead`.',
       text: ([messageId, delivery, reason], queue) =>
         `${queuePrefix(queue)}reject ${messageId}.${delivery}${reason === '' ? '' : ` ${JSON.stringify(reason)}`}`,
     }),
     'queue.redrive': command(26, {
       since: 2,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(clamped('most', u32, limits.moves_per_command_max.value)),
       result: bulkResult,
-      meaning:
+      description:
         'Moves dead letters back into their queue, as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Argument: `[maximum number to move, or 0 for all]`. Result: `[number moved, dead letters left]`. One command moves at most 10,000 messages: repeat it for the rest.',
       text: ([maxCount], queue) => `${queuePrefix(queue)}redrive ${maxCount === 0 ? 'all' : maxCount}`,
     }),
     'queue.purge': command(27, {
       since: 2,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(stateOrAll),
       result: bulkResult,
-      meaning:
+      description:
         'Removes the messages of a queue that are in a given state. Argument: `[state]`, where `""` selects all messages that are not in flight. Result: `[number removed, number left]`. One command removes at most 10,000 messages: repeat it for the rest.',
       text: ([filter], queue) => `${queuePrefix(queue)}purge${filter === '' ? '' : ` ${filter}`}`,
     }),
     'queue.remove': command(28, {
       since: 2,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id),
       result: state,
-      meaning:
+      description:
         'Removes one message from a queue. Argument: `[id]`. Result: the state that the message had. Fails with `NOT_FOUND` if the message does not exist.',
       text: ([messageId], queue) => `${queuePrefix(queue)}remove ${messageId}`,
     }),
     'queue.set': command(29, {
       since: 2,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(
         orNull(quantity('concurrency', u32)),
@@ -467,36 +467,37 @@ export const QUEUE_SERVICE = {
         orNull(flag),
       ),
       result: named('settings', POSITIONAL_SETTINGS),
-      meaning: `Changes the settings of a queue. Argument: \`[concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]\`, where nil leaves a setting unchanged. Result: the resulting settings. Defaults: \`${JSON.stringify(toPositional(QUEUE_DEFAULTS)).replaceAll(',', ', ')}\`. \`concurrency\` limits the messages in flight across all workers. \`max_deliver\` is the number of failures after which a message becomes a dead letter (0: never). \`visibility_ms\` is the time that a worker has to acknowledge a message. \`dedup_window_ms\` is how long a deduplication ID is retained (0 also discards the retained IDs). A paused queue delivers no messages.`,
+      description: `Changes the settings of a queue. Argument: \`[concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]\`, where nil leaves a setting unchanged. Result: the resulting settings. Defaults: \`${JSON.stringify(toPositional(QUEUE_DEFAULTS)).replaceAll(',', ', ')}\`. \`concurrency\` limits the messages in flight across all workers. \`max_deliver\` is the number of failures after which a message becomes a dead letter (0: never). \`visibility_ms\` is the time that a worker has to acknowledge a message. \`dedup_window_ms\` is how long a deduplication ID is retained (0 also discards the retained IDs). A paused queue delivers no messages.`,
       text: (values, queue) => formatSettings(fromPositional(values), queue),
     }),
     'queue.configure': command(183, {
       since: 4,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(SETTING_CHANGES),
-      takes: 'invalid argument for queue.configure: expected [[[name, value]...]], with known settings and their types',
+      malformedMessage:
+        'invalid argument for queue.configure: expected [[[name, value]...]], with known settings and their types',
       result: NAMED_SETTINGS,
-      meaning: `Changes any settings of a queue atomically: if one value is rejected, none changes. It replaces \`queue.set\`, \`queue.keep\` and \`queue.rate\`. Argument: \`[[[name, value]...]]\`. Result: all settings, as from \`queue.settings\`. ${SETTINGS_REFERENCE}`,
+      description: `Changes any settings of a queue atomically: if one value is rejected, none changes. It replaces \`queue.set\`, \`queue.keep\` and \`queue.rate\`. Argument: \`[[[name, value]...]]\`. Result: all settings, as from \`queue.settings\`. ${SETTINGS_REFERENCE}`,
       text: ([changes], queue) => formatSettings(Object.fromEntries(changes), queue),
     }),
     'queue.settings': read(184, {
       since: 4,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(),
       result: NAMED_SETTINGS,
-      meaning:
+      description:
         'Returns all settings of a queue, which `queue.configure` describes. Argument: `[]`. Result: `[[name, value]...]`. A client must ignore names that it does not know.',
       text: (_, queue) => `${queuePrefix(queue)}queue.settings`,
     }),
     'queue.look': read(30, {
       since: 2,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(stateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
       result: list(tuple(id, state, body, u32, u32, u53, reason, u32), batchLimit.value),
-      meaning:
+      description:
         'Lists the messages of a queue in delivery order, one page at a time, without taking them. Argument: `[state, priority, id, page size]`. `state` selects `ready`, `delayed`, `taken` (in flight) or `dead` messages. `priority` and `id` are those of the last message of the previous page, or 9 and 0 for the first page. Result: one row per message, `[id, state, body, delivery count, failure count, ms until it is ready or its visibility timeout expires, failure reason, priority]`. A page can be short, so continue until a page is empty.',
       text: ([filter], queue) => `${queuePrefix(queue)}peek ${filter}`,
     }),
@@ -504,64 +505,64 @@ export const QUEUE_SERVICE = {
     'queue.list_scoped': scopedListing(161, 'queue', 'queue.list', LIST_QUEUES),
     'queue.fail': command(96, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id, delivery, orNull(delay_ms), reason, stack),
       result: tuple(state, u53),
-      meaning:
+      description:
         'Reports that a worker failed to process a message, as `queue.nack` does, and adds a reason and a stack trace. Both are stored if the message becomes a dead letter. Argument: `[id, delivery number, retry delay in ms or nil, reason, stack trace]`. Result: `[new state of the message, ms until it is ready]`.',
       text: ([messageId, delivery, delay_ms, reason], queue) =>
         `${queuePrefix(queue)}nack ${messageId}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`} ${JSON.stringify(reason)}`,
     }),
     'queue.stacks': read(97, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(list(id, batchLimit.value)),
       result: list(stack, batchLimit.value),
-      meaning:
+      description:
         'Returns the stack traces that workers reported for dead letters. Argument: `[[message ID...]]`. Result: one stack trace per ID, or `""` where none is stored. Fails with `TOO_BIG` if the traces do not fit one response; those of 170 messages always fit.',
       text: (_, queue) => `${queuePrefix(queue)}queue.stacks`,
     }),
     'queue.find': read(98, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(),
       result: either(tuple(...SUMMARY_FIELDS, u53, u32), tuple(...SUMMARY_FIELDS, u53, u32, u32)),
-      meaning: `Returns the statistics and settings of one queue. Argument: \`[]\`. Result: \`[ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings, keep_ms, rate]\`. The first four numbers count the messages in each state, and \`workers\` and \`settings\` are as in \`queue.list\`. \`keep_ms\` is the retention period of job events, and \`rate\` is the rate limit. ${BLOCKED_COUNT_NOTE}`,
+      description: `Returns the statistics and settings of one queue. Argument: \`[]\`. Result: \`[ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings, keep_ms, rate]\`. The first four numbers count the messages in each state, and \`workers\` and \`settings\` are as in \`queue.list\`. \`keep_ms\` is the retention period of job events, and \`rate\` is the rate limit. ${BLOCKED_COUNT_NOTE}`,
       text: (_, queue) => `${queuePrefix(queue)}queue.find`,
     }),
     'queue.keep': command(99, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(quantity('keep_ms', u53)),
       result: u53,
-      meaning:
+      description:
         'Sets how long a queue retains job events and results. Argument: `[retention period in ms]`. Result: the new period. Default: 0 (not retained).',
       text: ([keep_ms], queue) => formatSettings({ keep_ms }, queue),
     }),
     'queue.finish': command(100, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       // A short result is accepted even if disks are nearly full, so a worker can record why a larger one was rejected.
       grows: (argument) => argument.length > 1024,
       argument: tuple(id, delivery, jobValue),
       result: tuple(u32, delivery),
-      meaning:
+      description:
         'Acknowledges one message and stores the result of its job. Argument: `[id, delivery number, job result]`. Result: `[status, current delivery number]`, where the status is 0 for success and otherwise as in `queue.ack`.',
       text: ([messageId, delivery], queue) => `${queuePrefix(queue)}ack ${messageId}.${delivery}`,
     }),
     'queue.progress': command(101, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       grows: true,
       argument: tuple(id, delivery, progress),
       result: flag,
-      meaning:
+      description:
         "Reports a worker's progress on a job. Argument: `[id, delivery number, progress value]`. Result: whether the queue retains the value.",
       text: ([messageId, delivery, value], queue) =>
         `${queuePrefix(queue)}progress ${messageId}.${delivery}${value === null ? '' : ` ${formatMsgpack(value)}`}`,
@@ -569,149 +570,150 @@ export const QUEUE_SERVICE = {
     'queue.listen': command(102, {
       lasting: ['wait'],
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(orNull(identifier('number', u53)), maxCount, wait_ms),
       result: tuple(u53, u53, list(tuple(id, event, u53, jobValue), batchLimit.value)),
-      meaning:
+      description:
         'Returns the job events of a queue in order, and can wait for the next one. Argument: `[number, most, wait_ms]`, which selects up to `most` events after the event with that number. Result: `[last event number, count of missed events, [[job ID, event, ms ago, value]...]]`. The events are `progress` with its value, `completed` with the job result, and `failed` and `dead` with the reason. Missed events are those that were discarded before the request. If there are no events, the leader can respond with `pending` and send the result later. A nil `number` returns only the current event number.',
       text: (_, queue) => `${queuePrefix(queue)}listen`,
     }),
     'queue.schedule': command(104, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       grows: true,
       argument: tuple(ranged('name', name, 1, LIMITS.name_length_max), body, priority, name, name, every_ms, flag),
       result: flag,
-      meaning:
+      description:
         'Creates or updates a schedule, which adds a message to a queue at recurring times. Argument: `[schedule name, body, priority, cron expression or "", time zone, every_ms, skips]`. Result: true. The schedule runs at the times of the cron expression in the time zone (`""` for UTC), or else every `every_ms`. Runs that are missed by more than a minute are made up by a single run, or skipped if `skips` is true.',
       text: ([scheduleName, value, , cron, , every_ms], queue) =>
         `${queuePrefix(queue)}schedule ${scheduleName} ${formatMsgpack(value)} ${cron === '' ? formatExactMs(every_ms) : JSON.stringify(cron)}`,
     }),
     'queue.unschedule': command(105, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(name),
       result: flag,
-      meaning: 'Removes a schedule from a queue. Argument: `[schedule name]`. Result: whether the schedule existed.',
+      description:
+        'Removes a schedule from a queue. Argument: `[schedule name]`. Result: whether the schedule existed.',
       text: ([scheduleName], queue) => `${queuePrefix(queue)}unschedule ${scheduleName}`,
     }),
     'queue.schedules': read(106, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(name, maxCount),
       result: list(
         either(tuple(...SCHEDULE_ROW), tuple(...SCHEDULE_ROW, text(LIMITS.message_length_max))),
         batchLimit.value,
       ),
-      meaning:
+      description:
         'Lists the schedules of a queue in name order, one page at a time. Argument: `[name after which to start, page size]`. Result: one row per schedule, `[name, body, priority, cron expression, time zone, every_ms, skips, ms until the next run or nil]`. The first seven values are those given to `queue.schedule`. If a schedule cannot run or may run at unintended times, the reason follows as a ninth value. A page can be short, so continue until a page is empty.',
       text: (_, queue) => `${queuePrefix(queue)}schedules`,
     }),
     'queue.rate': command(107, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(quantity('rate', between(0, limits.rate_max.value))),
       result: u32,
-      meaning:
+      description:
         'Sets the rate limit of a queue. Argument: `[deliveries per second across all workers]`. Result: the new limit. Default: 0 (unlimited). Deliveries are paced evenly, with bursts of at most a tenth of the rate.',
       text: ([rate], queue) => formatSettings({ rate }, queue),
     }),
     'queue.line': command(108, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       grows: true,
       argument: tuple(name, NEW_MESSAGES),
       result: list(tuple(id, flag), batchLimit.value),
-      meaning:
+      description:
         'Adds messages to a message group, which delivers one message at a time, in the order added. Each message waits until the previous one is acknowledged or is a dead letter. Argument: `[message group, [[body, 0, priority, deduplication ID, expire_ms]...]]`, with the message fields of `queue.produce`. Result: `[id, whether it is a duplicate]` for each message. Waiting messages count as `delayed`, except in operations that report the state `blocked`.',
       text: ([group, messages], queue) => `${queuePrefix(queue)}produce ${messages.length} --group ${group}`,
     }),
     'queue.batch': command(109, {
       since: 4,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       grows: true,
       argument: tuple(list(body, batchLimit.value)),
       result: list(u53, batchLimit.value),
-      meaning:
+      description:
         'Appends several messages to a queue, as if by one `queue.enqueue` each, in order. Argument: `[[body...]]`. Result: the ID of each message, or 0 if the queue had no capacity for that message. If no message is accepted, the command fails with the error of the first.',
       text: ([bodies], queue) => `${queuePrefix(queue)}enqueue ${bodies.length} messages`,
     }),
     'queue.recall': read(103, {
       since: 3,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(id),
       result: orNull(tuple(event, u53, jobValue)),
-      meaning:
+      description:
         'Returns the last retained `progress`, `completed`, `failed` or `dead` event of a job. Argument: `[job ID]`. Result: `[event, ms ago, value]` as in `queue.listen`, or nil if there is no such event.',
       text: ([messageId], queue) => `${queuePrefix(queue)}recall ${messageId}`,
     }),
     'queue.events': command(136, {
       lasting: ['wait'],
       since: 4,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(orNull(identifier('number', u53)), maxCount, wait_ms),
       result: tuple(u53, u53, list(tuple(id, anyEvent, u53, jobValue), batchLimit.value)),
-      meaning:
+      description:
         "Returns the job events of a queue, including five kinds that `queue.listen` omits: `removed`, `purged`, `expired`, `redriven` and `released`. The argument and the result are those of `queue.listen`. A `purged` or `redriven` event that has a value covers several jobs. The value is then a bitmap, in which bit `n % 8` of byte `n / 8` represents the job whose ID is the event's job ID plus n.",
       text: (_, queue) => `${queuePrefix(queue)}listen`,
     }),
     'queue.report': read(137, {
       since: 4,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(id),
       result: tuple(flag, orNull(tuple(anyEvent, u53, jobValue))),
-      meaning:
+      description:
         'Returns whether a job has ended, and its last retained event of any kind. Argument: `[job ID]`. Result: `[ended, [event, ms ago, value] or nil]`. `ended` is true if the job is a dead letter or is no longer in the queue.',
       text: ([messageId], queue) => `${queuePrefix(queue)}recall ${messageId}`,
     }),
     'queue.peek': read(138, {
       since: 4,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(anyStateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
       result: list(tuple(id, anyState, body, u32, u32, u53, reason, u32), batchLimit.value),
-      meaning:
+      description:
         'Lists the messages of a queue without taking them. The argument and the result are those of `queue.look`, except for one state: a message that waits for an earlier message of its message group is `blocked` instead of `delayed`.',
       text: ([filter], queue) => `${queuePrefix(queue)}peek ${filter}`,
     }),
     'queue.clear': command(139, {
       since: 4,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(anyStateOrAll, identifier('below', u53)),
       result: bulkResult,
-      meaning:
+      description:
         'Removes the messages of a queue that are in a given state, up to 10,000 per command, highest ID first. Argument: `[state, cursor]`. The state is one that `queue.peek` reports, or `""` for all messages that are not in flight. Result: `[number removed, next cursor]`. Start with the cursor 0, and repeat with each returned cursor until it is 0. Messages that are added or unblocked between the commands have higher IDs, and stay.',
       text: ([filter], queue) => `${queuePrefix(queue)}purge${filter === '' ? '' : ` ${filter}`}`,
     }),
     'queue.discard': command(140, {
       since: 4,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id),
       result: anyState,
-      meaning:
+      description:
         'Removes one message from a queue. Argument: `[id]`. Result: the state that the message had. Unlike `queue.remove`, it returns `blocked` for a message that was waiting for an earlier message of its message group.',
       text: ([messageId], queue) => `${queuePrefix(queue)}remove ${messageId}`,
     }),
     'queue.missing': read(141, {
       since: 4,
-      about: QUEUE_NAMING,
+      nameRule: QUEUE_NAMING,
       // This read needs write permission, so that a worker that has lost it learns that its messages are lost too.
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(list(id, batchLimit.value)),
       result: list(id, batchLimit.value),
-      meaning:
+      description:
         'Checks which of the given messages are no longer in a queue. Workers poll it to abort the handlers of removed jobs. Argument: `[[id...]]`. Result: the IDs that are not in the queue.',
       text: (_, queue) => `${queuePrefix(queue)}queue.missing`,
     }),

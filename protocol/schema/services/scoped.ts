@@ -30,7 +30,7 @@ export function scopedListing<A, R>(
     needs: ([patterns]) => patterns.map((pattern) => patternReadAccess(kind, pattern)),
     argument: tuple(NAME_PATTERNS, listing.argument),
     result: listing.result,
-    meaning: `Lists only the ${kind}s that a user is permitted to read, and otherwise works like \`${name}\`. A node substitutes this operation if a user without the permission \`read all\` sends \`${name}\`. Argument: \`[[name pattern...], argument of ${name}]\`. Each pattern must be one of the user's permissions, and the result has only the ${kind}s that match a pattern.`,
+    description: `Lists only the ${kind}s that a user is permitted to read, and otherwise works like \`${name}\`. A node substitutes this operation if a user without the permission \`read all\` sends \`${name}\`. Argument: \`[[name pattern...], argument of ${name}]\`. Each pattern must be one of the user's permissions, and the result has only the ${kind}s that match a pattern.`,
     text: ([patterns, argument], target, lane) =>
       `${listing.explain(argument, target, lane)} within ${patterns.join(' ')}`,
   });

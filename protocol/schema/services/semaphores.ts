@@ -34,9 +34,9 @@ export const SEMAPHORE_SERVICE = {
       needs: ([semaphore]) => [writeAccess('sem', semaphore)],
       grows: true,
       argument: tuple(name, quantity('limit', u32)),
-      takes: 'invalid argument for sem.set: expected [name, limit]',
+      malformedMessage: 'invalid argument for sem.set: expected [name, limit]',
       result: tuple(count('limit'), count('free'), count('held in total')),
-      meaning:
+      description:
         'Creates a semaphore or changes its number of permits. Argument: `[name, number of permits]`. The number 0 deletes the semaphore as soon as it has no holders or waiters.',
       text: ([semaphore, total]) => `sem ${semaphore} set ${total}`,
     }),
@@ -46,9 +46,9 @@ export const SEMAPHORE_SERVICE = {
       needs: ([, semaphore]) => [writeAccess('sem', semaphore)],
       grows: true,
       argument: tuple(ownerArg, name, permitsArg, quantity('wait_ms', u32)),
-      takes: 'invalid argument for sem.acquire: expected [owner, name, permits, wait_ms]',
+      malformedMessage: 'invalid argument for sem.acquire: expected [owner, name, permits, wait_ms]',
       result: permitCounts,
-      meaning:
+      description:
         'Acquires permits of a semaphore. Requests are served in order of arrival. Argument: `[owner, name, permits, wait_ms]`, where `owner` is a number that identifies the holder within its session. If the permits are unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`.',
       text: ([owner, semaphore, requested, wait_ms]) =>
         `sem ${semaphore} acquire ${requested}${formatMsFlag('wait', wait_ms)}${formatOwner(owner)}`,
@@ -57,9 +57,9 @@ export const SEMAPHORE_SERVICE = {
       since: 1,
       needs: ([, semaphore]) => [writeAccess('sem', semaphore)],
       argument: tuple(ownerArg, name, permitsArg),
-      takes: 'invalid argument for sem.release: expected [owner, name, permits]',
+      malformedMessage: 'invalid argument for sem.release: expected [owner, name, permits]',
       result: permitCounts,
-      meaning:
+      description:
         'Releases permits of a semaphore. Argument: `[owner that holds them, semaphore name, number of permits]`.',
       text: ([owner, semaphore, released]) => `sem ${semaphore} release ${released}${formatOwner(owner)}`,
     }),
@@ -67,11 +67,11 @@ export const SEMAPHORE_SERVICE = {
       since: 1,
       needs: ([semaphore]) => [readAccess('sem', semaphore)],
       argument: tuple(name),
-      takes: 'invalid argument for sem.find: expected [name]',
+      malformedMessage: 'invalid argument for sem.find: expected [name]',
       result: orNull(
         tuple(count('limit'), count('free'), list(holder, LOCK_SERVICE.limits.lock_rows_max.value), count('waiters')),
       ),
-      meaning:
+      description:
         'Returns the limit, free permits, holders and number of waiting commands of a semaphore, or nil if it does not exist. Argument: `[name]`.',
       text: ([semaphore]) => `sem ${semaphore}`,
     }),

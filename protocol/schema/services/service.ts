@@ -30,14 +30,14 @@ export interface StagedFileRef {
 /** A command or read with the argument type `A` and the result type `R`, each encoded as one MessagePack value. */
 export interface Operation<A, R, F extends OperationKind = OperationKind> {
   readonly number: number;
-  readonly form: F;
+  readonly kind: F;
   /** The rule for the name in the envelope. Absent if the operation does not use that name. */
-  readonly about?: NamingRule;
+  readonly nameRule?: NamingRule;
   readonly argument: Field<A>;
   /** True if any body is accepted, because the handler never reads it. */
   readonly ignoresArgument?: true;
   /** The error message for a malformed argument; new operations need none. Replica comparison ignores its text. */
-  readonly takes?: string;
+  readonly malformedMessage?: string;
   readonly result: Field<R>;
   /** The log entry version that introduced the operation (node/docs/design/storage.md, "Formats"). */
   readonly since: number;
@@ -50,16 +50,12 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
   /** The file whose chunks the argument names. The leader checks that they exist, as the state machine cannot. */
   staged?(argument: A): StagedFileRef;
   /** The description of the operation, its argument and its result in the protocol reference. */
-  readonly meaning: string;
+  readonly description: string;
   /** Formats a request for the log view, given its envelope's name and sequence number. @throws FieldError */
   explain(argument: unknown, name: string, lane: number): string;
 }
 
-export interface OperationSpec<A, R>
-  extends Pick<
-    Operation<A, R>,
-    'about' | 'argument' | 'ignoresArgument' | 'lasting' | 'staged' | 'takes' | 'result' | 'since' | 'meaning'
-  > {
+export interface OperationSpec<A, R> extends Omit<Operation<A, R>, 'number' | 'kind' | 'needs' | 'grows' | 'explain'> {
   /** Whether the operation adds data, and so needs free disk space. Default: false. */
   readonly grows?: boolean | ((argument: Buffer) => boolean);
   readonly needs: AccessRule<A>;
@@ -76,14 +72,14 @@ export const read = <A, R>(number: number, spec: OperationSpec<A, R>): Operation
 
 function createOperation<A, R, F extends OperationKind>(
   number: number,
-  form: F,
+  kind: F,
   spec: OperationSpec<A, R>,
 ): Operation<A, R, F> {
   const { text, grows = false, needs, ...rest } = spec;
   const addsData = typeof grows === 'function' ? grows : () => grows;
   return {
     number,
-    form,
+    kind,
     grows: addsData,
     needs(body, name) {
       if (typeof needs === 'function') return needs(rest.argument.check(decode(body)), name);
@@ -96,10 +92,10 @@ function createOperation<A, R, F extends OperationKind>(
 
 export interface LimitDeclaration {
   readonly value: number;
-  readonly meaning: string;
+  readonly description: string;
 }
 
-export const limit = (value: number, meaning: string): LimitDeclaration => ({ value, meaning });
+export const limit = (value: number, description: string): LimitDeclaration => ({ value, description });
 
 /** Limits as plain numbers, which a test can lower. */
 export type LimitValues<L> = { readonly [N in keyof L]: number };

@@ -38,9 +38,9 @@ export const SESSION_SERVICE = {
       needs: ([name], marker) =>
         marker === CACHE_SESSION_MARKER && nodeOfCache(name) !== undefined ? OPERATE_ACCESS : NO_PERMISSION,
       argument: tuple(client, ranged('ttl_ms', u32, LIMITS.ttl_ms_min, LIMITS.ttl_ms_max)),
-      takes: 'invalid argument for session.open: expected [client name, ttl_ms]',
+      malformedMessage: 'invalid argument for session.open: expected [client name, ttl_ms]',
       result: session,
-      meaning:
+      description:
         'Opens a session: the lease under which a client sends commands and holds locks and messages. Argument: `[client name, ttl_ms]`. Result: the session ID. The name must not be empty or contain control characters. Set `session` and `lane` to 0 in the envelope. The cache of a node identifies itself by setting `name` in the envelope to `cache`.',
       text: ([name, ttl_ms]) => `open session ${name} ${formatExactMs(ttl_ms)}`,
     }),
@@ -48,9 +48,9 @@ export const SESSION_SERVICE = {
       since: 1,
       needs: ([session]) => [{ session }],
       argument: tuple(identifier('session', u53)),
-      takes: 'invalid argument for session.close: expected [session]',
+      malformedMessage: 'invalid argument for session.close: expected [session]',
       result: flag,
-      meaning:
+      description:
         "Ends a session, which need not be the sender's own. Argument: `[session ID]`. Result: false if the session had already ended.",
       text: ([id]) => `close session ${id}`,
     }),
@@ -58,12 +58,12 @@ export const SESSION_SERVICE = {
       since: 1,
       needs: READ_ALL_ACCESS,
       argument: tuple(),
-      takes: 'invalid argument for session.list: expected []',
+      malformedMessage: 'invalid argument for session.list: expected []',
       result: list(
         tuple(session, named('client', client), named('ttl_ms', u53), named('opened', u53)),
         limits.session_rows_max.value,
       ),
-      meaning:
+      description:
         'Lists the open sessions in ID order. Argument: `[]`. Result: one row `[session ID, client name, ttl_ms, opened]` per session. `opened` is the index of the log entry that opened the session.',
       text: () => 'session.list',
     }),

@@ -70,7 +70,7 @@ export const USER_SERVICE = {
         ranged('ttl_ms', u53, 0, limits.user_ttl_ms_max.value),
       ),
       result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
-      meaning:
+      description:
         'Creates or updates a user. Argument: `[name, permissions or nil to leave them unchanged, number of existing secrets to keep, SHA-256 of a new secret or nil, ttl_ms]`. A secret is the credential with which the user authenticates; the newest ones are kept. A `ttl_ms` above 0 removes the user after that time.',
       text: ([user, permissions, , secret, ttl_ms]) => {
         const permissionText = permissions === null ? '' : ` ${formatPermissions(unpackPermissions(permissions))}`;
@@ -82,7 +82,7 @@ export const USER_SERVICE = {
       needs: OPERATE_ACCESS,
       argument: tuple(name),
       result: named('name or null', orNull(name)),
-      meaning:
+      description:
         'Removes a user, closes their connections and ends their sessions. Argument: `[name]`. Result: the name, or nil if the user did not exist.',
       text: ([user]) => `user ${user} remove`,
     }),
@@ -91,7 +91,7 @@ export const USER_SERVICE = {
       needs: OPERATE_ACCESS,
       argument: tuple(name, pageSize),
       result: USER_ROWS,
-      meaning:
+      description:
         'Lists users and their permissions in name order, one page at a time. Argument: `[name after which to start, page size]`. A page is shorter if its rows do not fit one response, so continue until a page is empty.',
       text: () => 'user.list',
     }),
@@ -100,7 +100,7 @@ export const USER_SERVICE = {
       needs: OPERATE_ACCESS,
       argument: tuple(name, pageSize),
       result: tuple(USER_ROWS, named('more', flag)),
-      meaning:
+      description:
         'Lists users and their permissions, one page at a time. Argument: `[name after which to start, page size]`. Result: `[rows as in user.list, whether more users follow]`.',
       text: () => 'user.page',
     }),
@@ -115,7 +115,7 @@ export const USER_SERVICE = {
         named('replaces', flag),
       ),
       result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
-      meaning:
+      description:
         'Adds a secret (a login credential) to a user, and records the certificate authority (CA) that the secret identifies. Argument: `[name, SHA-256 of the new secret, CA ID, replaces]`. The user also keeps their newest previous secret. If `replaces` is true and the user has a secret for a different CA, they keep the newest such secret instead.',
       text: ([user]) => `user ${user} with a new secret`,
     }),
@@ -127,7 +127,7 @@ export const USER_SERVICE = {
         list(tuple(named('name', name), named('authorities', SECRET_AUTHORITIES)), limits.user_rows_max.value),
         named('more', flag),
       ),
-      meaning:
+      description:
         "Lists the certificate authority (CA) of each user's secrets (login credentials), one page of users at a time. Argument: `[name after which to start, page size]`. Result: `[[[name, [CA ID...]]...], whether more users follow]`, with the newest secret first. The CA ID is nil for a secret that `user.set` added. The list is empty for an invitation, the temporary user with which a new node joins.",
       text: () => 'user.authorities',
     }),

@@ -30,8 +30,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: MESSAGE_STORE_FILE,
-        before: 'this.#firstDueOnClock(CLOCKS.counted, time);',
-        after: 'this.#firstDueOnClock(CLOCKS.counted, Math.min(time, 0));',
+        before: 'this.#firstDueOnClock(CLOCKS.cluster, time);',
+        after: 'this.#firstDueOnClock(CLOCKS.cluster, Math.min(time, 0));',
       },
     ],
   },
@@ -193,8 +193,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       },
       {
         file: 'node/services/messages/message-page.ts',
-        before: 'return state === STATES.taken ? CLOCKS.counted : CLOCKS.date;',
-        after: 'return state === STATES.removed ? CLOCKS.date : CLOCKS.counted;',
+        before: 'return state === STATES.taken ? CLOCKS.cluster : CLOCKS.wall;',
+        after: 'return state === STATES.removed ? CLOCKS.wall : CLOCKS.cluster;',
       },
     ],
     test: {

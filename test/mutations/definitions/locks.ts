@@ -325,7 +325,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
         before: `    const fence = this.#applyFence(envelope, at);
     if (isOutcome(fence)) return fence;
     const outcome = this.#execute(envelope, at, fence !== undefined);`,
-        after: `    const fence = this.#operations.find(envelope.operation)?.form === 'read' ? undefined : this.#applyFence(envelope, at);
+        after: `    const fence = this.#operations.find(envelope.operation)?.kind === 'read' ? undefined : this.#applyFence(envelope, at);
     if (isOutcome(fence)) return fence;
     const outcome = this.#execute(envelope, at, envelope.fence !== '');`,
       },

@@ -120,7 +120,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SEGMENT_FILE,
-        before: `        files.syncFolder(directory, (syncError) => {
+        before: `        files.syncDirectory(directory, (syncError) => {
           if (syncError) file.close(() => done(syncError, null));
           else done(null, { id, size, path, file });
         });`,

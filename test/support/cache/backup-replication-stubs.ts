@@ -7,7 +7,7 @@ import type { BackupReplication } from '../../../node/cache/backup-replication.j
 type ReplicationHostArgument = ConstructorParameters<typeof BackupReplication>[0];
 type ReplicationPeersArgument = ConstructorParameters<typeof BackupReplication>[1];
 
-export const STUB_HOST: Omit<ReplicationHostArgument, 'alarms' | 'session'> = {
+export const STUB_HOST: Omit<ReplicationHostArgument, 'timers' | 'session'> = {
   hasLease: () => true,
   areWritesSafe: true,
   trackPendingFlushes: () => () => true,

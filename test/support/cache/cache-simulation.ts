@@ -405,8 +405,8 @@ export class CacheSimulation {
             record: action.record,
           });
           break;
-        case 'tell':
-        case 'refuse':
+        case 'respond':
+        case 'conflict':
           this.#checkResponse(cache, action.request, action.record);
           break;
         case 'drop':

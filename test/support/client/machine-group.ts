@@ -70,7 +70,7 @@ function toFakeOutcome(outcome: Applied): FakeOutcome {
   switch (outcome.form) {
     case 'result':
       return { ok: true, result: Buffer.from(outcome.bytes) };
-    case 'refusal':
+    case 'rejection':
       return { ok: false, result: encode([outcome.code, outcome.message, outcome.details]) };
     case 'pending':
       return 'pending';

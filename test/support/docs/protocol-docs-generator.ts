@@ -114,15 +114,15 @@ function envelope(content: string): string {
 
 function operations(): string {
   const rows = SERVICES.flatMap(({ home, operations }: ServiceDeclaration) =>
-    Object.entries(operations).map(([name, { number, form, argument, result, meaning }]) =>
+    Object.entries(operations).map(([name, { number, kind, argument, result, description }]) =>
       renderRow(
         renderCode(name),
         number,
-        form,
+        kind,
         GROUP_LABELS[home],
         renderCode(formatType(argument)),
         renderCode(result.typeName),
-        meaning,
+        description,
       ),
     ),
   );
@@ -180,8 +180,8 @@ function limits(content: string): string {
   const rows = Object.entries(LIMITS).map(([name, value]) =>
     renderRow(renderCode(name), value.toLocaleString('en-US'), meaningOf(meanings, name)),
   );
-  const serviceRows = Object.entries<LimitDeclaration>(mergeDeclarations('limits')).map(([name, { value, meaning }]) =>
-    renderRow(renderCode(name), value.toLocaleString('en-US'), meaning),
+  const serviceRows = Object.entries<LimitDeclaration>(mergeDeclarations('limits')).map(
+    ([name, { value, description }]) => renderRow(renderCode(name), value.toLocaleString('en-US'), description),
   );
   return [renderTableHeader('Name', 'Value', 'What it limits'), ...rows, ...serviceRows].join('\n');
 }

@@ -6,7 +6,7 @@
 import { encodeCommandEntry } from '../../../node/engine/log-entries.js';
 import type { RecoveredEntryBatch } from '../../../node/groups/create-raft-group.js';
 import { Groups } from '../../../node/groups/groups.js';
-import { type Client, sendFailure } from '../../../node/network/client.js';
+import { type Requester, sendFailure } from '../../../node/network/client.js';
 import type { EntryBatch } from '../../../node/raft/entry-batch.js';
 import { DEFAULT_RAFT_SETTINGS, type PeerMessage, type RaftSettings } from '../../../node/raft/types.js';
 import { type CommandWaiter, type Replica, toProposal } from '../../../node/replicas/replica.js';
@@ -24,7 +24,7 @@ const TIME_STEP_MS = 10;
 const ELECTION_MS_MAX = 20_000;
 
 /** A fake client that records the responses and pushed messages that it receives. */
-export class RecordingClient implements Client {
+export class RecordingClient implements Requester {
   static #count = 0;
   readonly number = ++RecordingClient.#count;
   readonly responses: WireMessage[] = [];
@@ -195,7 +195,7 @@ export class GroupsFixture {
   }
 
   /** Creates the waiter that routes a proposal's outcome to `client`. */
-  createWaiter(client: Client, correlation: number, session: number): CommandWaiter {
+  createWaiter(client: Requester, correlation: number, session: number): CommandWaiter {
     const reject = (error: ConcordError) => sendFailure(client, correlation, error);
     return { client, correlation, session, operation: 0, arrivedAt: this.now, reject };
   }
@@ -216,7 +216,7 @@ export class GroupsFixture {
     return client.responses.map((message) => decode((message as MessageOf<'reply'>).result) as number);
   }
 
-  #openSession(id: string, ttl_ms: number, client: Client, correlation: number, name = 'test'): void {
+  #openSession(id: string, ttl_ms: number, client: Requester, correlation: number, name = 'test'): void {
     const entry = encodeCommandEntry(commandEnvelope('c', 0, 0, 'session.open', [name, ttl_ms]));
     this.replica(id, 'c').propose(toProposal(entry), this.createWaiter(client, correlation, 0));
   }

@@ -124,11 +124,11 @@ export class CommandHandle {
   }
 
   get details(): ErrorDetails {
-    return this.#currentOutcome?.form === 'refusal' ? this.#currentOutcome.details : {};
+    return this.#currentOutcome?.form === 'rejection' ? this.#currentOutcome.details : {};
   }
 
   get message(): string {
-    return this.#currentOutcome?.form === 'refusal' ? this.#currentOutcome.message : '';
+    return this.#currentOutcome?.form === 'rejection' ? this.#currentOutcome.message : '';
   }
 
   get #currentOutcome(): Outcome | undefined {

@@ -50,7 +50,7 @@ export function responseOf(outcome: Outcome | undefined): unknown {
   switch (outcome?.form) {
     case 'result':
       return decode(outcome.bytes);
-    case 'refusal':
+    case 'rejection':
       return outcome.code;
     case 'pending':
       return 'PENDING';

@@ -58,7 +58,7 @@ export function describeFilesCompliance(name: string, make: () => { files: FileS
     });
 
     it('reports the free disk space', async () => {
-      expect(await toPromise<number>((done) => files.room(directory, done))).to.be.above(0);
+      expect(await toPromise<number>((done) => files.freeBytes(directory, done))).to.be.above(0);
     });
 
     it('returns a short read at the end of a file, and no bytes beyond it', async () => {
@@ -122,15 +122,15 @@ export function describeFilesCompliance(name: string, make: () => { files: FileS
 
     it('lists the files and subdirectories of a directory in sorted order', async () => {
       for (const name of ['b', 'c', 'a']) await create(name);
-      await toPromise<void>((done) => files.makeFolder(pathOf('B/deep'), done));
+      await toPromise<void>((done) => files.makeDirectory(pathOf('B/deep'), done));
       expect(await list(directory)).to.deep.equal(['B', 'a', 'b', 'c']);
       expect(await list(pathOf('B'))).to.deep.equal(['deep']);
       expect(await errorCodeOf(list(pathOf('missing')))).to.equal('ENOENT');
     });
 
     it('succeeds when creating a directory that already exists', async () => {
-      await toPromise<void>((done) => files.makeFolder(pathOf('x/y'), done));
-      await toPromise<void>((done) => files.makeFolder(pathOf('x/y'), done));
+      await toPromise<void>((done) => files.makeDirectory(pathOf('x/y'), done));
+      await toPromise<void>((done) => files.makeDirectory(pathOf('x/y'), done));
       expect(await list(pathOf('x'))).to.deep.equal(['y']);
     });
 
@@ -147,15 +147,15 @@ export function describeFilesCompliance(name: string, make: () => { files: FileS
     });
 
     it('renames a directory with all its contents', async () => {
-      await toPromise<void>((done) => files.makeFolder(pathOf('x/y'), done));
+      await toPromise<void>((done) => files.makeDirectory(pathOf('x/y'), done));
       await create('x/y/a', 'deep');
-      await toPromise<void>((done) => files.syncFolder(pathOf('x'), done));
+      await toPromise<void>((done) => files.syncDirectory(pathOf('x'), done));
       await toPromise<void>((done) => files.rename(pathOf('x'), pathOf('z'), done));
-      await toPromise<void>((done) => files.syncFolder(directory, done));
+      await toPromise<void>((done) => files.syncDirectory(directory, done));
       expect(await list(directory)).to.deep.equal(['z']);
       expect(await errorCodeOf(list(pathOf('x')))).to.equal('ENOENT');
       expect(await text('z/y/a')).to.equal('deep');
-      await toPromise<void>((done) => files.makeFolder(pathOf('x'), done));
+      await toPromise<void>((done) => files.makeDirectory(pathOf('x'), done));
       expect([await list(pathOf('x')), await list(pathOf('z'))]).to.deep.equal([[], ['y']]);
     });
 
@@ -168,8 +168,8 @@ export function describeFilesCompliance(name: string, make: () => { files: FileS
     });
 
     it('syncs a directory, and fails with ENOENT if it does not exist', async () => {
-      await toPromise<void>((done) => files.syncFolder(directory, done));
-      expect(await errorCodeOf(toPromise<void>((done) => files.syncFolder(pathOf('missing'), done)))).to.equal(
+      await toPromise<void>((done) => files.syncDirectory(directory, done));
+      expect(await errorCodeOf(toPromise<void>((done) => files.syncDirectory(pathOf('missing'), done)))).to.equal(
         'ENOENT',
       );
     });
@@ -188,7 +188,7 @@ export function describeFilesCompliance(name: string, make: () => { files: FileS
         isAsynchronous<string[]>((done) => files.list(directory, done)),
         isAsynchronous<string[]>((done) => files.list(pathOf('missing'), done)),
         isAsynchronous<File>((done) => files.open(pathOf('missing'), {}, done)),
-        isAsynchronous<void>((done) => files.makeFolder(pathOf('x'), done)),
+        isAsynchronous<void>((done) => files.makeDirectory(pathOf('x'), done)),
       ];
       inside = false;
       expect(await Promise.all(calls)).to.deep.equal([true, true, true, true]);

@@ -16,7 +16,7 @@ const write = (file: File, text: string) => toPromise<void>((done) => file.write
 const linkedFile = await open('named', true);
 await write(linkedFile, 'synced');
 await toPromise<void>((done) => linkedFile.sync(done));
-await toPromise<void>((done) => files.syncFolder(directory, done));
+await toPromise<void>((done) => files.syncDirectory(directory, done));
 await write(linkedFile, 'unsynced');
 await write(await open('old', false), 'overwritten');
 const unlinkedFile = await open('nameless', true);

@@ -86,9 +86,9 @@ const READONLY_HINT = 'To make changes, run concord without --readonly.';
 /** Commands in these help sections use no stored data, so they need not wait for a new cluster to bootstrap. */
 const SECTIONS_WITHOUT_DATA: ReadonlySet<string> = new Set<CliCommandSpec['section']>(['nodes', 'cluster', 'terminal']);
 
-function helpResult(word: string | undefined): object {
-  const name = word === undefined ? undefined : resolveCommandName(word);
-  return { word: name ?? null, usage: formatUsage(name ?? 'help'), text: help(word) };
+function helpResult(commandName: string | undefined): object {
+  const name = commandName === undefined ? undefined : resolveCommandName(commandName);
+  return { word: name ?? null, usage: formatUsage(name ?? 'help'), text: help(commandName) };
 }
 
 function findRejection(command: ParsedCommand, context: CommandContext): ConcordError | null {

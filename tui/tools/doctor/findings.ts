@@ -87,7 +87,7 @@ function checkDisk({ directory, free, total, kind, syncs_ms }: DiskFacts, requir
   const medianSync_ms = [...syncs_ms].sort((a, b) => a - b)[Math.floor(syncs_ms.length / 2)];
   const moveRemedy = 'move the data directory to a local disk';
   const findings: DoctorFinding[] = [];
-  const warn = (what: string, mend: string) => findings.push(warningFinding(what, mend));
+  const warn = (what: string, remedy: string) => findings.push(warningFinding(what, remedy));
   if (free < required)
     warn(
       `low disk space for ${directory}: ${formatSize(free)} of ${formatSize(total)} free, but the Raft logs alone can take ${formatSize(required)}`,
@@ -168,10 +168,10 @@ function checkVersions({ members }: ClusterStatus): DoctorFinding[] {
   ];
 }
 
-export function errorFinding(what: string, mend: string): DoctorFinding {
-  return { severity: 'error', what, mend };
+export function errorFinding(what: string, remedy: string): DoctorFinding {
+  return { severity: 'error', what, mend: remedy };
 }
 
-export function warningFinding(what: string, mend: string): DoctorFinding {
-  return { severity: 'warning', what, mend };
+export function warningFinding(what: string, remedy: string): DoctorFinding {
+  return { severity: 'warning', what, mend: remedy };
 }

@@ -15,7 +15,7 @@ describe('a change of the backup replica of a cache', () => {
     const sessions = [1, 2, 3].map((id) => ({ id, node: `n${id}` }));
     const replication = new BackupReplication(
       {
-        alarms: new TimerHeap(new FakeEnv().scheduler),
+        timers: new TimerHeap(new FakeEnv().scheduler),
         session: { id: 1, state: 'open' },
         ...STUB_HOST,
       },

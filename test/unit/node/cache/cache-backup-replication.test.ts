@@ -36,7 +36,7 @@ describe('backup replication of cache writes', () => {
     recoveries = [];
     const host = {
       ...STUB_HOST,
-      alarms: new TimerHeap(new SimulatedTime().createProcess('n2')),
+      timers: new TimerHeap(new SimulatedTime().createProcess('n2')),
       session: { id: OWN_SESSION, state: 'open' as const },
       hasLease: () => hasLease,
       recover: (group: string, owner: number, _records: unknown, _written: unknown, done: () => void) => {

@@ -88,7 +88,7 @@ describe('fenced commands in a Raft group', () => {
       fence: 'deploy:5',
     });
     expect(outcome).to.deep.equal({
-      form: 'refusal',
+      form: 'rejection',
       code: 'FENCED',
       message: 'fencing token deploy:5 is stale: the newer token 9 has already been used',
       details: { lock: 'deploy', token: 5, seen: 9 },

@@ -13,7 +13,7 @@ describe('operation validation', () => {
   const send = (operation: OperationName, argument: unknown, name = ''): Outcome | undefined =>
     new TestReplica(createShardMachine('s0')).run(SESSION_ID, 1, operation, argument as never, { name }).outcome;
   const formatOutcome = (outcome: Outcome | undefined): string =>
-    outcome?.form === 'refusal' ? `${outcome.code}: ${outcome.message}` : `${outcome?.form}`;
+    outcome?.form === 'rejection' ? `${outcome.code}: ${outcome.message}` : `${outcome?.form}`;
 
   it('rejects a read sent as a command, and a command sent as a read', () => {
     expect(formatOutcome(send('queue.size', []))).to.equal(

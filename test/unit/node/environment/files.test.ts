@@ -68,7 +68,7 @@ describe('real file system without free file descriptors', () => {
     const file = await toPromise<File>((done) => realFileSystem.open(path, {}, done));
     expect(String(await toPromise<Buffer>((done) => file.read(0, 10, done)))).to.equal('there');
     await toPromise<void>((done) => file.close(done));
-    await toPromise<void>((done) => realFileSystem.syncFolder(tempDirectory, done));
+    await toPromise<void>((done) => realFileSystem.syncDirectory(tempDirectory, done));
     const creating = toPromise<File>((done) =>
       realFileSystem.open(join(tempDirectory, 'new'), { exclusive: true }, done),
     );
@@ -114,7 +114,7 @@ describe('simulated disk', () => {
   const write = (file: File, offset: number, data: string | Buffer) =>
     runToCompletion<void>((done) => file.write(offset, Buffer.from(data), done));
   const sync = (file: File) => runToCompletion<void>((done) => file.sync(done));
-  const syncFolder = (path: string) => runToCompletion<void>((done) => files.syncFolder(path, done));
+  const syncDirectory = (path: string) => runToCompletion<void>((done) => files.syncDirectory(path, done));
   const names = (path: string) => runToCompletion<string[]>((done) => files.list(path, done));
 
   /** Simulates a power failure, and mounts the disk again. */
@@ -131,7 +131,7 @@ describe('simulated disk', () => {
 
   it('keeps synced writes after a power failure, and can lose unsynced writes', () => {
     const file = open('/a');
-    syncFolder('/');
+    syncDirectory('/');
     write(file, 0, 'synced');
     sync(file);
     write(file, 0, 'SYN');
@@ -157,7 +157,7 @@ describe('simulated disk', () => {
     const file = open('/a');
     write(file, 0, Buffer.alloc(20 * SECTOR_BYTES, 'a'));
     sync(file);
-    syncFolder('/');
+    syncDirectory('/');
     const seen = new Set<string>();
     for (let seed = 1; seed <= 50; seed++) {
       write(open('/a'), 0, Buffer.alloc(20 * SECTOR_BYTES, 'a'));
@@ -197,7 +197,7 @@ describe('simulated disk', () => {
 
   it("keeps a file's directory entry but not its data if only the directory was synced", () => {
     write(open('/a'), 0, 'x');
-    syncFolder('/');
+    syncDirectory('/');
     crash('lost');
     expect(disk.contents('/a').toString()).to.equal('');
   });
@@ -208,7 +208,7 @@ describe('simulated disk', () => {
       write(file, 0, name);
       sync(file);
     }
-    syncFolder('/');
+    syncDirectory('/');
     runToCompletion<void>((done) => files.rename('/b', '/a', done));
     expect(disk.contents('/a').toString()).to.equal('/b');
     crash('lost');
@@ -217,17 +217,17 @@ describe('simulated disk', () => {
   });
 
   it('can lose a new directory and its contents until its parent is synced', () => {
-    runToCompletion<void>((done) => files.makeFolder('/x/y', done));
+    runToCompletion<void>((done) => files.makeDirectory('/x/y', done));
     open('/x/y/a');
-    syncFolder('/x/y');
-    syncFolder('/x');
+    syncDirectory('/x/y');
+    syncDirectory('/x');
     crash('lost');
     expect(names('/')).to.deep.equal([]);
   });
 
   it('syncs only the writes that completed before the sync started', () => {
     const file = open('/a');
-    syncFolder('/');
+    syncDirectory('/');
     file.write(0, Buffer.from('too late'), () => {});
     sync(file);
     crash('lost');
@@ -236,7 +236,7 @@ describe('simulated disk', () => {
 
   it('can lose data whose sync is still in progress at a power failure', () => {
     const file = open('/a');
-    syncFolder('/');
+    syncDirectory('/');
     write(file, 0, 'x');
     disk.faults.slow({ operation: 'sync', ms: 50 });
     let synced = false;
@@ -252,7 +252,7 @@ describe('simulated disk', () => {
 
   it('keeps a durable write after a power failure only if the write has completed', () => {
     const file = open('/a', true);
-    syncFolder('/');
+    syncDirectory('/');
     write(file, 0, 'synced');
     disk.faults.slow({ operation: 'sync', ms: 50 });
     file.write(0, Buffer.from('SYN'), () => {});
@@ -263,7 +263,7 @@ describe('simulated disk', () => {
 
   it('fails a durable write whose sync fails, and never persists its data', () => {
     const file = open('/a', true);
-    syncFolder('/');
+    syncDirectory('/');
     disk.faults.fail({ operation: 'sync', code: 'EIO' });
     expect(write(file, 0, 'x')).to.equal('EIO');
     expect(sync(file)).to.equal(undefined);
@@ -296,7 +296,7 @@ describe('simulated disk', () => {
 
   it('never persists data whose sync failed, even after a later successful sync', () => {
     const file = open('/a');
-    syncFolder('/');
+    syncDirectory('/');
     write(file, 0, 'x');
     disk.faults.fail({ operation: 'sync', code: 'EIO' });
     expect(sync(file)).to.equal('EIO');
@@ -307,7 +307,7 @@ describe('simulated disk', () => {
 
   it('never lets data whose sync failed overwrite data that was synced later', () => {
     const file = open('/a');
-    syncFolder('/');
+    syncDirectory('/');
     write(file, 0, 'old');
     disk.faults.fail({ operation: 'sync', code: 'EIO' });
     expect(sync(file)).to.equal('EIO');
@@ -319,7 +319,7 @@ describe('simulated disk', () => {
 
   it("does not let a killed process's unfinished write overwrite data that was synced later", () => {
     const file = open('/a');
-    syncFolder('/');
+    syncDirectory('/');
     file.write(0, Buffer.from('old'), () => {});
     disk.kill();
     files = disk.mount();

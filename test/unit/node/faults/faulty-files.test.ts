@@ -73,7 +73,7 @@ describe('disk fault injection', () => {
     files.sync_ms = 10;
     const syncs = [
       (done: Callback) => file.sync(done),
-      (done: Callback) => files.syncFolder('/', done),
+      (done: Callback) => files.syncDirectory('/', done),
       (done: Callback) => durable.write(0, Buffer.from('x'), done),
     ];
     for (const sync of syncs) {
@@ -94,7 +94,7 @@ describe('disk fault injection', () => {
 
   it('reports the error of a delayed sync that fails', () => {
     files.sync_ms = 10;
-    expect(outcomeWithin<void>(10, (done) => files.syncFolder('/missing', done))).to.equal('ENOENT');
+    expect(outcomeWithin<void>(10, (done) => files.syncDirectory('/missing', done))).to.equal('ENOENT');
   });
 });
 

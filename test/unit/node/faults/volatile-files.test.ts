@@ -39,11 +39,11 @@ describe('file system that buffers changes until a sync', () => {
     toPromise<void>((done) => file.write(offset, Buffer.from(text), done));
   const sync = (file: File) => toPromise<void>((done) => file.sync(done));
   const read = async (file: File) => (await toPromise<Buffer>((done) => file.read(0, 1000, done))).toString();
-  const syncFolder = (path = '') => toPromise<void>((done) => files.syncFolder(join(home, 'data', path), done));
+  const syncDirectory = (path = '') => toPromise<void>((done) => files.syncDirectory(join(home, 'data', path), done));
   const rename = (from: string, to: string) => toPromise<void>((done) => files.rename(pathOf(from), pathOf(to), done));
   const remove = (path: string) => toPromise<void>((done) => files.remove(pathOf(path), done));
   const close = (file: File) => toPromise<void>((done) => file.close(done));
-  const makeDirectory = (path: string) => toPromise<void>((done) => files.makeFolder(pathOf(path), done));
+  const makeDirectory = (path: string) => toPromise<void>((done) => files.makeDirectory(pathOf(path), done));
   /** Reads the file from the real disk, as the next process would. */
   const readFromDisk = (path: string) => readFileSync(pathOf(path), 'utf8');
   const namesOnDisk = (path = '') => readdirSync(pathOf(path)).sort();
@@ -106,7 +106,7 @@ describe('file system that buffers changes until a sync', () => {
     await sync(file);
     await write(file, 0, 'changed');
     expect(namesOnDisk()).to.deep.equal(['old']);
-    await syncFolder();
+    await syncDirectory();
     expect([namesOnDisk(), readFromDisk('new'), await read(file)]).to.deep.equal([
       ['new', 'old'],
       'durable',
@@ -124,12 +124,12 @@ describe('file system that buffers changes until a sync', () => {
     expect(await errorCodeOf(open('new'))).to.equal('ENOENT');
     expect(await read(await open('old'))).to.equal('new');
     expect(readFromDisk('old')).to.equal('was here');
-    await syncFolder();
+    await syncDirectory();
     expect([namesOnDisk(), readFromDisk('old')]).to.deep.equal([['old'], 'new']);
     await remove('old');
     expect(await toPromise<string[]>((done) => files.list(pathOf(''), done))).to.deep.equal([]);
     expect(readFromDisk('old')).to.equal('new');
-    await syncFolder();
+    await syncDirectory();
     expect(namesOnDisk()).to.deep.equal([]);
   });
 
@@ -139,7 +139,7 @@ describe('file system that buffers changes until a sync', () => {
     await write(fresh, 0, 'fresh');
     await sync(fresh);
     await rename('older', 'oldest');
-    await syncFolder();
+    await syncDirectory();
     expect([namesOnDisk(), readFromDisk('old'), readFromDisk('oldest')]).to.deep.equal([
       ['old', 'oldest'],
       'fresh',
@@ -149,12 +149,12 @@ describe('file system that buffers changes until a sync', () => {
 
   it('moves a file to another directory when the target directory is synced', async () => {
     await makeDirectory('b');
-    await syncFolder();
+    await syncDirectory();
     const file = await open('new', { exclusive: true });
     await rename('new', 'b/new');
-    await syncFolder('b');
+    await syncDirectory('b');
     expect([namesOnDisk(), namesOnDisk('b')]).to.deep.equal([['b', 'old'], ['new']]);
-    await syncFolder();
+    await syncDirectory();
     expect([namesOnDisk(), namesOnDisk('b')]).to.deep.equal([['b', 'old'], ['new']]);
     await write(file, 0, 'moved');
     await sync(file);
@@ -166,12 +166,12 @@ describe('file system that buffers changes until a sync', () => {
     const file = await open('a/b', { exclusive: true });
     await write(file, 0, 'deep');
     await sync(file);
-    await syncFolder('a');
-    await syncFolder();
+    await syncDirectory('a');
+    await syncDirectory();
     await rename('a', 'aside');
     await makeDirectory('a');
     expect([namesOnDisk(), await errorCodeOf(rename('aside', 'a'))]).to.deep.equal([['a', 'old'], 'EEXIST']);
-    await syncFolder();
+    await syncDirectory();
     expect([namesOnDisk(), readFromDisk('aside/b'), namesOnDisk('a')]).to.deep.equal([
       ['a', 'aside', 'old'],
       'deep',
@@ -184,10 +184,10 @@ describe('file system that buffers changes until a sync', () => {
     const file = await open('a/b/c', { create: true });
     await write(file, 0, 'deep');
     await sync(file);
-    await syncFolder('a/b');
-    await syncFolder('a');
+    await syncDirectory('a/b');
+    await syncDirectory('a');
     expect(namesOnDisk()).to.deep.equal(['old']);
-    await syncFolder();
+    await syncDirectory();
     expect([namesOnDisk(), readFromDisk('a/b/c')]).to.deep.equal([['a', 'old'], 'deep']);
     expect(await read(await open('a/b/c'))).to.equal('deep');
   });

@@ -36,7 +36,7 @@ class ChunkStoreFixture {
   /** Opens the store after syncing the data directory, as a node does at startup. */
   #open(): ChunkStore {
     const files = this.disk.mount();
-    files.syncFolder(dirname(PACK_DIRECTORY), () => {});
+    files.syncDirectory(dirname(PACK_DIRECTORY), () => {});
     this.time.settle();
     return new ChunkStore(files, PACK_DIRECTORY, this.time);
   }

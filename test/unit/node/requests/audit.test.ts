@@ -1,7 +1,7 @@
 /** Tests the audit log: which requests are logged, what a line contains, and its rate limits. */
 import { expect } from 'chai';
 import { FAULT_COMMANDS } from '../../../../node/faults/injection.js';
-import type { Client } from '../../../../node/network/client.js';
+import type { Requester } from '../../../../node/network/client.js';
 import { type AuditLine, AuditLog } from '../../../../node/requests/audit.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../protocol/errors.js';
@@ -14,7 +14,7 @@ import { FakeEnv } from '../../../support/client/fake-env.js';
 const CLIENT_ADDRESS = '127.0.0.1:5000';
 const SECRET_RANDOM_PART = 'R'.repeat(43);
 const USER_SECRET = `bob@concord/${SECRET_RANDOM_PART}`;
-const AUDITED_CLIENT = { number: 1, user: 'ann', address: CLIENT_ADDRESS, respond() {} } as unknown as Client;
+const AUDITED_CLIENT = { number: 1, user: 'ann', address: CLIENT_ADDRESS, respond() {} } as unknown as Requester;
 const SUCCESS_RESPONSE: WireMessage = { kind: 'answer', correlation: 1, value: null };
 const FORBIDDEN_ERROR = new ConcordError('FORBIDDEN');
 

@@ -181,9 +181,9 @@ describe('permissions', () => {
     });
 
   it('requires a permission for every command except those on the caller’s own session', () => {
-    const unrestricted = Object.entries(OPERATIONS).filter(([, { needs, form }]) => {
+    const unrestricted = Object.entries(OPERATIONS).filter(([, { needs, kind }]) => {
       try {
-        return form === 'command' && needs(encode(['x', 1]), 'x') === NO_PERMISSION;
+        return kind === 'command' && needs(encode(['x', 1]), 'x') === NO_PERMISSION;
       } catch {
         return false;
       }

@@ -162,7 +162,7 @@ describe('error message that quotes a long argument', () => {
     const session = group.run(0, 'session.open', ['client', 10_000]) as number;
     group.run(session, 'file.revert', ['x'.repeat(1024), 1]);
     const outcome = group.cachedResponse(session, 1);
-    expect(outcome?.form === 'refusal' && outcome.message).to.have.lengthOf(LIMITS.message_length_max);
+    expect(outcome?.form === 'rejection' && outcome.message).to.have.lengthOf(LIMITS.message_length_max);
   });
 });
 

@@ -44,12 +44,12 @@ describe('crash-loop guard for opening the state store', () => {
     runSync<void>((done) => makeDurableDirectory(files, '/data/base', done));
     const file = runSync<File>((done) => files.open(DATA_FILE_PATH, { create: true }, done));
     runSync<void>((done) => file.close(done));
-    runSync<void>((done) => files.syncFolder('/data/base', done));
+    runSync<void>((done) => files.syncDirectory('/data/base', done));
   }
 
   beforeEach(createDiskWithStore);
 
-  for (const operation of ['open', 'remove', 'syncFolder'] as const)
+  for (const operation of ['open', 'remove', 'syncDirectory'] as const)
     it(`does not fail if ${operation} fails because the disk is full`, () => {
       disk.faults.fail({ operation, code: 'ENOSPC', times: Number.POSITIVE_INFINITY });
       const opening = startOpenAttempt();
@@ -118,7 +118,7 @@ describe('crash-loop guard for opening the state store', () => {
   });
 
   it('propagates an I/O error from writing the attempt markers', () => {
-    disk.faults.fail({ operation: 'syncFolder', path: '/data/base', code: 'EIO' });
+    disk.faults.fail({ operation: 'syncDirectory', path: '/data/base', code: 'EIO' });
     expect(() => startOpenAttempt()).to.throw(/EIO/);
   });
 });

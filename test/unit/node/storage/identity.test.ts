@@ -41,8 +41,8 @@ describe('node identity file', () => {
       ['/data', '/'],
       [DIRECTORY, '/data'],
     ] as const) {
-      files.makeFolder(directory, () => {});
-      files.syncFolder(parent, () => {});
+      files.makeDirectory(directory, () => {});
+      files.syncDirectory(parent, () => {});
     }
     time.settle();
   }
@@ -75,7 +75,7 @@ describe('node identity file', () => {
 
   /** Writes arbitrary text to the path of the identity file. */
   function writeRaw(text: string): void {
-    files.makeFolder(DIRECTORY, () => {});
+    files.makeDirectory(DIRECTORY, () => {});
     files.open(IDENTITY_PATH, { create: true }, (_, file) => file.write(0, Buffer.from(text), () => {}));
     time.settle();
   }
@@ -170,7 +170,7 @@ describe('node identity file', () => {
 
   it('makes an identity durable when reading it, even if the writer crashed before syncing', () => {
     write(initialIdentity);
-    disk.faults.fail({ operation: 'syncFolder', code: 'EIO' });
+    disk.faults.fail({ operation: 'syncDirectory', code: 'EIO' });
     expect(write(updatedIdentity)?.code).to.equal('EIO');
     disk.kill();
     files = disk.mount();

@@ -215,7 +215,7 @@ describe('write-ahead log compaction', () => {
 
   it('deletes one segment at a time, and syncs the directory between deletions', () => {
     appendMany('c', 1, 12);
-    fixture.disk.faults.slow({ operation: 'syncFolder', ms: 10 });
+    fixture.disk.faults.slow({ operation: 'syncDirectory', ms: 10 });
     release('c', 12);
     for (let oldest = 2; oldest <= 6; oldest++) {
       expect(segmentIds()[0]).to.equal(oldest);
@@ -283,7 +283,7 @@ describe('write-ahead log compaction', () => {
     expect(fixture.fileNames()[0]).to.equal('0000000002.log');
   });
 
-  for (const operation of ['remove', 'syncFolder'] as const)
+  for (const operation of ['remove', 'syncDirectory'] as const)
     it(`reports a failed ${operation} as fatal, and resumes compaction after a restart`, () => {
       appendMany('c', 1, 8);
       fixture.disk.faults.fail({ operation, path: '/log', code: 'EIO', skip: 1 });

@@ -112,7 +112,7 @@ describe('write-ahead log on a full copy-on-write file system', () => {
     }
   });
 
-  for (const operation of ['write', 'sync', 'syncFolder'] as const)
+  for (const operation of ['write', 'sync', 'syncDirectory'] as const)
     it(`waits for space during recovery if ${operation} fails, and makes the recovered batch durable`, () => {
       fixture.disk.faults.fail({ operation: 'sync', code: 'ENOSPC' });
       append(entryBatch('c', 2));
@@ -138,7 +138,7 @@ describe('write-ahead log on a full copy-on-write file system', () => {
     expect(fixture.isOpen).to.equal(true);
   });
 
-  for (const operation of ['remove', 'syncFolder'] as const)
+  for (const operation of ['remove', 'syncDirectory'] as const)
     it(`retries the removal of old segments if ${operation} fails`, () => {
       for (const index of [2, 3, 4]) fixture.append([entryBatch('c', index, 1, { fill: 5000 })]);
       fixture.disk.faults.fail({ operation, code: 'ENOSPC', times: 3 });

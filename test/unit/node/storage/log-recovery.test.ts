@@ -387,7 +387,7 @@ describe('write-ahead log recovery', () => {
 
   it('makes the directory entry of an existing segment durable', () => {
     const fixture = new LogFixture();
-    fixture.disk.faults.fail({ operation: 'syncFolder', path: '/log', code: 'EIO' });
+    fixture.disk.faults.fail({ operation: 'syncDirectory', path: '/log', code: 'EIO' });
     expect(fixture.tryOpen().error).to.equal(null);
     fixture.time.settle();
     expect(fixture.fileNames()).to.deep.equal(['0000000001.log']);
@@ -401,7 +401,16 @@ describe('write-ahead log recovery', () => {
   });
 
   it('reports an I/O error from any file operation, and leaves no file open', () => {
-    for (const operation of ['makeFolder', 'list', 'open', 'size', 'read', 'write', 'sync', 'syncFolder'] as const)
+    for (const operation of [
+      'makeDirectory',
+      'list',
+      'open',
+      'size',
+      'read',
+      'write',
+      'sync',
+      'syncDirectory',
+    ] as const)
       for (let skip = 0; ; skip++) {
         const { fixture } = logWithThreeBatches();
         fixture.kill();

@@ -63,7 +63,7 @@ describe('quarantine of a corrupt log directory', () => {
   });
 
   it('reports a disk error and leaves the directory in place', () => {
-    for (const operation of ['list', 'rename', 'syncFolder'] as const) {
+    for (const operation of ['list', 'rename', 'syncDirectory'] as const) {
       fixture.disk.faults.fail({ operation, code: 'EIO' });
       expect(quarantine().error?.code, operation).to.equal('EIO');
       fixture.crash();

@@ -116,7 +116,7 @@ describe('the cache controller with a single cache line', () => {
     controller.onGrantTimeout('k', 5000);
     expect(actionKinds(controller.drainActions())).to.deep.equal(['take']);
     controller.onGrant('k', createGrant('S'), 5001);
-    expect(actionKinds(controller.drainActions())).to.deep.equal(['tell']);
+    expect(actionKinds(controller.drainActions())).to.deep.equal(['respond']);
   });
 
   it('requests the cache line only once for several concurrent readers', () => {
@@ -124,7 +124,7 @@ describe('the cache controller with a single cache line', () => {
     for (const request of ['a', 'b', 'c']) controller.read('k', request, 0);
     expect(actionKinds(controller.drainActions())).to.deep.equal(['take']);
     controller.onGrant('k', createGrant('S'), 1);
-    expect(actionKinds(controller.drainActions())).to.deep.equal(['tell', 'tell', 'tell']);
+    expect(actionKinds(controller.drainActions())).to.deep.equal(['respond', 'respond', 'respond']);
     expect(controller.tryHit('k', 1)?.safeRecord.version).to.equal(7);
   });
 
@@ -145,7 +145,7 @@ describe('the cache controller with a single cache line', () => {
     controller.onFlushed('k', 1, 8, 0, 0);
     expect(controller.tryHit('k', 0)?.safeRecord.version).to.equal(8);
     expect(controller.drainActions()).to.deep.include({
-      kind: 'tell',
+      kind: 'respond',
       request: 'second',
       record: { value, version: 8, until_ms: Number.POSITIVE_INFINITY },
       state: 'E',
@@ -158,7 +158,7 @@ describe('the cache controller with a single cache line', () => {
     controller.onRecall('k', 1, 'I', 0);
     controller.onGrant('k', createGrant('E'), 0);
     controller.onFlushed('k', 1, 8, 0, 0);
-    expect(actionKinds(controller.drainActions())).to.deep.equal(['take', 'give', 'tell', 'give', 'invalidated']);
+    expect(actionKinds(controller.drainActions())).to.deep.equal(['take', 'give', 'respond', 'give', 'invalidated']);
     expect(controller.stateOf('k')).to.equal('I');
   });
 
@@ -169,7 +169,7 @@ describe('the cache controller with a single cache line', () => {
     controller.read('k', 'waits', 0);
     expect(controller.drainActions()).to.deep.equal([]);
     controller.onLeaseValid(0);
-    expect(actionKinds(controller.drainActions())).to.deep.equal(['tell']);
+    expect(actionKinds(controller.drainActions())).to.deep.equal(['respond']);
   });
 
   it('drops an unsent request when its session ends, instead of sending it in the next session', () => {
@@ -195,7 +195,7 @@ describe('the cache controller with a single cache line', () => {
     controller.read('k', 'second', 200);
     expect(actionKinds(controller.drainActions())).to.deep.equal(['take']);
     controller.onGrant('k', createGrant('E', 2), 200);
-    expect(actionKinds(controller.drainActions())).to.deep.equal(['tell']);
+    expect(actionKinds(controller.drainActions())).to.deep.equal(['respond']);
     expect(controller.history.transitions.get('S E expire')).to.equal(1);
   });
 
@@ -236,10 +236,10 @@ describe('the cache controller with a single cache line', () => {
     controller.write('k', change, 'meanwhile', 0);
     controller.drainActions();
     controller.onFlushed('k', 1, 8, 5, 10);
-    expect(actionKinds(controller.drainActions())).to.deep.equal(['record', 'tell']);
+    expect(actionKinds(controller.drainActions())).to.deep.equal(['record', 'respond']);
     controller.onBackupAck('k', 5, 9, 20);
     expect(controller.drainActions()).to.deep.include({
-      kind: 'tell',
+      kind: 'respond',
       request: 'meanwhile',
       record: { value, version: 9, until_ms: Number.POSITIVE_INFINITY },
       state: 'M',

@@ -85,7 +85,7 @@ describe("choice of a cache's backup replica with zones", () => {
     let up = ['n2', 'n3'];
     const host = {
       ...STUB_HOST,
-      alarms: new TimerHeap(new SimulatedTime().createProcess('n1')),
+      timers: new TimerHeap(new SimulatedTime().createProcess('n1')),
       session: { id: 1, state: 'open' as const },
     };
     const replication = new BackupReplication(host, {

@@ -31,10 +31,10 @@ function setUpQueue(limits: Partial<QueueLimits> = {}, version = 4) {
   const jobs = createQueueShard(limits);
   const accepted: OperationName[] = [];
   const call = async (_: unknown, name: OperationName, argument: never, __: unknown, take: (r: unknown) => unknown) => {
-    const { since, form } = OPERATIONS[name];
+    const { since, kind } = OPERATIONS[name];
     if (since > version) throw new ConcordError('UNKNOWN_COMMAND');
     accepted.push(name);
-    const value = form === 'read' ? jobs.replica.query(name, argument, 'jobs') : jobs.ask(PRODUCER, name, argument);
+    const value = kind === 'read' ? jobs.replica.query(name, argument, 'jobs') : jobs.ask(PRODUCER, name, argument);
     if (typeof value === 'string') throw new ConcordError(value as ErrorCode);
     return take({ value });
   };

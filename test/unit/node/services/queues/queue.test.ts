@@ -241,7 +241,7 @@ describe('queue state machine', () => {
 
 describe('multiple queues in a shard', () => {
   const errorMessage = (outcome: Outcome | undefined) =>
-    outcome?.form === 'refusal' ? outcome.message : outcome?.form;
+    outcome?.form === 'rejection' ? outcome.message : outcome?.form;
 
   it('separates messages and waiters by queue name, and treats an empty name as the default queue', () => {
     const { enqueue, dequeue, size } = createShard();

@@ -613,7 +613,7 @@ describe('a work queue', () => {
     expect(ask(PRODUCER, 'queue.set', [1, null, null, null, null])).to.be.an('array');
     expect(ask(PRODUCER, 'queue.set', [1, null, null, null, null], 'other')).to.equal('QUEUE_LIMIT');
     for (const name of Object.keys(OPERATIONS) as OperationName[])
-      if (name.startsWith('queue.') && OPERATIONS[name].form === 'command')
+      if (name.startsWith('queue.') && OPERATIONS[name].kind === 'command')
         expect(ask(WORKER_A, name, ['?', '?', '?'] as never), name).to.equal('INVALID');
   });
 

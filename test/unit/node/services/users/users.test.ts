@@ -48,7 +48,7 @@ describe('user service', () => {
     const body = encode(argument);
     const bytes = encodeEnvelope({ ...position, ...target, operation: OPERATIONS[name].number, body });
     const { outcome } = machine.applyEntry(encodeCommandEntry(bytes), { index: ++index, term: 1, time });
-    return outcome?.form === 'result' ? decode(outcome.bytes) : outcome?.form === 'refusal' ? outcome.code : outcome;
+    return outcome?.form === 'result' ? decode(outcome.bytes) : outcome?.form === 'rejection' ? outcome.code : outcome;
   }
   const [firstHash, secondHash, thirdHash] = ['1', '2', '3'].map((text) => hashSecret(text)) as [
     Buffer,
