@@ -79,7 +79,7 @@ export class ScriptedCluster {
     const due = this.#raftGroupOf(id).deadline();
     if (this.#raftGroupOf(id).isLeader) throw new Error(`${id} is the leader and has no election timeout`);
     this.#clocks.set(id, due);
-    this.#applyEvent(id, `${id} has waited ${due - now} ms`, (multi) => multi.tick(due));
+    this.#applyEvent(id, `${id} times out after ${due - now} ms`, (multi) => multi.tick(due));
   }
 
   /** Advances a node's clock by `ms`, firing each timer at its deadline. A paused node fires no timers. */
@@ -152,7 +152,7 @@ export class ScriptedCluster {
     const text = this.#writeTextByNode.get(id);
     if (text === undefined) throw new Error(`${id} has no disk write in progress`);
     this.#writeTextByNode.delete(id);
-    this.#applyEvent(id, `${id} has saved ${text}`, () => this.#nodeOf(id).finishWrite(this.#now(id)));
+    this.#applyEvent(id, `${id} has persisted ${text}`, () => this.#nodeOf(id).finishWrite(this.#now(id)));
   }
 
   /** Stalls or unstalls a node's disk. A stalled disk completes writes only through `completeWrite`. */
@@ -169,7 +169,12 @@ export class ScriptedCluster {
     this.deliver(({ from, to }) => from === id || to === id, 'drop', false);
     for (const peer of this.ids)
       if (this.#connectedLinks.delete(linkKey(id, peer)))
-        this.#applyEvent(peer, `${peer} loses ${id}`, (multi) => multi.onDisconnected(id, this.#now(peer)), true);
+        this.#applyEvent(
+          peer,
+          `${peer} disconnects from ${id}`,
+          (multi) => multi.onDisconnected(id, this.#now(peer)),
+          true,
+        );
   }
 
   /** Starts a node from its disk, and connects it to every running node. */
@@ -191,7 +196,7 @@ export class ScriptedCluster {
     const checkpoint = machine.captureCheckpoint(this.#raftGroupOf(id));
     if (checkpoint === null) throw new Error(`${id} has nothing to checkpoint, or its term is not durable`);
     machine.startFlush(GROUP, checkpoint);
-    this.#applyEvent(id, `${id} has written a checkpoint as of ${checkpoint.index}/${checkpoint.term}`, () =>
+    this.#applyEvent(id, `${id} has written a checkpoint at ${checkpoint.index}/${checkpoint.term}`, () =>
       machine.finishFlush(this.#raftGroupOf(id), tail),
     );
   }
@@ -201,7 +206,7 @@ export class ScriptedCluster {
     const checkpoint = this.#nodeOf(from).diskOf(GROUP).checkpoint;
     if (checkpoint === null) throw new Error(`${from} has no checkpoint`);
     const leaderTerm = this.#raftGroupOf(from).term;
-    const text = `a snapshot t${leaderTerm} as of ${checkpoint.index}/${checkpoint.term}`;
+    const text = `a snapshot t${leaderTerm} at ${checkpoint.index}/${checkpoint.term}`;
     const offer = `${from} offers ${to} ${text}`;
     this.#applyEvent(
       to,
@@ -212,12 +217,12 @@ export class ScriptedCluster {
     const install = () =>
       this.#nodeOf(to).installSnapshot(this.#raftGroupOf(to), checkpoint, leaderTerm, this.#now(to));
     let done = false;
-    this.#applyEvent(to, `${to} has all of ${text}`, () => {
+    this.#applyEvent(to, `${to} has received ${text}`, () => {
       done = install();
-      return done ? null : 'leaves it';
+      return done ? null : 'discards the snapshot';
     });
     if (!done) return;
-    this.#applyEvent(from, `${from} hears that ${to} has it`, () =>
+    this.#applyEvent(from, `${from} is notified that ${to} installed the snapshot`, () =>
       this.#raftGroupOf(from).onSnapshotSent(to, checkpoint.index, this.#now(from)),
     );
   }
@@ -226,14 +231,14 @@ export class ScriptedCluster {
   damageDisk(id: NodeId, damage: DataLossKind, from: number): void {
     if (this.#isUp(id)) throw new Error(`${id} must be down to lose data`);
     this.#nodeOf(id).diskOf(GROUP).loseData(damage, from);
-    this.#trace.push(`${id} has left: ${formatDiskLog(this.#nodeOf(id)) || 'nothing'}`);
+    this.#trace.push(`${id} retains: ${formatDiskLog(this.#nodeOf(id)) || 'nothing'}`);
   }
 
   /** Gives a node under repair the highest term of all other nodes, as if it had queried them. */
   reportPeerTerms(id: NodeId): void {
     const others = this.ids.filter((item) => item !== id);
     const term = Math.max(...others.map((item) => this.#raftGroupOf(item).term));
-    this.#applyEvent(id, `${id} hears that no other is beyond t${term}`, () =>
+    this.#applyEvent(id, `${id} learns that the highest peer term is t${term}`, () =>
       this.#raftGroupOf(id).enterRepairTerm(term, this.#now(id)),
     );
   }
@@ -243,35 +248,35 @@ export class ScriptedCluster {
     const machine = this.#nodeOf(id);
     machine.diskOf(GROUP).finishRepair();
     this.#safetyChecker.checkRepaired(machine, this.#raftGroupOf(id));
-    this.#applyEvent(id, `${id} has written down that it is whole`, () => this.#raftGroupOf(id).endRepair());
+    this.#applyEvent(id, `${id} has persisted the end of its repair`, () => this.#raftGroupOf(id).endRepair());
   }
 
   // --- Client requests ---
 
   propose(id: NodeId, entries: readonly Proposal[]): void {
-    this.#applyEvent(id, `${id} is given ${entries.map(formatProposal).join(', ')}`, () => {
+    this.#applyEvent(id, `${id} receives proposal ${entries.map(formatProposal).join(', ')}`, () => {
       const result = this.#raftGroupOf(id).propose(entries, this.#now(id));
-      return typeof result === 'string' ? `refuses: ${result}` : null;
+      return typeof result === 'string' ? `rejects the proposal: ${result}` : null;
     });
   }
 
   /** Sets a node's target configuration. */
   setTarget(id: NodeId, target: Members): void {
-    this.#applyEvent(id, `${id} is told what the group is to become`, () =>
+    this.#applyEvent(id, `${id} receives a target configuration`, () =>
       this.#raftGroupOf(id).setTargetMembers(target, this.#now(id)),
     );
   }
 
   read(id: NodeId): void {
     const context = ++this.#lastReadContext;
-    this.#applyEvent(id, `${id} is asked for read ${context}`, (multi) =>
+    this.#applyEvent(id, `${id} receives read ${context}`, (multi) =>
       this.#raftGroupOf(id).requestReadIndex(context, multi.nextRound, this.#now(id)),
     );
   }
 
   transfer(id: NodeId, to: NodeId): void {
-    this.#applyEvent(id, `${id} is told to hand over to ${to}`, () =>
-      this.#raftGroupOf(id).transferLeadership(to, this.#now(id)) ? null : 'refuses',
+    this.#applyEvent(id, `${id} is requested to transfer leadership to ${to}`, () =>
+      this.#raftGroupOf(id).transferLeadership(to, this.#now(id)) ? null : 'rejects the transfer',
     );
   }
 
@@ -309,8 +314,8 @@ export class ScriptedCluster {
     const disk = `on disk t${term} vote ${vote || 'none'}`;
     if (machine.multi === null) return `${id} down, ${disk}`;
     const { role, term: now, leader, last, commit, first, repairing } = this.#raftGroupOf(id).view();
-    const leaderText = role === 'leader' ? '' : ` under ${leader || 'nobody'}`;
-    const from = first > 1 ? ` behind ${first - 1}` : '';
+    const leaderText = role === 'leader' ? '' : `, leader ${leader || 'unknown'}`;
+    const from = first > 1 ? ` after ${first - 1}` : '';
     const log = last === 0 ? 'log empty' : `log${from} to ${last}/${this.#raftGroupOf(id).log.lastTerm}`;
     return `${id} ${role} in t${now}${leaderText}, ${log}, commit ${commit}, ${disk}${repairing ? ', under repair' : ''}`;
   }
@@ -343,15 +348,15 @@ export class ScriptedCluster {
     const group = this.#raftGroupOf(machine.id);
     const effects: string[] = [];
     for (let out = group.takeOutbox(), more = true; more; out = group.takeOutbox()) {
-      if (out.stepDownReason !== '') effects.push(`because ${out.stepDownReason}`);
+      if (out.stepDownReason !== '') effects.push(`step-down reason: ${out.stepDownReason}`);
       for (const { to, message } of out.messages) effects.push(this.#send(machine, to, message));
-      for (const result of out.reads) effects.push(`answers ${formatReadResult(result)}`);
+      for (const result of out.reads) effects.push(`resolves ${formatReadResult(result)}`);
       for (const run of out.loads) {
         effects.push(`reads ${formatEntryBatch(run)} from its disk`);
         group.onBatchLoaded(run, run.location as Buffer, this.#now(machine.id));
       }
-      for (const peer of out.snapshots) effects.push(`wants a snapshot sent to ${peer}`);
-      if (out.repaired) effects.push('holds everything again');
+      for (const peer of out.snapshots) effects.push(`requests a snapshot for ${peer}`);
+      if (out.repaired) effects.push('has caught up after data loss');
       more = out.loads.length > 0;
     }
     for (const { to, message } of multi.takeMessages()) effects.push(this.#send(machine, to, message));
@@ -364,7 +369,7 @@ export class ScriptedCluster {
     const save = machine.pendingWrites[0];
     if (save === undefined || this.#writeTextByNode.has(machine.id)) return [];
     this.#writeTextByNode.set(machine.id, formatWrite(save));
-    return [`saves ${formatWrite(save)}`];
+    return [`writes ${formatWrite(save)}`];
   }
 
   #send(machine: SimulatedRaftNode, to: NodeId, message: PeerMessage): string {
@@ -385,8 +390,8 @@ export class ScriptedCluster {
     )
       return;
     this.#connectedLinks.add(linkKey(a, b));
-    this.#applyEvent(a, `${a} meets ${b}`, (multi) => multi.onConnected(b, this.#now(a)), true);
-    this.#applyEvent(b, `${b} meets ${a}`, (multi) => multi.onConnected(a, this.#now(b)), true);
+    this.#applyEvent(a, `${a} connects to ${b}`, (multi) => multi.onConnected(b, this.#now(a)), true);
+    this.#applyEvent(b, `${b} connects to ${a}`, (multi) => multi.onConnected(a, this.#now(b)), true);
   }
 
   #isReachable({ to }: InFlightMessage): boolean {

@@ -36,16 +36,16 @@ export function describeChanges(before: TracedState, after: TracedState): string
   if (after.role !== before.role) facts.push(`becomes ${after.role}`);
   if (after.term !== before.term) facts.push(`term ${after.term}`);
   if (after.vote !== before.vote && after.vote !== '') facts.push(`votes for ${after.vote}`);
-  if (after.leader !== before.leader) facts.push(after.leader === '' ? 'knows no leader' : `leader ${after.leader}`);
+  if (after.leader !== before.leader) facts.push(after.leader === '' ? 'leader unknown' : `leader ${after.leader}`);
   if (facts.length > 0) lines.push(facts.join(', '));
-  if (after.first !== before.first) lines.push(`has purged everything up to ${after.first - 1}`);
+  if (after.first !== before.first) lines.push(`compacts the log up to ${after.first - 1}`);
   const retained = before.log.slice(after.first - before.first);
   let commonLength = 0;
   while (commonLength < retained.length && retained[commonLength] === after.log[commonLength]) commonLength++;
-  if (commonLength < retained.length) lines.push(`cuts ${retained.slice(commonLength).join(', ')}`);
+  if (commonLength < retained.length) lines.push(`truncates ${retained.slice(commonLength).join(', ')}`);
   if (commonLength < after.log.length) lines.push(`appends ${after.log.slice(commonLength).join(', ')}`);
   const firstNewCommit = Math.max(before.commit + 1, after.first);
-  if (firstNewCommit > before.commit + 1) lines.push(`has the state as of ${firstNewCommit - 1}`);
+  if (firstNewCommit > before.commit + 1) lines.push(`restores the state at ${firstNewCommit - 1}`);
   if (firstNewCommit <= after.commit)
     lines.push(
       `commits and applies ${after.log.slice(firstNewCommit - after.first, after.commit - after.first + 1).join(', ')}`,
@@ -65,7 +65,7 @@ export function formatMessage(message: PeerMessage): string {
     case 'append': {
       const entries = message.runs.map((bytes) => formatEntryBatch(decodeEntryBatch(bytes))).join(', ');
       const header = `append t${message.term} after ${message.previousIndex}/${message.previousTerm}, commit ${message.commit}`;
-      return `${header}: ${entries || 'nothing'}`;
+      return `${header}: ${entries || 'no entries'}`;
     }
     case 'append_reply': {
       const { term, match, hintIndex, hintTerm } = message;
@@ -83,24 +83,24 @@ export function formatMessage(message: PeerMessage): string {
       return `heartbeat ${message.round}: ${rows.join('; ')}`;
     }
     case 'heartbeat_reply': {
-      const strays = message.strays.map(([, term]) => `astray in t${term}`);
-      return `heartbeat_reply ${message.round}: ${strays.join('; ') || 'follows'}`;
+      const strays = message.strays.map(([, term]) => `not following in t${term}`);
+      return `heartbeat_reply ${message.round}: ${strays.join('; ') || 'following'}`;
     }
   }
 }
 
 export function formatReadResult({ context, index, refused }: ReadIndexResult): string {
-  return `${formatReadContext(context)} ${refused ? 'refused' : `at ${index}`}`;
+  return `${formatReadContext(context)} ${refused ? 'rejected' : `at ${index}`}`;
 }
 
 // A replica under repair numbers its read index requests downwards from the largest safe integer.
 function formatReadContext(context: number): string {
-  return context > Number.MAX_SAFE_INTEGER / 2 ? 'for its repair' : `read ${context}`;
+  return context > Number.MAX_SAFE_INTEGER / 2 ? 'repair read' : `read ${context}`;
 }
 
 export function formatWrite({ hardState, start, batches }: LogWrite): string {
   const parts = batches.map((batch) => formatEntryBatch(batch));
-  if (start !== null) parts.unshift(`log begins behind ${start.index}/${start.term}`);
+  if (start !== null) parts.unshift(`log starts after ${start.index}/${start.term}`);
   if (hardState !== null) parts.unshift(`t${hardState.term} vote ${hardState.vote || 'none'}`);
   return parts.join(', ');
 }
