@@ -11,7 +11,7 @@ const directedTest = (title: string): DirectedTest => ({ file: 'test/simulation/
 
 export const CACHE_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'stop-takes-the-majority-along',
+    name: 'shutdown-breaks-quorum-before-flush',
     description:
       'A stopping node exits as soon as its own cache is flushed, so a slower node has no majority to flush its acknowledged writes.',
     work: 'caches',
@@ -19,7 +19,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: 'node/cache/node-cache.ts', before: '() => !replication.canStop()', after: '() => false' }],
   },
   {
-    name: 'backup-waits-for-the-end-of-the-session',
+    name: 'orphan-flush-waits-for-session-end',
     description:
       "The acknowledged writes of a dead node stay only in its backup replica's memory until its session ends, and the backup replica can die first.",
     work: 'caches',
@@ -33,7 +33,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'late-flush-takes-back-what-was-saved',
+    name: 'late-flush-overwrites-recovered-write',
     description:
       "A flush that was in flight when its cache died is applied after the backup replica's newer write and replaces it, so the row has an older value.",
     test: {
@@ -50,7 +50,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'memory-of-a-minority',
+    name: 'minority-acknowledges-cache-writes',
     description:
       'Two nodes without a majority acknowledge writes that the Raft log cannot accept, so the writes are lost when both nodes stop.',
     test: directedTest('keeps all writes if the nodes stop one by one while writes continue'),
@@ -68,7 +68,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: BACKUP_RECORDS_FILE, before: 'this.#sealedOwners.has(owner) || ', after: '' }],
   },
   {
-    name: 'cache-write-told-early',
+    name: 'cache-write-acknowledged-early',
     description: 'A write is acknowledged while only one cache has it, so it is lost if that node dies.',
     test: directedTest('does not show readers a write that is not replicated yet'),
     source: "Concord's cache model",
@@ -81,7 +81,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'cache-hit-tells-unsafe-write',
+    name: 'cache-hit-returns-unreplicated-write',
     description:
       'A cache hit returns a write that only this cache has, so the next reader sees the previous value if the node dies.',
     test: directedTest('does not show readers a write that is not replicated yet'),
@@ -95,7 +95,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'cache-grant-told-to-later-readers',
+    name: 'stale-cache-grant-serves-later-readers',
     description:
       'A grant that was requested before another cache wrote is used to serve readers that arrived after that write.',
     test: {
@@ -106,7 +106,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: CONTROLLER_FILE, before: '    line.readsBeforeTake = 0;\n', after: '' }],
   },
   {
-    name: 'line-given-without-its-value',
+    name: 'cache-line-relinquished-without-value',
     description:
       'A cache relinquishes a cache line without sending its unflushed write, so the next holder reads an old value.',
     source: "Concord's cache model",
@@ -119,7 +119,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'line-granted-while-recalled',
+    name: 'cache-line-granted-during-recall',
     description:
       'A cache line is granted once the first of its holders has relinquished it, so the other holders keep reading their copies.',
     source: "Concord's cache model",
@@ -132,7 +132,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'give-without-its-grant',
+    name: 'relinquish-applied-to-newer-grant',
     description:
       'A relinquish request that crossed with a new grant is applied to the new grant, so the cache keeps using a cache line that others hold.',
     source: "Concord's cache model",
@@ -158,7 +158,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'hits-beyond-the-session',
+    name: 'cache-hits-after-lease-expiry',
     description: 'A cache serves hits although its session may have ended and other caches may have written since.',
     source: "Concord's cache model; Raft thesis 6.4.1: leases and clocks",
     edits: [
@@ -175,7 +175,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'session-of-a-living-cache-ended',
+    name: 'live-cache-session-ended-immediately',
     description:
       "Another client can end a running cache's session immediately, so the cache keeps serving hits while others write.",
     source: "Concord's cache model",
@@ -188,7 +188,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'lines-dropped-in-doubt',
+    name: 'cache-lines-dropped-on-suspension',
     description:
       'A cache relinquishes its cache lines when its session may have ended, and drops their acknowledged but unflushed writes.',
     source: "Concord's cache model: held locks are released in this situation",
@@ -209,7 +209,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'line-of-the-dead-free-at-once',
+    name: 'dead-owner-cache-line-freed-early',
     description:
       "A dead owner's cache line is freed before its backup replica has responded, so writes that only the backup replica had are lost.",
     source: "Concord's cache model",
@@ -224,7 +224,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: COHERENCE_FILE, before: ' || versionOf(record) <= this.#keys.versionOf(key)', after: '' }],
   },
   {
-    name: 'cache-write-done-again',
+    name: 'cache-write-not-deduplicated',
     description: 'A write that is resent over another connection is not deduplicated, so it is applied twice.',
     source: "Concord's cache model",
     edits: [
@@ -249,7 +249,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'last-record-kept',
+    name: 'backup-replica-keeps-last-arrival',
     description:
       'A backup replica keeps the write that arrived last instead of the newest one, although frames can be reordered.',
     test: directedTest('keeps the latest write if writes are reordered on the way to the backup replica'),
@@ -263,7 +263,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'former-backup-counts',
+    name: 'former-backup-replica-ack-counted',
     description:
       "The former backup replica's acknowledgement still counts while the row is switched to a new one, so its writes are not recovered if the owner dies.",
     test: directedTest(
@@ -273,7 +273,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: CONTROLLER_FILE, before: '    if (!hasBackup) line.backup = 0;\n', after: '' }],
   },
   {
-    name: 'records-of-a-former-life-taken',
+    name: 'backup-writes-for-previous-session-accepted',
     description:
       'A restarted node accepts backup writes that were addressed to its previous session, which no row refers to any more.',
     test: directedTest('does not acknowledge a write if the backup replica has restarted and lost its earlier copies'),
@@ -281,7 +281,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: REPLICATION_FILE, before: 'backup !== this.#host.session.id || ', after: '' }],
   },
   {
-    name: 'backup-beyond-its-session',
+    name: 'backup-writes-accepted-after-lease-expiry',
     description:
       'A backup replica accepts writes although its own session may have ended, in which case shards no longer recover writes from it.',
     test: directedTest(
@@ -291,7 +291,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: REPLICATION_FILE, before: ' || !this.#host.hasLease()) return;', after: ') return;' }],
   },
   {
-    name: 'backup-hears-of-its-own-shards-only',
+    name: 'backup-replica-not-notified-by-all-shards',
     description:
       'A backup replica is notified of dead owners only by shards in which it held a cache line, so cache lines in other shards stay blocked forever.',
     test: directedTest('recovers the cache lines of a dead owner whose backup replica has never used their shard'),
@@ -299,7 +299,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: REPLICATION_FILE, before: '    this.#host.watchAll();\n', after: '' }],
   },
   {
-    name: 'cache-closed-before-it-is-known',
+    name: 'cache-session-closed-before-log-applied',
     description:
       "A leader that has not yet applied its log treats a request to close a cache's session like any other, and ends the session immediately.",
     test: directedTest(
@@ -316,7 +316,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'backup-forgets-what-the-log-lacks',
+    name: 'backup-replica-discards-unflushed-write',
     description:
       'When notified that a write was flushed, a backup replica also discards a newer write, which is then lost if the owner dies.',
     test: directedTest('keeps a write that arrives while the previous write is being flushed'),
@@ -324,7 +324,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: BACKUP_RECORDS_FILE, before: ' || existing.version > version) return;', after: ') return;' }],
   },
   {
-    name: 'lost-versions-come-back',
+    name: 'cache-version-reused-after-recovery',
     description:
       'A cache line that is recovered from its last flush continues from that version, so a version that a client has seen gets a different value.',
     test: directedTest(
@@ -334,7 +334,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: COHERENCE_FILE, before: '    this.#keys.skipVersions(key, LOST_VERSIONS);\n', after: '' }],
   },
   {
-    name: 'version-forgotten-with-its-key',
+    name: 'cache-version-reused-after-delete',
     description:
       'Deleting a key also discards its version, so the next value reuses an old version and a stale condition can match.',
     test: directedTest("continues a key's version numbers after the key is deleted"),

@@ -14,7 +14,7 @@ const STORED_TABLE_FILE = 'node/engine/tables/stored-table.ts';
 
 export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'log-given-back-before-the-flush',
+    name: 'log-compacted-before-checkpoint-durable',
     description:
       'A checkpoint counts as durable as soon as its write starts, so a power failure after log compaction loses both the log and the checkpoint.',
     source: "etcd: a snapshot is saved and synced before the log is released; Concord's checklist",
@@ -56,7 +56,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'checkpoint-with-the-configuration-of-now',
+    name: 'checkpoint-records-newest-configuration',
     description:
       'A checkpoint records the newest configuration instead of the one at its index, so a restart activates a configuration that was rolled back.',
     source: 'Raft thesis 5.1: a snapshot contains the latest configuration as of its last included index',
@@ -69,7 +69,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'changing-row-not-set-apart',
+    name: 'changed-row-missing-from-checkpoint',
     description:
       'A row that changes before the current checkpoint has written it is assigned to the next checkpoint, so the current one lacks it.',
     source: 'TigerBeetle and every copy-on-write snapshot: the old version is kept until it is written',
@@ -82,14 +82,14 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'states-of-messages-not-kept-for-the-cut',
+    name: 'removed-message-missing-from-checkpoint',
     description:
       'A message that is removed while a checkpoint is written is missing from that checkpoint, so the replayed entry removes the next message instead.',
     source: "Concord's checklist: a checkpoint contains the rows as they were when it began",
     edits: [{ file: MESSAGE_PAGE_FILE, before: '      this.#pendingChanges?.captureStates();\n', after: '' }],
   },
   {
-    name: 'deleted-row-left-in-the-base',
+    name: 'deleted-row-left-in-state-store',
     description: 'The deletion of a row is not written to the state store, so the row reappears after a restart.',
     source: 'LSM trees: a deletion is stored as a tombstone',
     edits: [
@@ -101,14 +101,14 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'consumed-message-left-in-the-base',
+    name: 'consumed-message-left-in-state-store',
     description:
       'Consuming a message of an already stored message page is not recorded in the next checkpoint, so a restart redelivers the message.',
     source: 'NATS and RabbitMQ: acknowledged messages that reappear after a restart',
     edits: [{ file: MESSAGE_PAGE_FILE, before: '      this.#hasChangedStates = true;\n', after: '' }],
   },
   {
-    name: 'states-of-an-older-row-left-behind',
+    name: 'stale-message-states-kept-on-page-rewrite',
     description:
       'A message page is rewritten, but the row that marks its removed messages is not, so that row now hides other messages.',
     source: "Concord's checklist: related rows must change together",
@@ -121,7 +121,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'lane-marked-as-changed-once',
+    name: 'lane-marked-dirty-only-once',
     description:
       'A lane is marked dirty only for the first checkpoint, so its last commands run twice after a restart.',
     source: "Concord's checklist: a dirty mark is valid for one checkpoint generation",
@@ -134,7 +134,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'hold-changed-without-a-mark',
+    name: 'changed-hold-not-marked-dirty',
     description:
       "A lock's acquisition count is changed in place without marking the row dirty, so the next checkpoint lacks the change and the lock is released too early.",
     source: "Concord's checklist: a row must be marked dirty before it is changed in place",
@@ -147,21 +147,21 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'pending-commands-not-counted-again',
+    name: 'pending-commands-not-restored',
     description:
       'Lane rows are restored but their derived state is not, so a command that was waiting before the restart is reported as unknown.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: GROUP_MACHINE_FILE, before: '    this.#lanes.onRestored();\n', after: '' }],
   },
   {
-    name: 'fence-marks-not-ordered-again',
+    name: 'fencing-token-order-not-restored',
     description:
       'Fencing tokens are restored but their order is not, so this replica discards different tokens than the other replicas, and later none.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: GROUP_MACHINE_FILE, before: '    this.fences.onRestored();\n', after: '' }],
   },
   {
-    name: 'hard-state-given-back-with-its-segment',
+    name: 'hard-state-lost-on-segment-deletion',
     description:
       "A new log segment does not start with every Raft group's hard state, so deleting the oldest segment loses the term and vote of an idle group.",
     source: 'etcd: each segment of the log starts with the hard state',
@@ -170,7 +170,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'log-continued-that-contradicts-the-base',
+    name: 'conflicting-log-kept-after-checkpoint',
     description:
       'At startup, the log after the checkpoint is kept even if it conflicts with the checkpoint, so uncommitted entries reappear.',
     source: 'Raft thesis 5.1: the log is discarded unless it has the last included entry',
@@ -183,7 +183,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'time-of-any-leader-gone-on-from',
+    name: 'cluster-time-resumed-ahead-of-log',
     description:
       'A new leader continues from the highest cluster time that it has ever received, so time jumps ahead of its log and deadlines expire too early.',
     source: "Concord's checklist: cluster time can run late, but never early",

@@ -8,7 +8,7 @@ const RENEWER_FILE = 'protocol/client/keepalive/renewer.ts';
 
 export const CLIENT_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'retry-under-a-new-number',
+    name: 'retry-with-new-sequence-number',
     description:
       'A command that timed out is retried with a new sequence number, so it runs twice if the first attempt succeeded.',
     source: 'etcd issue 18424: clients that retry non-idempotent requests',
@@ -25,7 +25,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'number-of-an-abandoned-call-used-again',
+    name: 'cancelled-sequence-number-reused',
     description:
       "The sequence number of a cancelled command is reused, so the next command gets the cancelled one's response and never runs.",
     source: "Concord's checklist: a sequence number that was sent is never reused",
@@ -53,7 +53,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'lost-connection-leaves-no-doubt',
+    name: 'lost-connection-reported-as-definite',
     description:
       'A command whose connection was lost fails with a definite error although it was executed, so the caller repeats it.',
     source: 'Maelstrom: a timeout is indefinite; etcd issue 14890',
@@ -68,7 +68,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'correlation-used-again-at-once',
+    name: 'request-id-reused-immediately',
     description: "A cancelled request's ID is reused immediately, so its late response is matched to the next request.",
     source: 'request IDs in pipelined protocols; etcd issue 20418 is a bug of this kind',
     edits: [
@@ -80,7 +80,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'pending-not-asked-for-again',
+    name: 'pending-outcome-not-requested-again',
     description:
       'After a leader change, the client does not request the outcome of a blocked command again, so the call never completes.',
     source: 'etcd issue 5214: every accepted request must get a response',
@@ -93,7 +93,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'session-sure-from-the-answer-on',
+    name: 'lease-counted-from-keepalive-response',
     description:
       "The client counts its lease from the keepalive's response instead of from its sending, so the session expires earlier than the client assumes.",
     source: 'Raft thesis 6.4.1: a lease begins when its heartbeat is sent',
@@ -106,7 +106,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'clock-rates-not-allowed-for',
+    name: 'lease-ignores-clock-drift',
     description: "The client relies on the full TTL by its own clock, which may run slower than the leader's clock.",
     source: 'Raft thesis 6.4.1: bounded clock drift; contract 10',
     edits: [
@@ -118,7 +118,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'busy-is-dead',
+    name: 'no-keepalives-while-event-loop-blocked',
     description:
       'No keepalives are sent while an application blocks its event loop, so it loses its locks and its jobs are redelivered repeatedly.',
     source: 'Kafka KIP-62: heartbeats from a separate thread',
@@ -129,7 +129,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: 'deputy-knows-one-leader-only',
+    name: 'keepalive-thread-ignores-leader-change',
     description:
       'The keepalive thread of a blocked application contacts only the original leader, so the session expires if that node fails.',
     source: "Concord's checklist: a retry must try another node",
@@ -146,7 +146,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: 'message-told-though-the-session-is-not-sure',
+    name: 'message-returned-without-valid-lease',
     description:
       'A dequeue returns a message that arrived while its process was paused, although the message has since been redelivered to another worker.',
     source: 'a message that was delivered to two processes, one of which was paused while it waited',
@@ -157,7 +157,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: 'job-told-before-it-is-confirmed',
+    name: 'handler-started-before-confirmation',
     description:
       'A handler starts before the delivery confirmation is sent, so it can block the event loop until the unconfirmed delivery times out.',
     source:
@@ -169,7 +169,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: 'client-leaves-without-its-answers',
+    name: 'close-cancels-pending-commands',
     description:
       'Closing a client cancels all its pending commands, so the application gets indefinite errors for them.',
     source: 'jobs that were redelivered after each deployment of an application',

@@ -8,7 +8,7 @@ const RAFT_STATE_FILE = 'node/raft/state.ts';
 
 export const ELECTION_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'vote-told-before-durable',
+    name: 'vote-sent-before-durable',
     description:
       'A vote is sent before it is durable, so after a crash the voter can vote for another candidate in the same term.',
     source: 'Raft paper, figure 2: persistent state is updated before responding',
@@ -132,7 +132,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'vote-forgotten-within-its-term',
+    name: 'vote-cleared-within-term',
     description:
       'Becoming a follower clears the vote even if the term is unchanged, so a second candidate of that term also gets a vote.',
     source: 'canonical/raft issue 196: the vote was reset, two votes in a term',
@@ -164,7 +164,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'prevote-bound-by-the-vote',
+    name: 'prevote-refused-after-voting',
     description:
       'A node that voted in the current term refuses pre-votes for the next term, so a failed leader is never replaced.',
     source: 'Raft thesis 9.6; canonical/raft issue 279',
@@ -178,7 +178,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'prevote-moves-the-term',
+    name: 'prevote-advances-term',
     description:
       'A node that grants a pre-vote moves to that term, even while it has a live leader, so a pre-vote request deposes the leader.',
     source: "Raft thesis 9.6: a pre-vote does not change the voter's state",
@@ -193,7 +193,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'prevote-left-out-and-leader-unprotected',
+    name: 'prevote-and-leader-stickiness-disabled',
     description:
       'A node without a leader skips the pre-vote, and voters with a live leader accept its term, so a rejoining node deposes the leader.',
     source: 'Raft thesis 4.2.3 and 9.6; hashicorp/raft issue 524; etcd issue 9333',
@@ -207,7 +207,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'one-vote-fewer-is-a-majority',
+    name: 'election-quorum-off-by-one',
     description: 'Half of the voters, rounded down, can elect a leader, so one term can have two leaders.',
     source: 'Raft paper, 5.2: a candidate needs the votes of a majority',
     edits: [
@@ -234,7 +234,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'higher-term-not-heeded',
+    name: 'higher-term-ignored',
     description:
       "A leader ignores a higher term in a member's response, so that member can never rejoin the Raft group.",
     source: 'Raft paper, 5.1: a node that sees a higher term becomes a follower',
@@ -252,7 +252,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'transfer-never-given-up',
+    name: 'transfer-never-times-out',
     description:
       'A leadership transfer to a dead node never times out, so the leader rejects commands for the rest of its term.',
     source: 'Raft thesis 3.10: a transfer is aborted after an election timeout; hashicorp/raft issue 696',
@@ -284,7 +284,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'no-entry-begins-a-term',
+    name: 'new-leader-skips-no-op',
     description:
       'A new leader appends no no-op entry, so entries of earlier terms stay uncommitted and reads block until a command arrives.',
     source: 'Raft paper, section 8: a no-op at the start of the term',

@@ -10,7 +10,7 @@ const REPLICATOR_FILE = 'node/files/chunk-replicator.ts';
 
 export const FILE_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'chunks-collected-while-they-are-put',
+    name: 'chunks-collected-during-upload',
     description:
       'Garbage collection removes chunks of an upload in progress, so the file that is committed a moment later has no contents.',
     source: "Concord's checklist: garbage collection keeps every chunk that an upload needs",
@@ -19,14 +19,14 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'long-files-collected',
+    name: 'multi-chunk-file-data-collected',
     description:
       'For a file with several chunks, garbage collection marks only the chunk list as live, so the data chunks are removed.',
     source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
     edits: [{ file: COLLECTOR_FILE, before: 'if (hasIndex(version.size)) multiChunk.push(version);', after: '' }],
   },
   {
-    name: 'missing-file-tried-once',
+    name: 'file-fetch-not-retried',
     description: 'A node never retries a file that it failed to fetch from its peers.',
     source: 'GlusterFS: entries that stay pending forever',
     edits: [
@@ -51,7 +51,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'removed-file-returns',
+    name: 'removed-file-still-found',
     description: 'A lookup still finds a file that was removed.',
     source: 'minio: deleted objects that reappear',
     edits: [
@@ -63,7 +63,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'file-version-twice',
+    name: 'file-version-reused',
     description:
       'A removal does not consume a version number, so the next version reuses the number of a removed file.',
     source: "Concord's checklist: version numbers are never reused",
@@ -88,7 +88,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'versions-passed-over',
+    name: 'missing-file-versions-skipped',
     description:
       'A node that was offline fetches only the first version that it lacks, and assumes that it has all later ones.',
     source: 'GlusterFS: an incomplete heal that is reported as complete',
@@ -120,7 +120,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'grown-chunk-without-its-beginning',
+    name: 'prefix-of-appended-chunk-collected',
     description: 'A chunk that no file refers to is removed although an appended chunk uses it as its prefix.',
     source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
     edits: [
@@ -132,7 +132,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'file-on-one-node',
+    name: 'file-committed-with-one-replica',
     description: 'A file is committed when only one node has its contents.',
     source: "Concord's checklist: the cluster survives the loss of any one node",
     edits: [

@@ -11,7 +11,7 @@ const LIFECYCLE_FILE = 'node/services/queues/message-lifecycle.ts';
 
 export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'old-receipt-counts',
+    name: 'stale-receipt-accepted',
     description:
       'An ack with a stale receipt is accepted while another worker has the message, so the job is lost if that worker fails.',
     source: 'NATS: the acknowledgement of the first consumer will be considered',
@@ -24,7 +24,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'worker-has-it-for-ever',
+    name: 'visibility-timeout-never-fires',
     description: 'Visibility timeouts never fire, so a message that a worker abandons is never redelivered.',
     source: 'nats-server#7680: messages that are stuck',
     edits: [
@@ -36,7 +36,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'extension-forgotten',
+    name: 'visibility-extension-ignored',
     description:
       'An extension of the visibility timeout is acknowledged but ignored, so the message is redelivered at the original deadline.',
     source: 'OptimalBits/bull: stalled jobs that are processed twice',
@@ -76,7 +76,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'effects-without-their-acknowledgement',
+    name: 'follow-ups-produced-on-stale-receipt',
     description: 'A transactional ack with a stale receipt still produces its follow-up messages.',
     source: "Concord's checklist: a transactional ack is atomic",
     edits: [
@@ -88,7 +88,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'effects-of-what-was-done',
+    name: 'follow-ups-produced-on-repeated-ack',
     description: 'A transactional ack of an already completed message produces its follow-up messages again.',
     source: 'a past Concord bug',
     edits: [
@@ -114,7 +114,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'delay-forgotten',
+    name: 'message-delay-ignored',
     description: 'A delayed message is delivered before its delay has elapsed.',
     source: "Concord's checklist: no message is delivered before its delay has elapsed",
     edits: [
@@ -126,7 +126,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'dedup-id-forgotten',
+    name: 'dedup-id-expires-early',
     description: "A deduplication ID expires too early, so a producer's retry creates a second job.",
     source: "Concord's checklist: a duplicate within the deduplication window is not produced again",
     edits: [
@@ -143,7 +143,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'limit-for-each-worker',
+    name: 'concurrency-limit-applied-per-worker',
     description: "A queue's concurrency limit is applied to each worker instead of to all workers together.",
     source: "Concord's checklist: the concurrency limit applies to the whole queue",
     edits: [
@@ -155,7 +155,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'unreceived-jobs-fail',
+    name: 'unconfirmed-delivery-counted-as-failure',
     description:
       'A delivery to an already dead worker counts as a failure, so the job is dead-lettered after five such deliveries.',
     source: 'a past Concord bug',
@@ -168,7 +168,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'all-returned-jobs-fail',
+    name: 'all-jobs-of-dead-worker-fail',
     description:
       'Every in-flight job of a dead worker counts as failed, so a poison message also dead-letters the jobs delivered with it.',
     source: 'a past Concord bug',
@@ -181,7 +181,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'delays-are-counted',
+    name: 'delay-excludes-cluster-downtime',
     description:
       "A message's delay does not elapse while the cluster is down, so the message can be delivered hours late.",
     source: 'a past Concord bug',

@@ -43,7 +43,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'lock-granted-by-the-first-of-several',
+    name: 'multi-lock-granted-when-first-is-free',
     description: 'A request for several locks is granted as soon as the first of them is free.',
     source: "Concord's checklist: a request gets all of its locks or none",
     edits: [
@@ -55,7 +55,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'two-updaters-at-once',
+    name: 'update-mode-compatible-with-itself',
     description:
       'Update mode is compatible with itself, so two owners can read the same value and both intend to write it.',
     source: 'VMS distributed lock manager: protected write excludes itself',
@@ -87,7 +87,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'hold-ends-without-a-word',
+    name: 'hold-expires-without-notification',
     description: 'A hold that exceeds its time limit is ended without notifying its holder.',
     source: 'etcd issue 6127: no way to know that the lock is lost',
     edits: [
@@ -99,7 +99,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'hold-lengthened-by-acquiring-again',
+    name: 'reacquire-removes-hold-time-limit',
     description: 'Reacquiring a time-limited hold removes its time limit.',
     source: "Concord's checklist: a reentrant acquire does not extend a time-limited hold",
     edits: [
@@ -121,7 +121,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: LOCKS_FILE, before: '      this.#grantRules.removeRequest(request, at.time);\n', after: '' }],
   },
   {
-    name: 'queue-not-scanned-after-a-time-out',
+    name: 'wait-queue-not-scanned-after-timeout',
     description:
       'The wait queue is not rescanned when a waiter leaves, so later waiters keep waiting although nothing blocks them.',
     source: 'PostgreSQL, lmgr README: a waiter that leaves may have soft-blocked others',
@@ -144,7 +144,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'queue-not-scanned-after-a-downgrade',
+    name: 'wait-queue-not-scanned-after-downgrade',
     description: 'Downgrading a lock does not grant it to compatible waiters until it is released.',
     source: "Concord's checklist: a downgrade is immediate and rescans the wait queue",
     edits: [
@@ -171,7 +171,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'conversion-waits-behind-all',
+    name: 'upgrade-queued-after-all-waiters',
     description: "An upgrade request is queued after waiters that are blocked by the upgrading owner's own hold.",
     source: 'VMS distributed lock manager: the conversion queue is served before the waiting queue',
     edits: [
@@ -183,7 +183,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'upgrade-loser-not-refused',
+    name: 'second-upgrade-not-rejected',
     description:
       'If two shared holders both request an upgrade, the second request waits instead of being rejected, which delays both.',
     source: 'curator issue 1138: a reader that requests the write lock waits forever',
@@ -196,7 +196,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'deadlock-not-looked-for-through-the-line',
+    name: 'deadlock-detection-ignores-wait-queue',
     description:
       'Deadlock detection follows only holders, so it misses a cycle through an earlier request in the wait queue.',
     source: 'PostgreSQL, lmgr README: soft edges',
@@ -209,7 +209,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'deadlock-not-looked-for-when-upgrading',
+    name: 'deadlock-detection-skips-upgrades',
     description:
       'Deadlock detection skips an owner that has a single request, although that owner holds a lock that others wait for.',
     source: "Concord's checklist: a cycle is detected by the log entry that closes it",
@@ -222,7 +222,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'deadlock-takes-the-oldest',
+    name: 'deadlock-victim-is-oldest-owner',
     description: 'Deadlock resolution chooses the oldest owner as the victim, so that owner may never finish.',
     source:
       'Rosenkrantz, Stearns and Lewis 1978: the younger transaction is aborted, and keeps its age when it retries',
@@ -286,7 +286,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'token-raised-on-acquiring-again',
+    name: 'token-raised-on-reentrant-acquire',
     description:
       "A reentrant acquire issues a new fencing token, so the owner's own requests with the old token are rejected.",
     source: 'Hazelcast FencedLock: a reentrant acquire returns the same fence',
@@ -315,7 +315,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'fenced-read-does-not-raise-the-mark',
+    name: 'fenced-read-does-not-raise-highest-token',
     description:
       'Only writes raise the highest seen fencing token, so a former holder can overwrite a value that the new holder has already read.',
     source: "Concord's checklist: reads are fenced like writes; the storage check of Kleppmann 2016 covers only writes",
@@ -332,7 +332,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'fence-mark-dropped-too-early',
+    name: 'highest-fencing-token-dropped-early',
     description:
       "A lock's highest seen fencing token is discarded while an older token above the low-water mark can still arrive.",
     source: "Concord's checklist: only tokens below the low-water mark are discarded",
@@ -345,7 +345,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'fence-floor-above-a-living-token',
+    name: 'fence-low-water-mark-above-held-token',
     description:
       'The low-water mark of fencing tokens ignores locks that are still held, so a long-time holder is fenced out.',
     source: "Concord's checklist: the low-water mark is the lowest token of any held lock",
@@ -358,7 +358,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'fence-refuses-the-same-token-again',
+    name: 'fence-rejects-repeated-token',
     description:
       'A fencing token is rejected as stale once it has been seen, so a holder can send only one fenced command.',
     source: "Concord's checklist: a token is rejected only if it is lower than the highest seen token",
@@ -374,7 +374,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
 
 const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'holder-not-told-when-its-lease-ends',
+    name: 'holder-not-notified-of-lease-expiry',
     description:
       'The client library does not notify lock holders when their session may have ended, so a holder keeps working concurrently with the next holder.',
     source: 'etcd issue 10811 and consul issue 9788: two holders, because the first was not notified of its loss',
@@ -422,7 +422,7 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'grant-believed-while-the-session-is-in-danger',
+    name: 'grant-accepted-while-session-suspended',
     description:
       'A grant that arrives while the session is suspended is returned to the caller as if the lease were valid.',
     source: 'etcd issue 11456: the lease is not checked after the wait',
@@ -435,7 +435,7 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'release-given-up-with-its-caller',
+    name: 'release-not-retried-after-timeout',
     description: "A release is not retried after its caller's timeout, so the lock stays held.",
     source: 'Jepsen, etcd lock test: unlock can also time out',
     edits: [

@@ -8,7 +8,7 @@ const QUEUES_FILE = 'node/services/queues/queues.ts';
 
 export const QUEUE_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'outcome-not-kept',
+    name: 'blocked-command-outcome-not-cached',
     description:
       'The outcome of a blocked command is sent once and not cached, so the message is lost if the connection drops.',
     source: "Concord's checklist: an outcome is cached until the client confirms it",
@@ -36,7 +36,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'message-handed-to-an-ended-session',
+    name: 'message-delivered-to-ended-session',
     description:
       'The waiters of an ended session stay in the wait queue, so messages are delivered to a dead session and lost.',
     source: 'Jepsen: a waiter must check its session again after waiting',
@@ -49,7 +49,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'abandoned-wait-still-served',
+    name: 'cancelled-dequeue-still-served',
     description:
       'A cancelled waiter stays in the wait queue, so a message is delivered to a caller that is no longer waiting.',
     source: "Concord's checklist: the log entry that cancels a waiter also removes it from the wait queue",
@@ -62,7 +62,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'second-message-given-first',
+    name: 'second-message-delivered-first',
     description: 'The second message of a queue is delivered before the first, which violates FIFO order.',
     source: "Concord's checklist: messages are delivered in FIFO order",
     edits: [
@@ -87,7 +87,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'wait-never-runs-out',
+    name: 'dequeue-never-times-out',
     description: 'The leader proposes no entry when only time passes, so a dequeue from an idle queue never times out.',
     source: "Concord's checklist: cluster time advances even without writes",
     edits: [
@@ -99,7 +99,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'queue-taken-by-any-shard',
+    name: 'queue-accepted-by-wrong-shard',
     description: 'A shard accepts messages for a queue of another shard, so they are acknowledged but never delivered.',
     source: "Concord's checklist: a queue's name alone determines its shard",
     edits: [
@@ -111,7 +111,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'loan-kept-when-given-up',
+    name: 'reservation-kept-after-cancellation',
     description: 'The message of a cancelled dequeue stays reserved for it, so the message is never delivered.',
     source: "Concord's checklist: a message that was not returned to a caller still belongs to the queue",
     edits: [
@@ -123,7 +123,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'loan-lost-with-its-session',
+    name: 'unconfirmed-delivery-lost-with-session',
     description: "A message is deleted if its consumer's session ends before confirming the delivery.",
     source: "Concord's checklist: no acknowledged message is lost",
     edits: [
@@ -135,7 +135,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'confirmed-message-comes-back',
+    name: 'confirmed-message-redelivered',
     description:
       'A confirmed delivery is treated as unconfirmed, so the message is also delivered to another consumer.',
     source: "Concord's checklist: a message that dequeue has returned belongs only to that caller",
@@ -148,7 +148,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'given-up-message-confirmed',
+    name: 'cancelled-dequeue-confirmed',
     description: 'The client library confirms a message that arrives for a cancelled dequeue, so the message is lost.',
     source: "Concord's checklist: a message that was not returned to a caller still belongs to the queue",
     edits: [

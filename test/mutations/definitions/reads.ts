@@ -8,7 +8,7 @@ const READS_FILE = 'node/raft/reads.ts';
 
 export const READ_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'read-without-a-round',
+    name: 'read-without-leadership-check',
     description:
       'A leader serves reads without confirming its leadership, so a leader that was paused returns stale data.',
     source: 'Raft thesis 6.4; redisraft issue 19, stale reads after a pause',
@@ -54,7 +54,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'read-context-used-again',
+    name: 'read-index-request-id-reused',
     description:
       'ReadIndex request IDs wrap around after four requests, so the response to an older request confirms a newer one.',
     source: 'etcd issue 20418, fixed by etcd/raft pull request 397',
@@ -67,7 +67,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'follower-answers-by-itself',
+    name: 'follower-serves-reads-locally',
     description:
       'A follower serves reads at its own commit index without querying the leader, so a partitioned follower returns stale data.',
     source: 'Jepsen: stale reads in etcd 0.4 and Consul',
@@ -80,7 +80,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'forwarded-read-never-given-up',
+    name: 'forwarded-read-not-retried-on-failover',
     description: 'Reads that were forwarded to a failed leader are not retried, so they block until their deadline.',
     source: 'etcd issue 5214: waiting for a response that never comes after a leader change',
     edits: [
@@ -94,7 +94,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'lost-read-not-passed-on-again',
+    name: 'lost-forwarded-read-not-resent',
     description:
       'A forwarded read that was lost in the network is not resent, so it gets no response until the leader changes.',
     source: "Concord's simulator, seed 245",

@@ -25,7 +25,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'one-match-fewer-is-a-majority',
+    name: 'commit-quorum-off-by-one',
     description: 'One voter fewer than a majority is enough to commit an entry or to confirm a read.',
     source: 'Raft paper, 5.3: replicated on a majority',
     edits: [
@@ -57,7 +57,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'commit-beyond-what-was-verified',
+    name: 'commit-beyond-verified-index',
     description:
       "A follower commits up to the end of its log instead of the end of the append, although the rest may differ from the leader's log.",
     source: 'Raft paper, figure 2: the index of the last new entry; copycat issue 265',
@@ -109,7 +109,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'next-falls-to-match',
+    name: 'next-index-lowered-to-match-index',
     description:
       'A late rejection lowers nextIndex to matchIndex or below, so acknowledged entries are resent and truncated.',
     source: 'etcd/raft pull request 149: nextIndex is above matchIndex',
@@ -119,7 +119,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'matching-entries-cut',
+    name: 'matching-entries-truncated',
     description:
       "Every append truncates the follower's log, even without a conflict, so a duplicate append removes acknowledged entries.",
     source: 'Raft paper, 5.3: only a conflict truncates the log',
@@ -158,14 +158,14 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'append-of-an-older-term-taken',
+    name: 'append-of-an-older-term-accepted',
     description:
       'A follower accepts appends from a deposed leader, which truncate entries that the new leader has committed.',
     source: 'Raft paper, figure 2: reply false if term < currentTerm',
     edits: [{ file: FOLLOWER_FILE, before: 'if (message.term < s.term) {', after: 'if (message.term < 0) {' }],
   },
   {
-    name: 'verified-survives-its-term',
+    name: 'verified-index-not-reset-in-new-term',
     description:
       "The index up to which a follower's log matches the leader is not reset in a new term, so it acknowledges entries that the new leader lacks.",
     source: "Concord's checklist: a log match is valid only for the leader of that term",
@@ -175,14 +175,14 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'durable-survives-a-cut',
+    name: 'durable-index-not-lowered-on-truncation',
     description:
       'The durable index is not lowered when the log is truncated, so the replacement entries are acknowledged before they are synced.',
     source: 'etcd/raft: the ABA race of asynchronous writes',
     edits: [{ file: RAFT_LOG_FILE, before: '    this.#durable = Math.min(this.#durable, this.last);\n', after: '' }],
   },
   {
-    name: 'write-under-way-survives-a-cut',
+    name: 'in-flight-write-survives-truncation',
     description:
       'A disk write that was in flight during a truncation still marks its indexes durable, so the replacement entries are acknowledged before they are synced.',
     source: 'etcd/raft: the ABA race of asynchronous writes',
@@ -195,7 +195,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'sync-proves-later-entries',
+    name: 'sync-marks-later-entries-durable',
     description:
       'A completed write batch marks the whole log as durable, including entries that were appended during the write.',
     source: "a common group commit bug; Concord's checklist",
@@ -204,7 +204,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'lost-append-not-repeated',
+    name: 'lost-append-not-resent',
     description:
       'An append that a follower dropped is not resent while the link stays up, so that follower never catches up.',
     source:

@@ -23,7 +23,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'reply-not-kept',
+    name: 'response-not-cached',
     description:
       'A command is recorded as executed but its response is not cached, so a retry after a lost response gets no result.',
     source: "Raft thesis 6.3: the session stores the response; Concord's checklist: cached responses survive restarts",
@@ -36,7 +36,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'reply-forgotten-one-early',
+    name: 'unconfirmed-response-discarded',
     description:
       'The first unconfirmed response is discarded with the confirmed ones, so a retry of that command gets no result.',
     source: 'LogCabin: first outstanding RPC of a client',
@@ -49,7 +49,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'gap-in-a-lane-not-refused',
+    name: 'lane-gap-not-rejected',
     description:
       'A command runs although its predecessor has not arrived, so ordering is lost and its response is cached under the wrong sequence number.',
     source: "Concord's checklist: command n runs only after command n - 1",
@@ -76,7 +76,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'unseen-session-refused',
+    name: 'unknown-session-reported-as-ended',
     description:
       'A shard leader that does not know a session yet reports it as ended, so a live client loses its session.',
     source: "Concord's checklist: a shard distinguishes ended sessions from unknown ones",
@@ -96,7 +96,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: COMMANDS_FILE, before: 'if (this.#groups.sessions.isOpen(session))', after: 'if (session > 0)' }],
   },
   {
-    name: 'unseen-session-swept',
+    name: 'unknown-session-lanes-removed',
     description:
       'A session that the node does not know yet is treated as ended, so the lanes of live clients are removed.',
     source: "Concord's checklist: a shard distinguishes ended sessions from unknown ones",
@@ -110,7 +110,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'void-leaves-its-number-open',
+    name: 'cancel-does-not-consume-sequence-number',
     description:
       'Cancelling a command does not consume its sequence number, so the lane stalls or a delayed copy of the command still runs.',
     source: "Concord's checklist: a sequence number that was sent must be consumed before its command is abandoned",
@@ -123,7 +123,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'void-hides-what-ran',
+    name: 'cancel-hides-executed-command',
     description:
       'Cancelling a command that has already run returns a definite error, so the caller repeats the command.',
     source: 'Maelstrom: a definite error guarantees no effect',
@@ -136,7 +136,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'lost-leadership-told-as-definite',
+    name: 'lost-leadership-reported-as-definite',
     description:
       'A deposed leader fails its proposed commands with a definite error, although its successor can commit them.',
     source: 'etcd issue 5214; Maelstrom: a definite error guarantees no effect',
@@ -182,7 +182,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: SESSION_EXPIRY_FILE, before: 'this.#expiryProposedAt.has(session) ||', after: 'false ||' }],
   },
   {
-    name: 'ttl-counted-from-the-opening',
+    name: 'ttl-counted-from-session-start',
     description:
       "A new leader counts TTLs from each session's opening instead of from its own election, so live sessions expire.",
     source: 'etcd issue 9395 and Consul pull request 912: leases across a leader change',
@@ -195,7 +195,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'shard-kept-out-of-touch',
+    name: 'isolated-leader-keeps-shards',
     description:
       "A shard leader that is cut off from the coordination group's leader keeps its shards although other nodes have contact, so it serves ended sessions.",
     source:

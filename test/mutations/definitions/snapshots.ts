@@ -11,7 +11,7 @@ const NODE_REPAIR_FILE = 'node/checkpoints/node-repair.ts';
 
 export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'bodies-read-from-the-old-space',
+    name: 'bodies-read-from-old-key-space',
     description:
       'Message bodies are read from the key space that was current at startup, which is empty after a snapshot is installed.',
     source: "Concord's checklist: each installed state has a new key space",
@@ -24,7 +24,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'new-space-dropped-instead-of-the-old',
+    name: 'new-key-space-dropped-instead-of-old',
     description:
       "The key space that a snapshot replaces is looked up after the replacement, so the snapshot's own rows are dropped and a restart finds none.",
     source: "Concord's checklist: identify the old and new state before dropping anything",
@@ -41,7 +41,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'old-space-not-dropped',
+    name: 'old-key-space-not-dropped',
     description: 'The rows that a snapshot replaces are never dropped, so the state store grows with every snapshot.',
     source: "Concord's checklist: every buffer, queue and file has a limit",
     edits: [
@@ -53,7 +53,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'space-used-for-two-snapshots',
+    name: 'key-space-used-for-two-snapshots',
     description:
       'The key space after the active ones is assumed to be free, although another snapshot is being received into it.',
     source: "Concord's checklist: an ID is never allocated twice",
@@ -66,7 +66,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'second-snapshot-fed-to-the-state-of-the-first',
+    name: 'state-not-reset-for-second-snapshot',
     description:
       "The state machine is reset only for a Raft group's first snapshot, so rows that the second snapshot lacks remain forever.",
     source: 'hashicorp/raft: Restore has to discard all previous state',
@@ -81,7 +81,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'conflicting-log-kept-behind-a-snapshot',
+    name: 'conflicting-log-kept-after-snapshot',
     description:
       "Log entries after a snapshot are kept even if the log conflicts with the snapshot's last entry, so uncommitted entries follow committed state.",
     source: "Raft paper, figure 13: later entries are retained only if an entry matches the snapshot's index and term",
@@ -94,7 +94,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'snapshot-taken-before-its-term-is-durable',
+    name: 'snapshot-installed-before-term-durable',
     description:
       "A snapshot is installed before its leader's term is durable, so after a power failure the node follows a deposed leader.",
     source: "Concord's checklist: one ordering rule keeps the log and the state store consistent",
@@ -104,7 +104,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'checkpoint-begun-while-a-snapshot-comes-into-force',
+    name: 'checkpoint-started-during-snapshot-install',
     description:
       "A checkpoint starts while a snapshot is being installed, so it stores part of the new state under the old state's index.",
     source: "Concord's checklist: only one state of a Raft group is written to the state store at a time",
@@ -117,7 +117,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'rows-of-a-snapshot-taken-with-a-gap',
+    name: 'snapshot-chunk-accepted-after-gap',
     description: 'A snapshot chunk is accepted although earlier chunks were lost, so the installed state lacks rows.',
     source: 'TCP and other reliable transports: data after a gap must wait',
     edits: [
@@ -129,7 +129,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'sessions-looked-for-in-the-old-state',
+    name: 'sessions-read-from-pre-snapshot-state',
     description:
       'After a snapshot of the coordination group, the node still reads sessions from the old state, so it removes live sessions and serves ended ones.',
     source: "Concord's checklist: every reader of a replaced state must switch to the new state",
@@ -142,7 +142,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'repair-in-the-term-on-its-disk',
+    name: 'repair-continues-in-stored-term',
     description:
       'A corrupt member continues in the term on its disk, so it helps an old leader commit entries that a leader elected with its lost vote overwrites.',
     source:
@@ -156,14 +156,14 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'repair-after-hearing-one-member',
+    name: 'repair-starts-after-one-peer-term',
     description:
       "A corrupt member starts its repair after learning only one peer's term, although it may have voted for another peer in a later term.",
     source: 'protocol-aware recovery, FAST 2018',
     edits: [{ file: NODE_REPAIR_FILE, before: '    if (this.membersYetToReport.length > 0) return;\n', after: '' }],
   },
   {
-    name: 'repair-over-before-its-target',
+    name: 'repair-ends-before-catch-up',
     description:
       'A corrupt member votes again before it has caught up, so it can help elect a leader that lacks committed entries.',
     source: 'protocol-aware recovery, FAST 2018: a lost log must not be treated as an empty log',
@@ -176,7 +176,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'match-of-a-damaged-member-believed',
+    name: 'match-index-of-corrupt-member-trusted',
     description:
       'The leader keeps the match index of a member that lost its log, so it commits entries that the member no longer has.',
     source: 'Raft paper: matchIndex never decreases, because members never lose their logs',
@@ -189,7 +189,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'vote-given-under-repair',
+    name: 'vote-granted-during-repair',
     description:
       'A member under repair votes normally, so it can elect a candidate that lacks entries which the member had acknowledged.',
     source: 'protocol-aware recovery, FAST 2018',
@@ -202,7 +202,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'repair-not-written-down',
+    name: 'repair-flag-not-persisted',
     description:
       'The repair flag is not persisted, so after a power failure a partly repaired member restarts as if it were healthy.',
     source: "Concord's checklist: the obligation not to vote must survive a restart",

@@ -20,7 +20,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'failed-sync-tried-again',
+    name: 'failed-sync-retried',
     description:
       'A failed sync is retried and succeeds, although the kernel has dropped the data that the first sync should have written.',
     source: "PostgreSQL's fsync failures, 2018; cockroach issue 37102",
@@ -52,7 +52,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'torn-batch-left-behind',
+    name: 'torn-batch-not-zeroed',
     description:
       'The remains of a torn write batch are not zeroed, so they follow the next, shorter batch and are mistaken for corruption.',
     test: {
@@ -69,7 +69,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'torn-tail-cut-too-far',
+    name: 'torn-tail-truncated-too-far',
     description: 'Truncating a torn write batch also removes the last complete batch, which was acknowledged.',
     source: "Concord's checklist: only data that was certainly not acknowledged can be truncated",
     edits: [
@@ -86,7 +86,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'rot-taken-for-a-torn-tail',
+    name: 'corruption-treated-as-torn-tail',
     description:
       'A corrupt write batch is treated as torn and truncated with all later batches, so acknowledged entries are lost.',
     source: 'NATS: acknowledged messages lost after a corrupt record; etcd issue 22442',
@@ -100,7 +100,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'records-not-checked',
+    name: 'record-checksum-not-verified',
     description: 'The checksum of a log record is not verified, so one node applies corrupt bytes as commands.',
     source: 'protocol-aware recovery, FAST 2018: failures of systems that trust their disks',
     edits: [
@@ -113,7 +113,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'new-segment-not-in-its-folder',
+    name: 'segment-directory-not-synced',
     description:
       'A new segment is synced but its directory is not, so a power failure loses the file and all of its entries.',
     source: 'hashicorp/raft-wal: both the file and its directory are synced',
@@ -142,7 +142,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'replay-keeps-what-was-cut',
+    name: 'replay-keeps-truncated-entries',
     description:
       "Replay keeps the first entry for each index, so after a restart truncated entries take the place of the leader's entries.",
     source: 'etcd issue 22442: replay that does not repeat every truncation',
@@ -155,7 +155,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'replay-brings-back-a-stale-tail',
+    name: 'replay-restores-stale-tail',
     description:
       'Replay keeps the old entries after a shorter replacement, so ghost entries cause wrong votes and the loss of committed entries.',
     source: 'etcd issue 22442: ghost entries after a truncation',

@@ -6,7 +6,7 @@ const TIMESTAMP_PROPOSER_FILE = 'node/replicas/timestamp-proposer.ts';
 
 export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
   {
-    name: 'greatest-clock-counts',
+    name: 'fastest-clock-sets-wall-clock',
     description:
       'The fastest clock determines the wall-clock time, so one clock that is a year ahead expires everything.',
     source: "Concord's checklist: no single clock determines the time",
@@ -20,7 +20,7 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'first-batch-without-date',
+    name: 'first-batch-without-timestamp',
     description:
       'A new leader does not propose a timestamp with its first batch, so downtime before its term is never noticed.',
     source: "Concord's checklist: a code with a TTL of 5 s must not be valid the next morning",
@@ -33,7 +33,7 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'dates-leap-once-somebody-knows',
+    name: 'deadlines-fire-early-once-wall-clock-known',
     description:
       'Deadlines that were set while the wall-clock time was unknown fire early once it is known, because time jumps by more than the preceding gap.',
     source: "Concord's checklist: wall-clock time jumps only across gaps",
@@ -48,7 +48,7 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
-    name: 'dates-run-backwards',
+    name: 'wall-clock-runs-backwards',
     description:
       'Replicated wall-clock time follows the clocks backwards, so due messages are no longer due and ages are negative.',
     source: "Concord's checklist: replicated wall-clock time never decreases",
