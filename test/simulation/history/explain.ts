@@ -28,9 +28,9 @@ export function explainStuckSearch<State, Input, Output>(
   const completedCount = operations.filter(isOk).length;
   const orderedCount = order.filter(isOk).length;
   return [
-    `${orderedCount} of ${completedCount} answers could be put in order${last.length < order.length ? `, the last ${last.length} of them` : ''}:`,
+    `${orderedCount} of ${completedCount} completed operations were linearized${last.length < order.length ? `, the last ${last.length} of them` : ''}:`,
     ...last.map(formatLine),
-    `then ${model.formatState(state)}; none of these leads on:`,
+    `then ${model.formatState(state)}; none of these operations can be linearized next:`,
     ...stuck.slice(0, STUCK_LINES_MAX).map(formatLine),
     ...(stuck.length > STUCK_LINES_MAX ? [`  and ${stuck.length - STUCK_LINES_MAX} more`] : []),
   ];

@@ -142,7 +142,7 @@ export class HistoryRecorder<Input, Output> {
   }
 
   #nextPosition(now: number): number {
-    if (!(now >= this.#now)) throw new RangeError(`time goes back from ${this.#now} to ${now} ms`);
+    if (!(now >= this.#now)) throw new RangeError(`time went backwards from ${this.#now} to ${now} ms`);
     this.#now = now;
     return ++this.#positionCount;
   }

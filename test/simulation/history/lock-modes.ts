@@ -137,6 +137,6 @@ function sortByOwner(holders: readonly ModeHolder[]): ModeHolder[] {
 }
 
 function formatState({ holders, token, isTokenKnown }: MultiModeLockState): string {
-  const holderTexts = holders.map(({ owner, mode, count }) => `${owner} holds it in mode ${mode} ${count} times`);
+  const holderTexts = holders.map(({ owner, mode, count }) => `${owner} holds the lock in mode ${mode} ${count} times`);
   return `${holderTexts.length === 0 ? 'the lock is free' : holderTexts.join(', ')}; the last token is ${token}${isTokenKnown ? '' : ' or greater'}`;
 }

@@ -122,5 +122,5 @@ function reenter({ fenced }: MutexRules, state: MutexState, output: HoldOutput |
 
 function formatState({ owner, count, token, isTokenKnown }: MutexState): string {
   const tokens = isTokenKnown ? `the last token is ${token}` : `the last token is ${token} or greater`;
-  return owner === '' ? `the mutex is free and ${tokens}` : `${owner} holds it ${count} times and ${tokens}`;
+  return owner === '' ? `the mutex is free and ${tokens}` : `${owner} holds the mutex ${count} times and ${tokens}`;
 }

@@ -52,17 +52,17 @@ export function findCountViolations(operations: readonly QueueOperation[]): stri
       maxEnqueuedBefore(returned) - countWhere(receipts, (other) => other.returned < called && !other.message.returns);
     const last = enqueues.reduce((last, other) => (other.returned < called ? Math.max(last, other.id) : last), 0);
     const size_min = countUnreceived(last, returned) - countUnknownBefore('dequeue', returned);
-    const description = `${client} was told ${output === null ? 'that it is empty' : `size ${size}`} at ${at} ms`;
-    if (size > size_max) return [`${description}, when the queue held at most ${size_max}`];
-    return size < size_min ? [`${description}, when the queue held at least ${size_min}`] : [];
+    const description = `${client} observed ${output === null ? 'an empty queue' : `size ${size}`} at ${at} ms`;
+    if (size > size_max) return [`${description}, but the queue held at most ${size_max}`];
+    return size < size_min ? [`${description}, but the queue held at least ${size_min}`] : [];
   });
 
   const orderViolations = receipts.flatMap(({ client, message, returned, return: at }) => {
-    const description = `${client} was given ${message.id} ${message.body} at ${at} ms`;
+    const description = `${client} dequeued ${message.id} ${message.body} at ${at} ms`;
     const enqueued = maxEnqueuedBefore(returned);
-    if (message.id > enqueued) return [`${description}, when at most ${enqueued} were enqueued`];
+    if (message.id > enqueued) return [`${description}, but at most ${enqueued} were enqueued`];
     const ahead = countUnreceived(message.id - 1, returned) - countUnknownBefore('dequeue', returned);
-    return ahead > 0 ? [`${description}, when the queue held at least ${ahead} ahead of it`] : [];
+    return ahead > 0 ? [`${description}, but the queue held at least ${ahead} ahead of it`] : [];
   });
   return [...sizeViolations, ...orderViolations];
 }

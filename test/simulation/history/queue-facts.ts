@@ -76,21 +76,21 @@ export function analyzeQueueHistory(operations: readonly QueueOperation[], redel
     if (input.op === 'size') hasSizeResponse = true;
     if (input.op === 'enqueue' && typeof output === 'number') {
       if (pairs.enqueued.has(output))
-        contradictions.push(`id ${output} was given twice, the second time to ${input.body}`);
+        contradictions.push(`id ${output} was assigned twice, the second time to ${input.body}`);
       pairs.enqueued.add(output);
       contradictions.push(...pairs.add(output, input.body));
     }
     if (input.op === 'dequeue' && typeof output === 'object' && output !== null) {
       const { id, body } = output;
       const call = calls.get(body);
-      if (call === undefined) contradictions.push(`${describeDelivery(operation)}, which nobody enqueued`);
+      if (call === undefined) contradictions.push(`${describeDelivery(operation)}, but the message was never enqueued`);
       else if (call.ending === 'refused')
-        contradictions.push(`${describeDelivery(operation)}, the enqueue of which was refused`);
+        contradictions.push(`${describeDelivery(operation)}, but its enqueue was rejected`);
       const finalReceiver = finalReceivers.get(id);
       const isKept = finalReceiver !== undefined && !hasSessionEnded(finalReceiver);
       if (isKept && !hasSessionEnded(operation))
         contradictions.push(
-          `${describeDelivery(operation)}, and so was ${finalReceiver.client} at ${finalReceiver.return} ms`,
+          `${describeDelivery(operation)}, but ${finalReceiver.client} also dequeued it at ${finalReceiver.return} ms`,
         );
       if (!isKept) finalReceivers.set(id, operation);
       const first = receipts.get(id);
@@ -115,7 +115,7 @@ function indexCallsByBody(operations: readonly QueueOperation[]): Map<string, Qu
   for (const operation of operations) {
     if (operation.input.op !== 'enqueue') continue;
     const { body } = operation.input;
-    if (calls.has(body)) throw new RangeError(`${body} is enqueued by two calls: bodies have to be unique`);
+    if (calls.has(body)) throw new RangeError(`${body} is enqueued by two calls: bodies must be unique`);
     calls.set(body, operation);
   }
   return calls;
@@ -142,7 +142,7 @@ class IdBodyPairs {
 
 function describeDelivery({ client, output, return: at }: OkQueueOperation): string {
   const message = typeof output === 'object' && output !== null ? `${output.id} ${output.body}` : '';
-  return `${client} was given ${message} at ${at} ms`;
+  return `${client} dequeued ${message} at ${at} ms`;
 }
 
 function hasSessionEnded({ output }: OkQueueOperation): boolean {

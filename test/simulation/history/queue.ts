@@ -147,5 +147,5 @@ function formatState({ bodies }: QueueFacts, { first, next, unconfirmed }: Queue
   const requeuedNote = unconfirmed.length === 0 ? '' : `; ${unconfirmed} may have been requeued`;
   if (first === next) return `the queue is empty and the next id is ${next}${requeuedNote}`;
   const body = bodies.get(first) ?? 'an unobserved body';
-  return `the queue holds ${next - first}, the first ${first} (${body}), and the next id is ${next}${requeuedNote}`;
+  return `the queue has size ${next - first}, its first message is ${first} (${body}), and the next id is ${next}${requeuedNote}`;
 }

@@ -29,7 +29,7 @@ export function createSemaphoreModel(limit: number): PermitsModel {
       return `${request} -> ${output === undefined ? '?' : output}`;
     },
     formatState: (state) =>
-      `of ${limit} permits ${state.map(([owner, held]) => `${held} are held by ${owner}`).join(', ') || 'all are free'}`,
+      `the semaphore has ${limit} permits: ${state.map(([owner, held]) => `${held} are held by ${owner}`).join(', ') || 'all are free'}`,
     reduceHistory: (operations) => ({ model, operations: dropUnobservedOwners(operations), contradictions: [] }),
   };
   return model;

@@ -66,7 +66,7 @@ function createVersionedKeyModel(
       return `${JSON.stringify([input.expected, 'at' in input && input.at])} ${valueKey(input.value)}`;
     },
     formatOperation,
-    formatState: ({ value, version }) => `the key has ${value} as version ${version}`,
+    formatState: ({ value, version }) => `the key has value ${value} at version ${version}`,
     reduceHistory,
   };
 }

@@ -75,18 +75,18 @@ describe('linearizability model of a queue', () => {
       w   [enqueue a = 1]
       r0       [dequeue = 1 a]
       r1         [dequeue = 1 a]`);
-    expect(explanationText).to.include('r1 was given 1 a').and.include('and so was r0');
+    expect(explanationText).to.include('r1 dequeued 1 a').and.include('but r0 also dequeued it');
   });
 
   it('rejects a delivery of a message that was never enqueued', () => {
-    expect(fails('r [dequeue = 1 a]')).to.include('which nobody enqueued');
+    expect(fails('r [dequeue = 1 a]')).to.include('but the message was never enqueued');
   });
 
   it('rejects a delivery of a message whose enqueue was rejected', () => {
     const explanationText = fails(`
       w   [enqueue a !]
       r                 [dequeue = 1 a]`);
-    expect(explanationText).to.include('the enqueue of which was refused');
+    expect(explanationText).to.include('but its enqueue was rejected');
   });
 
   it('requires that a rejected enqueue consumes no ID', () => {
@@ -106,7 +106,7 @@ describe('linearizability model of a queue', () => {
       fails(`
       w0  [enqueue a = 1]
       w1  [enqueue b = 1]`),
-    ).to.include('id 1 was given twice');
+    ).to.include('id 1 was assigned twice');
   });
 
   it('rejects an empty response while the queue definitely contains a message', () => {
@@ -115,7 +115,7 @@ describe('linearizability model of a queue', () => {
       r                  [dequeue = empty]                    [dequeue = 1 a]`);
     expect(explanationText.split('\n')).to.deep.equal([
       'queue "it" is not linearizable:',
-      '  r was told that it is empty at 41 ms, when the queue held at least 1',
+      '  r observed an empty queue at 41 ms, but the queue held at least 1',
     ]);
   });
 
@@ -126,9 +126,9 @@ describe('linearizability model of a queue', () => {
       r1                  [dequeue = empty]                    [dequeue = 1 a]`);
     expect(explanationText.split('\n')).to.deep.equal([
       'queue "it" is not linearizable:',
-      '  1 of 4 answers could be put in order:',
+      '  1 of 4 completed operations were linearized:',
       '    [10 .. 24 ms] w: enqueue a -> 1',
-      '  then the queue holds 1, the first 1 (a), and the next id is 2; none of these leads on:',
+      '  then the queue has size 1, its first message is 1 (a), and the next id is 2; none of these operations can be linearized next:',
       '    [26 .. 42 ms] r1: dequeue -> empty',
       '    [10 .. ? ms] r0: dequeue -> ?',
     ]);
@@ -194,7 +194,7 @@ describe('linearizability model of a queue', () => {
         w   [enqueue a = 1] [enqueue b = 2]
         r0                  [dequeue !]
         r1                                    [dequeue = 2 b]`);
-      expect(explanationText).to.include('r1 was given 2 b').and.include('held at least 1 ahead of it');
+      expect(explanationText).to.include('r1 dequeued 2 b').and.include('held at least 1 ahead of it');
     });
 
     it('rejects more missing messages than there are unfinished dequeues', () => {
@@ -231,7 +231,7 @@ describe('linearizability model of a queue', () => {
   });
 
   it('throws if two calls enqueue the same body', () => {
-    expect(() => check('w [enqueue a = 1] [enqueue a = 2]')).to.throw(RangeError, 'bodies have to be unique');
+    expect(() => check('w [enqueue a = 1] [enqueue a = 2]')).to.throw(RangeError, 'bodies must be unique');
   });
 });
 
@@ -259,7 +259,7 @@ describe('history recorder', () => {
   it('throws if an operation completes twice or time goes backwards', () => {
     const recorder = new HistoryRecorder<QueueInput, QueueOutput>();
     const a = recorder.call('w', 'q', { op: 'size' }, 3);
-    expect(() => recorder.ok(a, 0, 2)).to.throw(RangeError, 'time goes back');
+    expect(() => recorder.ok(a, 0, 2)).to.throw(RangeError, 'time went backwards');
     recorder.unknown(a);
     expect(() => recorder.rejected(a, 4)).to.throw(RangeError, 'not open');
     expect(() => recorder.call('w', 'q', { op: 'size' }, Number.NaN)).to.throw(RangeError);
