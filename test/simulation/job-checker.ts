@@ -12,8 +12,8 @@ export type RequestOutcome = 'ok' | 'refused' | 'unknown';
  * if there was no response.
  */
 interface TimedRequest {
-  readonly asked: number;
-  told: number;
+  readonly requestedAt: number;
+  respondedAt: number;
   ending: RequestOutcome;
 }
 
@@ -43,16 +43,17 @@ export interface DeliveryRecord {
   readonly worker: string;
   readonly session: number;
   /** When the worker sent its consume request. The delivery happened between this time and the time of the response. */
-  readonly asked: number;
-  readonly told: number;
+  readonly requestedAt: number;
+  readonly respondedAt: number;
   /** The visibility timeout of the delivery. */
   readonly visibility_ms: number;
 }
 
 /** A worker's ack, nack, release, extend or reject of a delivery, and its outcome. */
 export interface WorkerAction extends TimedRequest {
-  readonly what: 'ack' | 'nack' | 'release' | 'extend' | 'reject';
-  readonly of: DeliveryRecord;
+  readonly kind: 'ack' | 'nack' | 'release' | 'extend' | 'reject';
+  /** The delivery that the action applies to. */
+  readonly target: DeliveryRecord;
   /**
    * For `extend`, the new visibility timeout. For `nack` and `release`, the redelivery delay, or null if none was
    * given.
@@ -72,11 +73,11 @@ export interface JobHistory {
   readonly deliveries: readonly DeliveryRecord[];
   readonly actions: readonly WorkerAction[];
   /** The requests to redrive dead letters, with their start times. */
-  readonly redrives: readonly { readonly queue: string; readonly asked: number }[];
+  readonly redrives: readonly { readonly queue: string; readonly requestedAt: number }[];
   /** Returns true if a worker's session may have ended by the given time, by expiry or with its process. */
   readonly hasEnded: (session: number, by: number) => boolean;
   /** The concurrency limits of queues, each with the time from which it applies. */
-  readonly limits: readonly { readonly queue: string; readonly most: number; readonly since: number }[];
+  readonly limits: readonly { readonly queue: string; readonly concurrency: number; readonly since: number }[];
   /**
    * Returns the time since which a queue's shard has used wall-clock time, or Infinity. From that time on, a worker's
    * death also counts as a failure only of a message that can have caused it, because one release introduced both
@@ -141,8 +142,8 @@ class JobChecker {
     this.#producesByBody = new Map(history.produces.map((produced) => [produced.body, produced]));
     this.#deliveriesByMessage = groupBy(history.deliveries, messageKeyOf);
     for (const all of this.#deliveriesByMessage.values())
-      all.sort((a, b) => a.delivery - b.delivery || a.told - b.told);
-    this.#actionsByMessage = groupBy(history.actions, ({ of }) => messageKeyOf(of));
+      all.sort((a, b) => a.delivery - b.delivery || a.respondedAt - b.respondedAt);
+    this.#actionsByMessage = groupBy(history.actions, ({ target }) => messageKeyOf(target));
   }
 
   check(): JobCheckResult {
@@ -182,9 +183,9 @@ class JobChecker {
         this.#reportViolation(`${name} was delivered although it was reported to its producer as a duplicate`);
       else if (produced.id !== undefined && produced.id !== item.id)
         this.#reportViolation(`${name} has body ${item.body}, whose producer received the ID ${produced.id}`);
-      if (!this.#isDue(produced.asked, produced.delay_ms, item.told))
+      if (!this.#isDue(produced.requestedAt, produced.delay_ms, item.respondedAt))
         this.#reportViolation(
-          `${name} was produced with a delay, but was delivered after only ${Math.round(item.told - produced.asked)} ms`,
+          `${name} was produced with a delay, but was delivered after only ${Math.round(item.respondedAt - produced.requestedAt)} ms`,
         );
     }
   }
@@ -197,24 +198,24 @@ class JobChecker {
       if (before === undefined) continue;
       if (before.delivery === item.delivery)
         this.#reportViolation(`delivery ${item.delivery} of ${name} went to both ${before.worker} and ${item.worker}`);
-      const cause = this.#findRedeliveryCause(before, item.told);
+      const cause = this.#findRedeliveryCause(before, item.respondedAt);
       if (cause === undefined)
         this.#reportViolation(`${name} was delivered to ${item.worker} while ${before.worker} had it`);
       else this.#redeliveries[cause]++;
     }
-    const done = actions.filter((action) => action.what === 'ack' && this.#ackedAt(action) < Number.POSITIVE_INFINITY);
+    const done = actions.filter((action) => action.kind === 'ack' && this.#ackedAt(action) < Number.POSITIVE_INFINITY);
     const ackedBy = Math.min(...done.map((action) => this.#ackedAt(action)));
     for (const item of deliveries)
-      if (item.asked > ackedBy)
+      if (item.requestedAt > ackedBy)
         this.#reportViolation(`${name} was delivered to ${item.worker} after it had been acknowledged`);
     if (done.filter(({ ending, late }) => ending === 'ok' && late === false).length > 1)
       this.#reportViolation(`${name} was acknowledged twice, and neither ack was reported as late`);
     if (done.filter(({ ending, effects }) => ending === 'ok' && effects.length > 0).length > 1)
       this.#reportViolation(`${name} was acknowledged twice, and produced follow-up messages both times`);
     for (const action of done) this.#checkAckOwner(name, action, deliveries);
-    for (const { code, of, told, what } of actions)
-      if (code === 'STALE_RECEIPT' && this.#findRedeliveryCause(of, told) === undefined)
-        this.#reportViolation(`${of.worker} could not ${what} ${name}, which it had`);
+    for (const { code, target, respondedAt, kind } of actions)
+      if (code === 'STALE_RECEIPT' && this.#findRedeliveryCause(target, respondedAt) === undefined)
+        this.#reportViolation(`${target.worker} could not ${kind} ${name}, which it had`);
   }
 
   /**
@@ -222,23 +223,28 @@ class JobChecker {
    * any worker that once held it can ack it.
    */
   #checkAckOwner(name: string, action: WorkerAction, deliveries: readonly DeliveryRecord[]): void {
-    if (action.ending !== 'ok' || (this.#producesByBody.get(action.of.body)?.expire_ms ?? 0) > 0) return;
-    const next = deliveries.find(({ delivery, told }) => delivery > action.of.delivery && told < action.asked);
+    if (action.ending !== 'ok' || (this.#producesByBody.get(action.target.body)?.expire_ms ?? 0) > 0) return;
+    const next = deliveries.find(
+      ({ delivery, respondedAt }) => delivery > action.target.delivery && respondedAt < action.requestedAt,
+    );
     const isGone = this.#actionsByMessage
       .get(name)
-      ?.some((item) => item !== action && item.what === 'ack' && item.ending !== 'refused' && item.asked < action.told);
+      ?.some(
+        (item) =>
+          item !== action && item.kind === 'ack' && item.ending !== 'refused' && item.requestedAt < action.respondedAt,
+      );
     if (next !== undefined && isGone !== true)
-      this.#reportViolation(`${name} was acknowledged by ${action.of.worker} while ${next.worker} had it`);
+      this.#reportViolation(`${name} was acknowledged by ${action.target.worker} while ${next.worker} had it`);
   }
 
   /**
    * Returns the time by which an ack had certainly taken effect, or Infinity if that is unknown. The delivery of a
    * follow-up message also proves the ack.
    */
-  #ackedAt({ ending, told, effects }: WorkerAction): number {
-    if (ending === 'ok') return told;
+  #ackedAt({ ending, respondedAt, effects }: WorkerAction): number {
+    if (ending === 'ok') return respondedAt;
     if (ending === 'refused' || effects.length === 0) return Number.POSITIVE_INFINITY;
-    const seen = this.#history.deliveries.filter(({ body }) => effects.includes(body)).map((item) => item.told);
+    const seen = this.#history.deliveries.filter(({ body }) => effects.includes(body)).map((item) => item.respondedAt);
     return Math.min(Number.POSITIVE_INFINITY, ...seen);
   }
 
@@ -254,7 +260,7 @@ class JobChecker {
     for (const [name, deliveries] of this.#deliveriesByMessage) {
       let before: DeliveryRecord | undefined;
       for (const item of deliveries) {
-        const produced = this.#producesByBody.get(item.body)?.asked ?? 0;
+        const produced = this.#producesByBody.get(item.body)?.requestedAt ?? 0;
         const isOld = produced < this.#history.hasWallTimeSince(item.queue);
         const failures = item.failures - (before?.failures ?? 0);
         // A redrive resets the failure count. After `UNCONFIRMED_DELIVERIES_MAX` deliveries, even an unconfirmed one
@@ -262,7 +268,7 @@ class JobChecker {
         if (!isOld && failures > 0 && item.delivery < UNCONFIRMED_DELIVERIES_MAX) {
           if (before === undefined || failures > this.#maxFailuresOf(before))
             this.#reportViolation(`${name} has a failure although no worker received it`);
-          else if (!this.#mayHaveFailed(before, item.told, deliveriesBySession))
+          else if (!this.#mayHaveFailed(before, item.respondedAt, deliveriesBySession))
             this.#reportViolation(
               `${name} was blamed for the death of ${before.worker}, which had other messages in flight`,
             );
@@ -274,7 +280,7 @@ class JobChecker {
 
   /** Returns how many failures one delivery can cause: one for its visibility timeout, and one more per extension. */
   #maxFailuresOf(item: DeliveryRecord): number {
-    return 1 + this.#actionsOf(item).filter(({ what, ending }) => what === 'extend' && ending !== 'refused').length;
+    return 1 + this.#actionsOf(item).filter(({ kind, ending }) => kind === 'extend' && ending !== 'refused').length;
   }
 
   /**
@@ -286,54 +292,65 @@ class JobChecker {
     deliveriesBySession: ReadonlyMap<string, readonly DeliveryRecord[]>,
   ): boolean {
     const actions = this.#actionsOf(item);
-    if (actions.some(({ what, ending, asked }) => what === 'nack' && ending !== 'refused' && asked < time)) return true;
+    if (actions.some(({ kind, ending, requestedAt }) => kind === 'nack' && ending !== 'refused' && requestedAt < time))
+      return true;
     if (this.#mayHaveTimedOut(item, actions, time)) return true;
     const sessionDeliveries = deliveriesBySession.get(`${item.session} ${shardTagOf(item.queue)}`) ?? [];
     return !sessionDeliveries.some((other) => {
       if (other === item) return false;
       const otherActions = this.#actionsOf(other);
       return (
-        otherActions.every(({ what, asked }) => what === 'extend' || asked > time) &&
+        otherActions.every(({ kind, requestedAt }) => kind === 'extend' || requestedAt > time) &&
         !this.#mayHaveTimedOut(other, otherActions, time)
       );
     });
   }
 
   #actionsOf(item: DeliveryRecord): WorkerAction[] {
-    return (this.#actionsByMessage.get(messageKeyOf(item)) ?? []).filter(({ of }) => of === item);
+    return (this.#actionsByMessage.get(messageKeyOf(item)) ?? []).filter(({ target }) => target === item);
   }
 
   /** Returns the reason why a delivered message may have been requeued by `time`, or undefined if there is none. */
   #findRedeliveryCause(item: DeliveryRecord, time: number): RedeliveryCause | undefined {
-    const actions = (this.#actionsByMessage.get(messageKeyOf(item)) ?? []).filter(({ of }) => of === item);
+    const actions = (this.#actionsByMessage.get(messageKeyOf(item)) ?? []).filter(({ target }) => target === item);
     const requeue = actions.find(
-      ({ what, ms, asked, ending }) =>
-        (what === 'nack' || what === 'release') && ending !== 'refused' && this.#isDue(asked, ms ?? 0, time),
+      ({ kind, ms, requestedAt, ending }) =>
+        (kind === 'nack' || kind === 'release') && ending !== 'refused' && this.#isDue(requestedAt, ms ?? 0, time),
     );
-    if (requeue !== undefined) return requeue.what === 'nack' ? 'nack' : 'release';
+    if (requeue !== undefined) return requeue.kind === 'nack' ? 'nack' : 'release';
     if (this.#mayHaveTimedOut(item, actions, time)) return 'timeout';
     if (this.#history.hasEnded(item.session, time)) return 'session';
     // A reject, or a nack that reaches the failure limit, makes the message a dead letter, which a redrive can requeue.
     const isRedriven = actions.some(
-      ({ what, ending, asked }) =>
-        (what === 'reject' || what === 'nack') &&
+      ({ kind, ending, requestedAt }) =>
+        (kind === 'reject' || kind === 'nack') &&
         ending !== 'refused' &&
-        this.#history.redrives.some((redrive) => redrive.queue === item.queue && redrive.asked < time && asked < time),
+        this.#history.redrives.some(
+          (redrive) => redrive.queue === item.queue && redrive.requestedAt < time && requestedAt < time,
+        ),
     );
     return isRedriven ? 'redriven' : undefined;
   }
 
   /** True if the visibility timeout may have expired by `time`, before any extension had certainly taken effect. */
-  #mayHaveTimedOut({ asked, visibility_ms }: DeliveryRecord, actions: readonly WorkerAction[], time: number): boolean {
-    const extensions = actions.filter(({ what, ending }) => what === 'extend' && ending !== 'refused');
+  #mayHaveTimedOut(
+    { requestedAt, visibility_ms }: DeliveryRecord,
+    actions: readonly WorkerAction[],
+    time: number,
+  ): boolean {
+    const extensions = actions.filter(({ kind, ending }) => kind === 'extend' && ending !== 'refused');
     const spans = [
-      { asked, ms: visibility_ms },
-      ...extensions.map((action) => ({ asked: action.asked, ms: action.ms ?? 0 })),
+      { requestedAt, ms: visibility_ms },
+      ...extensions.map((action) => ({ requestedAt: action.requestedAt, ms: action.ms ?? 0 })),
     ];
     return spans.some((span) => {
-      const end = span.asked + span.ms * SHORTEST_DURATION_RATIO;
+      const end = span.requestedAt + span.ms * SHORTEST_DURATION_RATIO;
       const isExtended = extensions.some(
-        (action) => action.ending === 'ok' && action.asked > span.asked && action.told < end && action.told < time,
+        (action) =>
+          action.ending === 'ok' &&
+          action.requestedAt > span.requestedAt &&
+          action.respondedAt < end &&
+          action.respondedAt < time,
       );
       return end < time && !isExtended;
     });
@@ -342,11 +359,11 @@ class JobChecker {
   /** Checks that every message that was acknowledged to its producer was acked by a worker or has expired. */
   #checkNothingLost(): void {
     const done = new Set<string>();
-    for (const { what, ending, of } of this.#history.actions)
-      if (what === 'ack' && ending !== 'refused') done.add(messageKeyOf(of)).add(of.body);
-    for (const { queue, body, id, ending, duplicate, asked, expire_ms } of this.#history.produces) {
+    for (const { kind, ending, target } of this.#history.actions)
+      if (kind === 'ack' && ending !== 'refused') done.add(messageKeyOf(target)).add(target.body);
+    for (const { queue, body, id, ending, duplicate, requestedAt, expire_ms } of this.#history.produces) {
       if (ending !== 'ok' || done.has(duplicate === true ? `${queue} ${id}` : body)) continue;
-      if (expire_ms > 0 && this.#isDue(asked, expire_ms, this.#history.drainedAt)) continue;
+      if (expire_ms > 0 && this.#isDue(requestedAt, expire_ms, this.#history.drainedAt)) continue;
       this.#lostCount++;
       this.#reportViolation(
         `${body} was acknowledged to its producer as message ${id ?? '?'} of ${queue}, and is lost`,
@@ -368,20 +385,26 @@ class JobChecker {
   /** Checks that messages are delivered in order: highest priority first, and oldest first within a priority. */
   #checkDeliveryOrder(): void {
     for (const deliveries of groupBy(this.#history.deliveries, ({ queue }) => queue).values()) {
-      const others = [...deliveries].sort((a, b) => a.told - b.told);
+      const others = [...deliveries].sort((a, b) => a.respondedAt - b.respondedAt);
       /**
        * By priority, among the deliveries so far: the one with the highest message ID, and the one that was requested
        * last.
        */
       const deliveredByPriority = new Map<number, { highest: DeliveryRecord; latest: DeliveryRecord }>();
       let next = 0;
-      for (const item of deliveries.filter(({ delivery }) => delivery === 1).sort((a, b) => a.asked - b.asked)) {
-        for (let other = others[next]; other !== undefined && other.told < item.asked; other = others[++next]) {
+      for (const item of deliveries
+        .filter(({ delivery }) => delivery === 1)
+        .sort((a, b) => a.requestedAt - b.requestedAt)) {
+        for (
+          let other = others[next];
+          other !== undefined && other.respondedAt < item.requestedAt;
+          other = others[++next]
+        ) {
           const priority = this.#producesByBody.get(other.body)?.priority ?? 0;
           const { highest = other, latest = other } = deliveredByPriority.get(priority) ?? {};
           deliveredByPriority.set(priority, {
             highest: other.id > highest.id ? other : highest,
-            latest: other.asked > latest.asked ? other : latest,
+            latest: other.requestedAt > latest.requestedAt ? other : latest,
           });
         }
         const produced = this.#producesByBody.get(item.body);
@@ -390,7 +413,7 @@ class JobChecker {
           const isOutOfOrder =
             priority === produced.priority
               ? highest.id > item.id
-              : priority < produced.priority && produced.ending === 'ok' && latest.asked > produced.told;
+              : priority < produced.priority && produced.ending === 'ok' && latest.requestedAt > produced.respondedAt;
           if (isOutOfOrder)
             this.#reportViolation(
               `${messageKeyOf(priority === produced.priority ? highest : latest)} was delivered although ${messageKeyOf(item)} was ahead of it`,
@@ -402,25 +425,29 @@ class JobChecker {
 
   /** Checks that the number of messages that were certainly in flight never exceeded the queue's concurrency limit. */
   #checkConcurrencyLimits(): void {
-    for (const { queue, most, since } of this.#history.limits) {
+    for (const { queue, concurrency, since } of this.#history.limits) {
       const changes: [number, 1 | -1][] = [];
       for (const item of this.#history.deliveries) {
-        if (item.queue !== queue || item.asked < since || this.#history.hasEnded(item.session, this.#history.drainedAt))
+        if (
+          item.queue !== queue ||
+          item.requestedAt < since ||
+          this.#history.hasEnded(item.session, this.#history.drainedAt)
+        )
           continue;
-        const actions = (this.#actionsByMessage.get(messageKeyOf(item)) ?? []).filter(({ of }) => of === item);
+        const actions = (this.#actionsByMessage.get(messageKeyOf(item)) ?? []).filter(({ target }) => target === item);
         // An extension can also shorten the visibility timeout.
         const ends = actions.map(
-          ({ what, asked, ms }) => asked + (what === 'extend' ? (ms ?? 0) * SHORTEST_DURATION_RATIO : 0),
+          ({ kind, requestedAt, ms }) => requestedAt + (kind === 'extend' ? (ms ?? 0) * SHORTEST_DURATION_RATIO : 0),
         );
-        const end = Math.min(item.asked + item.visibility_ms * SHORTEST_DURATION_RATIO, ...ends);
-        if (end > item.told) changes.push([item.told, 1], [end, -1]);
+        const end = Math.min(item.requestedAt + item.visibility_ms * SHORTEST_DURATION_RATIO, ...ends);
+        if (end > item.respondedAt) changes.push([item.respondedAt, 1], [end, -1]);
       }
       let inFlight = 0;
       for (const [time, by] of changes.sort((a, b) => a[0] - b[0] || a[1] - b[1])) {
         inFlight += by;
-        if (inFlight > most) {
+        if (inFlight > concurrency) {
           this.#reportViolation(
-            `${inFlight} messages of ${queue} were in flight at ${Math.round(time)} ms, above the concurrency limit of ${most}`,
+            `${inFlight} messages of ${queue} were in flight at ${Math.round(time)} ms, above the concurrency limit of ${concurrency}`,
           );
           break;
         }

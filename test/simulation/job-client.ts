@@ -113,7 +113,8 @@ export class JobClient {
     const spec = { description: `produce ${ids.size} ${queue}`, time_ms: timeout_ms, mustSucceed };
     return await this.#call(spec, bodies.map(journalRowOfMessage), async () => {
       const results = await this.#client.queue<string>(queue).produceMany(bodies, options);
-      for (const [i, body] of bodies.entries()) this.#env.write({ ...journalRowOfMessage(body), is: results[i] ?? {} });
+      for (const [i, body] of bodies.entries())
+        this.#env.write({ ...journalRowOfMessage(body), fields: results[i] ?? {} });
       return results.map(({ id }) => id);
     });
   }
@@ -127,20 +128,24 @@ export class JobClient {
 
   async redrive(queue: string, timeout_ms: number): Promise<void> {
     const row = { table: 'redrive', key: this.#nextKey() } as const;
-    this.#env.write({ ...row, is: { queue, asked: this.#env.now() } });
+    this.#env.write({ ...row, fields: { queue, requestedAt: this.#env.now() } });
     await this.#call({ description: `redrive ${queue}`, time_ms: timeout_ms }, [], async () => {
       return (await this.#client.command('queue.redrive', [0], { queue, timeout_ms })).value;
     });
   }
 
   /** Sets the maximum number of messages of a queue that can be in flight. */
-  async setConcurrency(queue: string, most: number): Promise<void> {
+  async setConcurrency(queue: string, concurrency: number): Promise<void> {
     const options = { queue, timeout_ms: TIMEOUT_MS_MAX };
-    await this.#call({ description: `set ${queue} concurrency=${most}`, time_ms: TIMEOUT_MS_MAX }, [], async () => {
-      const { value } = await this.#client.command('queue.set', [most, null, null, null, null], options);
-      this.#env.write({ table: 'limit', key: queue, is: { queue, most, since: this.#env.now() } });
-      return value;
-    });
+    await this.#call(
+      { description: `set ${queue} concurrency=${concurrency}`, time_ms: TIMEOUT_MS_MAX },
+      [],
+      async () => {
+        const { value } = await this.#client.command('queue.set', [concurrency, null, null, null, null], options);
+        this.#env.write({ table: 'limit', key: queue, fields: { queue, concurrency, since: this.#env.now() } });
+        return value;
+      },
+    );
   }
 
   /** Consumes a few messages, and settles or abandons each of them. */
@@ -192,13 +197,13 @@ export class JobClient {
     settings: { readonly n: number; readonly wait_ms?: number; readonly visibility_ms: number },
     options: CallOptions & { readonly timeout_ms: number },
   ): Promise<(readonly [MessageActions, body: string])[]> {
-    const asked = this.#env.now();
+    const requestedAt = this.#env.now();
     const deliveries: (readonly [MessageActions, string])[] = [];
     const time_ms = options.timeout_ms + (settings.wait_ms ?? 0);
     await this.#call({ description: `consume ${settings.n} ${queue}`, time_ms }, [], async () => {
       const messages = await this.#client.queue<string>(queue).consume({ ...settings, ...options });
       for (const message of messages)
-        deliveries.push([this.#recordDelivery(queue, message, asked, settings.visibility_ms), message.body]);
+        deliveries.push([this.#recordDelivery(queue, message, requestedAt, settings.visibility_ms), message.body]);
       return messages.map(({ id, deliveries }) => `${id}.${deliveries}`);
     });
     return deliveries;
@@ -214,15 +219,15 @@ export class JobClient {
      * Bounds the time of the worker's consume request. The messages of one response are handled in the same tick, and
      * were requested after the previous response.
      */
-    let [asked, respondedAt] = [startedAt, startedAt];
+    let [requestedAt, respondedAt] = [startedAt, startedAt];
     let isSameResponse = false;
     const handle = async (message: string, task: Task<string>) => {
-      if (!isSameResponse) [asked, respondedAt] = [respondedAt, now()];
+      if (!isSameResponse) [requestedAt, respondedAt] = [respondedAt, now()];
       isSameResponse = true;
       queueMicrotask(() => {
         isSameResponse = false;
       });
-      this.#recordDelivery(queue, task, asked, visibility_ms);
+      this.#recordDelivery(queue, task, requestedAt, visibility_ms);
       if (message.includes(POISON_MARKER)) await this.#crashClient();
       await sleep(dice.between(0, 2 * HANDLING_MS_MAX));
       if (dice.happens(0.1)) throw new Error('simulated handler failure');
@@ -244,32 +249,32 @@ export class JobClient {
   /**
    * Records a delivery, and wraps the message's methods so that every call by the client or the library is recorded.
    */
-  #recordDelivery(queue: string, message: Message<string>, asked: number, visibility_ms: number): MessageActions {
+  #recordDelivery(queue: string, message: Message<string>, requestedAt: number, visibility_ms: number): MessageActions {
     const { now, write } = this.#env;
     const { clientId: worker, session } = this.#client;
     const { id, body, deliveries: delivery, failures } = message;
     const key = this.#nextKey();
     const record: DeliveryRecord = {
       ...{ queue, id, body, delivery, failures, worker, session: session.id, visibility_ms },
-      asked,
-      told: now(),
+      requestedAt,
+      respondedAt: now(),
     };
-    write({ table: 'delivery', key, is: record });
+    write({ table: 'delivery', key, fields: record });
     const { ack, finish, nack, extend, reject } = message as WorkerTask<string>;
     const recordAction = async <T>(
-      what: WorkerAction['what'],
+      kind: WorkerAction['kind'],
       ms: number | null,
       run: () => Promise<T>,
       effects: string[] = [],
     ) => {
       const row = { table: 'word', key: this.#nextKey() } as const;
-      write({ ...row, is: { what, delivery: key, ms, effects, asked: now() } });
+      write({ ...row, fields: { kind, delivery: key, ms, effects, requestedAt: now() } });
       let result: Promise<T> | undefined;
-      const spec = { description: `${what} ${queue} ${id}.${delivery}`, time_ms: SETTLE_MS_MAX };
+      const spec = { description: `${kind} ${queue} ${id}.${delivery}`, time_ms: SETTLE_MS_MAX };
       await this.#call(spec, [row, ...effects.map(journalRowOfMessage)], async () => {
         result = run();
         const value = await result;
-        if (what === 'ack') write({ ...row, is: value as object });
+        if (kind === 'ack') write({ ...row, fields: value as object });
         return value;
       });
       return await (result as Promise<T>);
@@ -280,8 +285,8 @@ export class JobClient {
         return recordAction('ack', null, () => ack.call(message, options), effects);
       },
       nack: (options) => {
-        const what = options?.release === true ? 'release' : 'nack';
-        return recordAction(what, options?.delay_ms ?? null, () => nack.call(message, options));
+        const kind = options?.release === true ? 'release' : 'nack';
+        return recordAction(kind, options?.delay_ms ?? null, () => nack.call(message, options));
       },
       extend: (ms = visibility_ms, options) => recordAction('extend', ms, () => extend.call(message, ms, options)),
       reject: (reason, options) => recordAction('reject', null, () => reject.call(message, reason, options)),
@@ -289,7 +294,7 @@ export class JobClient {
     const finished = () =>
       new Promise<{ late: boolean }>((resolve, reject) => finish.call(message as WorkerTask<string>, resolve, reject));
     Object.assign(message, actions, {
-      finish: (...told: Parameters<typeof finish>) => void recordAction('ack', null, finished).then(...told),
+      finish: (...callbacks: Parameters<typeof finish>) => void recordAction('ack', null, finished).then(...callbacks),
     });
     return actions;
   }
@@ -299,7 +304,7 @@ export class JobClient {
     const { dice, body_bytes, now, write } = this.#env;
     const marker = message.expire_ms === 0 && message.dedup === '' && this.#env.shouldPoison() ? POISON_MARKER : '';
     const body = `${this.#nextKey()}${marker}`.padEnd(dice.below(body_bytes + 1), '.');
-    write({ ...journalRowOfMessage(body), is: { ...message, body, asked: now() } });
+    write({ ...journalRowOfMessage(body), fields: { ...message, body, requestedAt: now() } });
     return body;
   }
 
@@ -311,8 +316,8 @@ export class JobClient {
   ): Promise<string> {
     const { call, now, write } = this.#env;
     return call({ mustSucceed: false, ...spec, client: this.#client }, run, (ending, code) => {
-      const told = now();
-      for (const row of rows) write({ ...row, is: { ending, code, told } });
+      const respondedAt = now();
+      for (const row of rows) write({ ...row, fields: { ending, code, respondedAt } });
     });
   }
 

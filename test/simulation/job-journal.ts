@@ -9,30 +9,30 @@ export interface JobJournalLine {
   readonly table: 'product' | 'delivery' | 'word' | 'redrive' | 'limit';
   /** The key of the row, unique within its table. */
   readonly key: string;
-  readonly is: object;
+  readonly fields: object;
 }
 
 /** The default fields of a request whose outcome was never recorded. */
-const UNKNOWN_OUTCOME = { told: Number.POSITIVE_INFINITY, ending: 'unknown' } as const;
+const UNKNOWN_OUTCOME = { respondedAt: Number.POSITIVE_INFINITY, ending: 'unknown' } as const;
 
 export class JobJournal {
   readonly #rows = new Map<JobJournalLine['table'], Map<string, object>>();
 
-  add({ table, key, is }: JobJournalLine): void {
+  add({ table, key, fields }: JobJournalLine): void {
     const rows = this.#rows.get(table) ?? new Map<string, object>();
     this.#rows.set(table, rows);
     const row = rows.get(key);
-    if (row === undefined) rows.set(key, { ...is });
-    else Object.assign(row, is);
+    if (row === undefined) rows.set(key, { ...fields });
+    else Object.assign(row, fields);
   }
 
   /** The recorded history, as input for `checkJobHistory`. */
   get history(): Pick<JobHistory, 'produces' | 'deliveries' | 'actions' | 'redrives' | 'limits'> {
     const deliveries = this.#rows.get('delivery') as Map<string, DeliveryRecord> | undefined;
     const actions = this.#rowsOf<WorkerAction & { readonly delivery: string }>('word').map((action) => {
-      const of = deliveries?.get(action.delivery);
-      if (of === undefined) throw new Error(`a worker action refers to unknown delivery ${action.delivery}`);
-      return { ...UNKNOWN_OUTCOME, ...action, of };
+      const target = deliveries?.get(action.delivery);
+      if (target === undefined) throw new Error(`a worker action refers to unknown delivery ${action.delivery}`);
+      return { ...UNKNOWN_OUTCOME, ...action, target };
     });
     return {
       produces: this.#rowsOf<ProduceRecord>('product').map((produced) => ({ ...UNKNOWN_OUTCOME, ...produced })),

@@ -11,7 +11,7 @@ import { routeQueue } from '../../protocol/schema/routing.js';
 import { checkJobHistory, type JobCheckResult, type RedeliveryCause } from '../simulation/job-checker.js';
 import { ALL_QUEUES, JOB_QUEUES, JobClient } from '../simulation/job-client.js';
 import { JobJournal, type JobJournalLine } from '../simulation/job-journal.js';
-import { Dice as WorkDice } from '../simulation/seed-config.js';
+import { Dice } from '../simulation/seed-config.js';
 import { seededRandom } from '../simulation/time.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { until } from '../support/until.js';
@@ -104,7 +104,7 @@ export async function runJobSoak(
     { nodes: cluster.addresses, ttl_ms: SESSION_TTL_MS, locks: [], seed: seed * 1000 },
     cluster.directory,
     CLIENTS_PER_PROCESS,
-    (what) => failures.push(what),
+    (failure) => failures.push(failure),
     'job-worker.js',
   );
   await workers.start(PROCESS_COUNT);
@@ -150,7 +150,9 @@ export async function runJobSoak(
   const violations = [...failures, ...verdict.violations];
   if (violations.length > 0)
     report(`the full history is in ${saveFailureReport({ ...history, emptied: drainedAt }, nemesis, cluster)}`);
-  const acks = history.actions.filter(({ what, ending }) => what === 'ack' && ending === 'ok').map(({ told }) => told);
+  const acks = history.actions
+    .filter(({ kind, ending }) => kind === 'ack' && ending === 'ok')
+    .map(({ respondedAt }) => respondedAt);
   acks.sort((a, b) => a - b);
   return {
     ...verdict,
@@ -214,7 +216,7 @@ async function listMembers(control: Cluster): Promise<string[]> {
 
 /** Consumes and acknowledges all remaining messages. Returns the time at which all queues were empty. */
 async function drainQueues(control: Cluster, record: JobJournal): Promise<number> {
-  const env = createJobEnvironment(new WorkDice(seededRandom(1)), (line) => record.add(line));
+  const env = createJobEnvironment(new Dice(seededRandom(1)), (line) => record.add(line));
   const worker = new JobClient(control, env);
   for (const queue of ALL_QUEUES) {
     let remaining: unknown[] = [];

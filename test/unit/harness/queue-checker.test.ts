@@ -19,8 +19,8 @@ const produceRecord: ProduceRecord = {
   delay_ms: 0,
   expire_ms: 0,
   dedup: '',
-  asked: 0,
-  told: 1,
+  requestedAt: 0,
+  respondedAt: 1,
   ending: 'ok',
   id: 1,
   duplicate: false,
@@ -33,30 +33,30 @@ const firstDelivery: DeliveryRecord = {
   failures: 0,
   worker: 'Ann',
   session: 11,
-  asked: 9,
-  told: 10,
+  requestedAt: 9,
+  respondedAt: 10,
   visibility_ms: 1000,
 };
-const secondDelivery = (told: number): DeliveryRecord => ({
+const secondDelivery = (respondedAt: number): DeliveryRecord => ({
   ...firstDelivery,
   delivery: 2,
   worker: 'Ben',
   session: 12,
-  asked: told - 1,
-  told,
+  requestedAt: respondedAt - 1,
+  respondedAt,
 });
 const workerAction = (
-  what: WorkerAction['what'],
-  of: DeliveryRecord,
-  asked: number,
+  kind: WorkerAction['kind'],
+  target: DeliveryRecord,
+  requestedAt: number,
   overrides: Partial<WorkerAction> = {},
 ): WorkerAction => ({
-  what,
-  of,
+  kind,
+  target,
   ms: null,
   effects: [],
-  asked,
-  told: asked + 1,
+  requestedAt,
+  respondedAt: requestedAt + 1,
   ending: 'ok',
   late: false,
   ...overrides,
@@ -102,11 +102,11 @@ describe('work queue checker of the simulator', () => {
   });
 
   it('accepts a redelivery only if a timeout, nack, redrive or session end explains it', () => {
-    const deliverTwice = (told: number, ...actions: WorkerAction[]) => {
-      const redelivery = secondDelivery(told);
+    const deliverTwice = (respondedAt: number, ...actions: WorkerAction[]) => {
+      const redelivery = secondDelivery(respondedAt);
       return checkHistory({
         deliveries: [firstDelivery, redelivery],
-        actions: [...actions, workerAction('ack', redelivery, told + 5)],
+        actions: [...actions, workerAction('ack', redelivery, respondedAt + 5)],
       });
     };
     expect(deliverTwice(500).violations.join()).to.contain('while Ann had it');
@@ -124,7 +124,7 @@ describe('work queue checker of the simulator', () => {
     const deadAndRedriven = {
       deliveries: [firstDelivery, secondDelivery(500)],
       actions: [workerAction('nack', firstDelivery, 20, { ms: 5000 }), workerAction('ack', secondDelivery(500), 505)],
-      redrives: [{ queue: 'jobs', asked: 400 }],
+      redrives: [{ queue: 'jobs', requestedAt: 400 }],
     };
     expect(checkHistory(deadAndRedriven).redeliveries, 'the message had become a dead letter').to.include({
       redriven: 1,
@@ -177,7 +177,7 @@ describe('work queue checker of the simulator', () => {
     expect(
       words(workerAction('ack', redelivery, 1600), workerAction('ack', firstDelivery, 1700, { late: true })),
     ).to.equal('');
-    const slow = workerAction('ack', firstDelivery, 1550, { late: true, told: 1700 });
+    const slow = workerAction('ack', firstDelivery, 1550, { late: true, respondedAt: 1700 });
     expect(words(workerAction('ack', redelivery, 1600), slow), 'the ack was in flight for a long time').to.equal('');
     const [one, other] = [{ effects: ['b'] }, { effects: ['c'], late: true }];
     expect(
@@ -192,7 +192,7 @@ describe('work queue checker of the simulator', () => {
 
   it('checks delivery order, concurrency limits and deduplication', () => {
     const other = { ...produceRecord, body: 'b', id: 2 };
-    const early = { ...firstDelivery, id: 2, body: 'b', asked: 3, told: 4 };
+    const early = { ...firstDelivery, id: 2, body: 'b', requestedAt: 3, respondedAt: 4 };
     const actions = [workerAction('ack', firstDelivery, 20), workerAction('ack', early, 21)];
     const both = { produces: [produceRecord, other], deliveries: [early, firstDelivery], actions };
     expect(violationsOf(both)).to.contain('was ahead of it');
@@ -200,8 +200,8 @@ describe('work queue checker of the simulator', () => {
     expect(violationsOf({ ...both, produces: [{ ...produceRecord, priority: 9 }, other] })).to.contain(
       'was ahead of it',
     );
-    const limits = [{ queue: 'jobs', most: 1, since: 0 }];
-    const late = { ...early, asked: 111, told: 112 };
+    const limits = [{ queue: 'jobs', concurrency: 1, since: 0 }];
+    const late = { ...early, requestedAt: 111, respondedAt: 112 };
     const taken = { ...both, deliveries: [firstDelivery, late], limits };
     const acks = [workerAction('ack', firstDelivery, 500), workerAction('ack', late, 501)];
     expect(violationsOf({ ...taken, actions: acks })).to.contain('above the concurrency limit');
