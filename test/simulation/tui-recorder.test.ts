@@ -27,6 +27,21 @@ describe('TUI recording of a simulated cluster', () => {
     expect(recorded.time.eventCount).to.equal(unrecorded.time.eventCount);
   });
 
+  it('omits fenced counter updates from the event log', async () => {
+    const cluster = new SimulatedCluster(4711);
+    const recorder = new TuiRecorder(cluster);
+    // An owner ID contains a dot.
+    cluster.note('c1.2 increments the counter with token 7: true');
+    cluster.note('the network is partitioned');
+    cluster.start('n1', 'n2', 'n3');
+    await waitForLeader(cluster, 's0');
+    const texts = [...recorder.toRecording('counter').actions()].flatMap(({ action }) =>
+      action.kind === 'event' ? [action.event.text] : [],
+    );
+    expect(texts).to.include('the network is partitioned');
+    expect(texts.filter((text) => text.includes('increments the counter'))).to.deep.equal([]);
+  });
+
   it('shows node failures, the failover and messages in flight', async () => {
     const recorders: TuiRecorder[] = [];
     await runFailover((cluster) => void recorders.push(new TuiRecorder(cluster)));

@@ -28,7 +28,7 @@ const RECORDED_LOG_ENTRIES = 40;
  * Matches the trace lines about client calls and replica progress. They are too frequent for the event log, and the TUI
  * shows their effects.
  */
-const VERBOSE_TRACE_LINE = /^\S+ (?:\d|c |s\d+ )|^\w+ increments the counter with token/;
+const VERBOSE_TRACE_LINE = /^\S+ (?:\d|c |s\d+ )|^\S+ increments the counter with token/;
 
 /** Runs a seed and returns its recording, which opens at the start, or at the failure if an invariant was violated. */
 export async function recordSeed(seed: number, work?: WorkloadName): Promise<Recording> {
