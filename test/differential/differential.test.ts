@@ -1,3 +1,4 @@
+/** Tests that a replica that is rebuilt from its stored rows matches a replica that only replays the log. */
 import { expect } from 'chai';
 import { canGrowState } from './bulk.js';
 import {

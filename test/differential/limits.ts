@@ -1,3 +1,4 @@
+/** Low state machine limits for differential test runs. */
 import { LANE_LIMITS } from '../../node/engine/lanes.js';
 import { CACHE_LINE_LIMITS } from '../../node/services/cache/coherence-service.js';
 import { FILE_LIMITS } from '../../node/services/files/file-service.js';

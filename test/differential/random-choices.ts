@@ -1,3 +1,4 @@
+/** The seeded source of randomness for differential test runs. */
 import type { Random } from '../../protocol/platform/env.js';
 import { seededRandom } from '../simulation/time.js';
 

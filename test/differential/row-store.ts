@@ -1,3 +1,4 @@
+/** The in-memory state store from which differential test runs rebuild a replica. */
 import { createIndex } from '../../node/engine/tables/table.js';
 import { forEachPackedRow } from '../../node/environment/packed-rows.js';
 import type { StoredRow } from '../../node/environment/state-store.js';

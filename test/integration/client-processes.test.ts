@@ -53,12 +53,8 @@ describe('an application process that uses the library', () => {
     ];
     // The programs exit on their own, because the keepalive thread does not keep a process alive.
     expect(await Promise.all(programs.map(({ ended }) => ended))).to.deep.equal([0, 0, 0]);
-    const expected = { lines: ['false held'], complaints: '' };
-    expect(programs.map(({ lines, stderr }) => ({ lines, complaints: stderr }))).to.deep.equal([
-      expected,
-      expected,
-      expected,
-    ]);
+    const expected = { lines: ['false held'], stderr: '' };
+    expect(programs.map(({ lines, stderr }) => ({ lines, stderr }))).to.deep.equal([expected, expected, expected]);
   });
 
   it('warns once and keeps working if the keepalive thread cannot be started', async () => {

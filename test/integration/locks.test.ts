@@ -26,6 +26,6 @@ describe('locks on real processes', function () {
   it('revokes locks that exceed their hold limit, grants them to waiters, and notifies the holders', async () => {
     const { late_ms, aborted, lossEvents } = await runStuckHolders(100, 300);
     expect(late_ms).to.have.length(100);
-    expect({ aborted, news: lossEvents }).to.deep.equal({ aborted: 100, news: 100 });
+    expect({ aborted, lossEvents }).to.deep.equal({ aborted: 100, lossEvents: 100 });
   });
 });

@@ -1,6 +1,6 @@
 /** Tests the public `startTestCluster` API: real nodes that stop when the process that started them exits. */
 import { readFileSync } from 'node:fs';
-import { connect as dial } from 'node:net';
+import { connect } from 'node:net';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
@@ -15,7 +15,7 @@ const TESTING_MODULE = fileURLToPath(new URL('../../tui/testing.js', import.meta
 function isListening(address: string): Promise<boolean> {
   const [host = '', port = ''] = address.split(':');
   return new Promise((resolve) => {
-    const socket = dial(Number(port), host);
+    const socket = connect(Number(port), host);
     const settleWith = (isOpen: boolean) => () => {
       socket.destroy();
       resolve(isOpen);

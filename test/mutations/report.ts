@@ -26,7 +26,7 @@ export function formatHeader(width: number): string {
 
 /** Formats the number of caught mutations and the names of those that survived. */
 export function formatSummary(rows: readonly MutationResult[]): string {
-  const survivors = rows.filter(({ caught: summary }) => summary === '').map(({ name }) => name);
+  const survivors = rows.filter(({ caught }) => caught === '').map(({ name }) => name);
   const summary = `${rows.length - survivors.length} of ${rows.length} mutations caught`;
   return survivors.length === 0 ? summary : `${summary}; survived: ${survivors.join(', ')}`;
 }

@@ -1,3 +1,4 @@
+/** The regression seeds of the simulator. */
 import type { WorkloadName } from './seed-config.js';
 
 /**

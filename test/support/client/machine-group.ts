@@ -1,6 +1,6 @@
 /** A fake cluster's coordination group, backed by the real state machine for sessions, lanes, locks and semaphores. */
 import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
-import type { Outcome as Applied } from '../../../node/engine/service.js';
+import type { Outcome } from '../../../node/engine/service.js';
 import { createCoordinationMachine } from '../../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { Scheduler } from '../../../protocol/platform/env.js';
@@ -66,7 +66,7 @@ export class MachineGroup extends FakeGroup {
   }
 }
 
-function toFakeOutcome(outcome: Applied): FakeOutcome {
+function toFakeOutcome(outcome: Outcome): FakeOutcome {
   switch (outcome.form) {
     case 'result':
       return { ok: true, result: Buffer.from(outcome.bytes) };

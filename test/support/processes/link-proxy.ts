@@ -1,5 +1,5 @@
 /** A TCP proxy between two nodes, with which tests partition them. */
-import { type AddressInfo, createServer, connect as dial, type Server, type Socket } from 'node:net';
+import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 
 /**
  * `open` forwards everything. `silent` forwards nothing and reports no error, like a real partition; as with TCP, the
@@ -78,7 +78,7 @@ export class LinkProxy {
   }
 
   #connectToTarget(pair: SocketPair): Socket {
-    const outgoing = dial(this.#target);
+    const outgoing = connect(this.#target);
     outgoing.setNoDelay(true);
     this.#propagateClose(pair, outgoing);
     return outgoing;

@@ -2,7 +2,7 @@
 import { connect, type Socket } from 'node:net';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { messageToArray, type WireMessage } from '../../../protocol/wire/messages.js';
-import { hello as greeting } from '../protocol/handshake-messages.js';
+import { hello } from '../protocol/handshake-messages.js';
 
 const DECODE_BOMB_BYTES = 256 << 10;
 
@@ -38,7 +38,7 @@ export function frameMessage(message: WireMessage): Buffer {
 
 /** Encodes a client's hello frame. */
 export function helloFrame(): Buffer {
-  return frameMessage(greeting({ id: 'stranger' }));
+  return frameMessage(hello({ id: 'stranger' }));
 }
 
 /** Sends raw bytes, and resolves to all messages received until the node closes the connection. */

@@ -1,3 +1,4 @@
+/** Tests the row and byte limits of paginated list responses. */
 import { expect } from 'chai';
 import { fillPage, listAllOrReject, PAGE_BYTES_MAX, ResponsePage } from '../../../../node/engine/paging.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';

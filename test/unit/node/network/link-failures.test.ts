@@ -1,3 +1,4 @@
+/** Tests which failures of a peer link are logged, and which are suppressed as repeats. */
 import { expect } from 'chai';
 import { LinkFailures } from '../../../../node/network/link-failures.js';
 import type { Scheduler } from '../../../../protocol/platform/env.js';

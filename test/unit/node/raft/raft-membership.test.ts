@@ -301,8 +301,8 @@ describe('steps from one Raft configuration to another', () => {
 
   it('demotes a voter by removing it and then adding it as a learner', () => {
     const target = { voters: ['n1', 'n2'], learners: ['n3'] };
-    const voterSets = nextConfiguration(simpleConfiguration(['n1', 'n2', 'n3']), target, () => true);
-    expect(voterSets).to.deep.equal({ voters: ['n1', 'n2'], outgoing: ['n1', 'n2', 'n3'], learners: [] });
+    const joint = nextConfiguration(simpleConfiguration(['n1', 'n2', 'n3']), target, () => true);
+    expect(joint).to.deep.equal({ voters: ['n1', 'n2'], outgoing: ['n1', 'n2', 'n3'], learners: [] });
     expect(nextConfiguration(simpleConfiguration(['n1', 'n2']), target, () => true)?.learners).to.deep.equal(['n3']);
   });
 });

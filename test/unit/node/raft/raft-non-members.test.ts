@@ -110,8 +110,8 @@ describe('Raft member that is being removed', () => {
   });
 
   it('is dropped by the leader if it disconnects or would need a snapshot', () => {
-    const dropped = leaderRemovingN3().unlink('n3').link('n3').receive('n2', ack(1, 3));
-    expect(dropped.startRound('n3').rows).to.deep.equal([null]);
+    const reconnected = leaderRemovingN3().unlink('n3').link('n3').receive('n2', ack(1, 3));
+    expect(reconnected.startRound('n3').rows).to.deep.equal([null]);
     const compacted = newLeader({ configuration: simpleConfiguration(['n1', 'n2']) })
       .receive('n2', ack(1, 1))
       .apply()
@@ -163,17 +163,17 @@ describe('Raft member that was removed while partitioned', () => {
   ): { cluster: RaftCluster; removedId: NodeId; term: number } {
     const cluster = new RaftCluster({ ids }).start();
     cluster.until(() => cluster.hasConverged());
-    const dropped = wasLeader ? cluster.leader() : (cluster.followers()[0] ?? '');
-    cluster.isolate(dropped);
-    cluster.propose(dropped, 'an unreplicated entry');
-    const voters = ids.filter((id) => id !== dropped);
+    const removedId = wasLeader ? cluster.leader() : (cluster.followers()[0] ?? '');
+    cluster.isolate(removedId);
+    cluster.propose(removedId, 'an unreplicated entry');
+    const voters = ids.filter((id) => id !== removedId);
     cluster.until(() => {
       cluster.setTarget({ voters, learners: [] });
-      return cluster.leader() !== dropped && cluster.members().join() === voters.join() && cluster.hasConverged();
+      return cluster.leader() !== removedId && cluster.members().join() === voters.join() && cluster.hasConverged();
     });
     for (const id of voters) if (tail >= 0) cluster.checkpoint(id, tail);
     cluster.advance(5000).heal();
-    return { cluster, removedId: dropped, term: cluster.group(cluster.leader()).term };
+    return { cluster, removedId, term: cluster.group(cluster.leader()).term };
   }
 
   it('causes no election, learns of its removal from the leader, and stops campaigning (thesis 4.2.3)', () => {

@@ -1,3 +1,4 @@
+/** Tests the MessagePack encoding of user values: JSON semantics, Dates and rejected types. */
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import fc from 'fast-check';

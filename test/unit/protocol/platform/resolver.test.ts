@@ -1,3 +1,4 @@
+/** Tests the sharing and caching of DNS lookups, and the errors of outgoing sockets. */
 import type { LookupAddress } from 'node:dns';
 import { expect } from 'chai';
 import { flattenAggregateError } from '../../../../protocol/platform/real-env.js';

@@ -3,7 +3,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate } from 'node:timers/promises';
 import { expect } from 'chai';
 import { generateSecret } from '../../../../protocol/secrets/secret.js';
 import { type SecretSource, SecretStore } from '../../../../protocol/secrets/secret-store.js';
@@ -69,7 +69,7 @@ describe('the secret store', () => {
     warnings = [];
     const options = { timeout_ms: 10, warn: (text: string) => void warnings.push(text) };
     store = await SecretStore.open((() => source()) as SecretSource, 60_000, options);
-    await nextTurn();
+    await setImmediate();
   });
 
   const failures: Record<string, readonly [() => unknown, string]> = {
@@ -106,7 +106,7 @@ describe('the secret store', () => {
     resolvers[1]?.(NEXT_SECRET);
     expect(await third).to.equal(null);
     resolvers[0]?.(SECRET);
-    await nextTurn();
+    await setImmediate();
     expect(store.current[0].text).to.equal(NEXT_SECRET);
   });
 

@@ -251,10 +251,6 @@ describe('concord command line', () => {
       ['up', 'n1'],
       ['dashboard', 'n1'],
       ['bench', 'idle', 'n1'],
-      ['down', 'n1'],
-      ['up', 'n1'],
-      ['dashboard', 'n1'],
-      ['bench', 'idle', 'n1'],
       ['run', 'a.yaml', '--set', '5=n'],
       ['run', 'a.yaml', '--set', 'n=hex:0'],
     ]) {

@@ -1,3 +1,4 @@
+/** Tests `member.move`, which changes the address of a cluster member. */
 import { expect } from 'chai';
 import { ClusterMapFixture, testMember } from '../../../../support/services/cluster-map-fixture.js';
 

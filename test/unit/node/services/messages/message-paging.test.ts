@@ -69,10 +69,10 @@ describe('message store paging', () => {
       const loaded = open();
       stateStore.restore(loaded);
       expect(comparableRows(loaded)).to.deep.equal(rows);
-      const otherPage = new MessageStore();
-      fill(otherPage, 1, 10, 5, 'a');
-      fill(otherPage, 301, 1000, 256);
-      expect(comparableRows(otherPage)).to.deep.equal(rows);
+      const expectedStore = new MessageStore();
+      fill(expectedStore, 1, 10, 5, 'a');
+      fill(expectedStore, 301, 1000, 256);
+      expect(comparableRows(expectedStore)).to.deep.equal(rows);
     });
 
     it('throws if a page in the state store is missing or inconsistent', () => {

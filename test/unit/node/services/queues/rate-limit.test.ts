@@ -1,3 +1,4 @@
+/** Tests the rate limiter that caps a queue's deliveries per second. */
 import { expect } from 'chai';
 import { RULES_V3, RULES_V4 } from '../../../../../node/engine/rules.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';

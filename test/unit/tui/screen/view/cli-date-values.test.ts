@@ -1,7 +1,8 @@
+/** Tests how the CLI and TUI show stored values that JSON cannot represent: Date, BigInt and Map. */
 import { expect } from 'chai';
 import { decodePlainBody } from '../../../../../protocol/encoding/body-value.js';
 import { encodeValue } from '../../../../../protocol/encoding/user-value.js';
-import { formatMsgpack as logText } from '../../../../../protocol/schema/services/command-format.js';
+import { formatMsgpack } from '../../../../../protocol/schema/services/command-format.js';
 import type { Reply } from '../../../../../tui/commands/runtime/reply.js';
 import { renderJson, renderText } from '../../../../../tui/line-mode/render.js';
 import { decodeOutputEntry, encodeOutputEntry } from '../../../../../tui/screen/recording/action-codec.js';
@@ -18,7 +19,7 @@ const reply = replyOf(decodePlainBody(encodedDateBody));
 describe('a Date value in the CLI and TUI', () => {
   it('is printed as {"$date"} in plain output, in --json output and in log entries', () => {
     const text = `{"at":{"$date":"${ISO_TIME}"}}`;
-    expect([renderText(reply, 'dequeue'), logText(encodedDateBody)]).to.deep.equal([text, text]);
+    expect([renderText(reply, 'dequeue'), formatMsgpack(encodedDateBody)]).to.deep.equal([text, text]);
     expect(renderJson(reply)).to.contain(`"result":${text}`);
   });
 

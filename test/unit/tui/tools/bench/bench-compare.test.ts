@@ -107,15 +107,15 @@ describe('benchmark comparison of servers', () => {
       per_second: 1_234_567,
       ...failed,
     } as unknown as LoadResult);
-    const encodeShortString = formatBenchReport(runs.medians(), false);
-    for (const line of encodeShortString.split('\n')) expect(line.length, line).to.be.at.most(80);
-    expect(encodeShortString).to.match(/^ +65536 +Concord +87500 +1235 +2346 +0\.5 +0\.25 +0$/m);
-    expect(encodeShortString).to.match(/^Concord +1\.2\.3 +write +3 +on the disks of a majority$/m);
-    expect(encodeShortString).to.match(/^Redis +7\.0\.15 +write +1 +in memory only$/m);
-    expect(encodeShortString).to.contain('! Redis, 65536 in flight: 3 commands failed: 1 UNREACHABLE, 2 INVALID');
-    expect(encodeShortString).to.contain('! Redis, 65536 in flight: the load generator may be the bottleneck');
-    expect(encodeShortString).to.contain('! Redis, 65536 in flight: 2 elections');
-    expect(encodeShortString).to.not.contain('! Concord');
+    const report = formatBenchReport(runs.medians(), false);
+    for (const line of report.split('\n')) expect(line.length, line).to.be.at.most(80);
+    expect(report).to.match(/^ +65536 +Concord +87500 +1235 +2346 +0\.5 +0\.25 +0$/m);
+    expect(report).to.match(/^Concord +1\.2\.3 +write +3 +on the disks of a majority$/m);
+    expect(report).to.match(/^Redis +7\.0\.15 +write +1 +in memory only$/m);
+    expect(report).to.contain('! Redis, 65536 in flight: 3 commands failed: 1 UNREACHABLE, 2 INVALID');
+    expect(report).to.contain('! Redis, 65536 in flight: the load generator may be the bottleneck');
+    expect(report).to.contain('! Redis, 65536 in flight: 2 elections');
+    expect(report).to.not.contain('! Concord');
   });
 
   it('rejects --connect, because the benchmark starts every server', () => {

@@ -55,28 +55,33 @@ const VALID_HISTORY: readonly LoadCall[] = [
 ];
 
 /** Returns the violations in `calls`, keyed by guarantee. */
-function broken(calls: readonly LoadCall[]): Record<string, readonly string[]> {
+function violationsOf(calls: readonly LoadCall[]): Record<string, readonly string[]> {
   const { promises } = checkHistory(calls, 0, 100);
   return Object.fromEntries(promises.filter((item) => !isUpheld(item)).map((item) => [item.promise, item.broken]));
 }
 
 describe('drill checker', () => {
   it('reports no violations for a correct history', () => {
-    expect(broken(VALID_HISTORY)).to.deep.equal({});
+    expect(violationsOf(VALID_HISTORY)).to.deep.equal({});
   });
 
   it('reports a message that was acknowledged but never delivered', () => {
-    expect(broken([...VALID_HISTORY, completedCall('produce', 50, 3)])).to.deep.equal({
+    expect(violationsOf([...VALID_HISTORY, completedCall('produce', 50, 3)])).to.deep.equal({
       'nothing lost': ['message 3 was acknowledged but never delivered'],
     });
   });
 
   it('does not report a message as lost if a timed-out dequeue may have taken it, or its produce timed out', () => {
     const timedOutDequeue = completedCall('dequeue', 60, null, UNKNOWN_OUTCOME);
-    expect(broken([...VALID_HISTORY, completedCall('produce', 50, 3), timedOutDequeue])).to.deep.equal({});
-    expect(broken([...VALID_HISTORY, completedCall('produce', 50, 3, UNKNOWN_OUTCOME)])).to.deep.equal({});
+    expect(violationsOf([...VALID_HISTORY, completedCall('produce', 50, 3), timedOutDequeue])).to.deep.equal({});
+    expect(violationsOf([...VALID_HISTORY, completedCall('produce', 50, 3, UNKNOWN_OUTCOME)])).to.deep.equal({});
     expect(
-      broken([...VALID_HISTORY, completedCall('produce', 50, 3), completedCall('produce', 50, 4), timedOutDequeue]),
+      violationsOf([
+        ...VALID_HISTORY,
+        completedCall('produce', 50, 3),
+        completedCall('produce', 50, 4),
+        timedOutDequeue,
+      ]),
     ).to.have.key('nothing lost');
   });
 
@@ -102,16 +107,16 @@ describe('drill checker', () => {
   });
 
   it('reports a message that was delivered twice', () => {
-    expect(broken([...VALID_HISTORY, completedCall('dequeue', 50, 1)])).to.deep.equal({
+    expect(violationsOf([...VALID_HISTORY, completedCall('dequeue', 50, 1)])).to.deep.equal({
       'nothing doubled': ['message 1 was delivered twice'],
     });
   });
 
   it('reports a fencing token that is lower than an earlier token, or issued twice', () => {
-    expect(broken([...VALID_HISTORY, completedCall('acquire', 50, 8)])).to.deep.equal({
+    expect(violationsOf([...VALID_HISTORY, completedCall('acquire', 50, 8)])).to.deep.equal({
       'tokens rising': ['fencing token 8 was issued after token 9'],
     });
-    expect(broken([...VALID_HISTORY, completedCall('acquire', 50, 9)])).to.deep.equal({
+    expect(violationsOf([...VALID_HISTORY, completedCall('acquire', 50, 9)])).to.deep.equal({
       'tokens rising': ['fencing token 9 was issued twice'],
     });
   });
@@ -121,11 +126,11 @@ describe('drill checker', () => {
       completedCall('acquire', 50, 12, { completed_ms: 60 }),
       completedCall('acquire', 51, 11, { completed_ms: 70 }),
     ];
-    expect(broken([...VALID_HISTORY, ...concurrent])).to.deep.equal({});
+    expect(violationsOf([...VALID_HISTORY, ...concurrent])).to.deep.equal({});
   });
 
   it('reports a stale read after a newer value was acknowledged or read', () => {
-    expect(broken([...VALID_HISTORY, completedCall('read', 50, 1)])).to.deep.equal({
+    expect(violationsOf([...VALID_HISTORY, completedCall('read', 50, 1)])).to.deep.equal({
       'no stale read': ['a read returned value 1 after value 2 had been written'],
     });
     const unseen = completedCall('write', 40, 3, UNKNOWN_OUTCOME);
@@ -134,8 +139,8 @@ describe('drill checker', () => {
       completedCall('read', 50, 4),
       completedCall('read', 60, 2),
     ];
-    expect(broken([...VALID_HISTORY, unseen, ...seen])).to.have.key('no stale read');
-    expect(broken([...VALID_HISTORY, completedCall('read', 50, null)])).to.deep.equal({
+    expect(violationsOf([...VALID_HISTORY, unseen, ...seen])).to.have.key('no stale read');
+    expect(violationsOf([...VALID_HISTORY, completedCall('read', 50, null)])).to.deep.equal({
       'no stale read': ['a read returned nothing after value 2 had been written'],
     });
   });
@@ -147,11 +152,11 @@ describe('drill checker', () => {
       completedCall('write', 50, 4),
       completedCall('read', 60, 3),
     ];
-    expect(broken(calls)).to.deep.equal({});
+    expect(violationsOf(calls)).to.deep.equal({});
   });
 
   it('fails a guarantee for which no responses were checked', () => {
-    expect(Object.keys(broken([]))).to.deep.equal([
+    expect(Object.keys(violationsOf([]))).to.deep.equal([
       'nothing lost',
       'nothing doubled',
       'tokens rising',
