@@ -65,7 +65,7 @@ describe('fault injection', function () {
     expect(await statusOf('n1')).to.not.have.property('faults');
   });
 
-  it('is enabled in a temporary cluster, where the fault commands reach their nodes', async () => {
+  it('is enabled in a temporary cluster, where each fault command affects the nodes that it names', async () => {
     const connectOptions = { connect: [], cluster: '', clientId: '', temp: true } as const;
     const handle = new ClusterHandle({ ...connectOptions, follow: true, readonly: false, timeout_ms: 30_000 });
     const run = async (line: string) => {
@@ -174,7 +174,7 @@ describe('fault injection', function () {
     });
     afterEach(() => sendFaultToAll('heal', { peers: null }));
 
-    it("pushes active faults in the node's status, and clears them on restart", async () => {
+    it('reports active faults to status observers, and clears the faults when the node restarts', async () => {
       const reportedFaults = new Map<string, readonly Fault[]>();
       client.observe((event) => {
         if (event.kind === 'status' && event.state.faults !== undefined)

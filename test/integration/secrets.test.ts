@@ -62,7 +62,7 @@ describe('secrets with a real node @long', () => {
     await client.queue('jobs').produce(3, { timeout_ms: 30_000 });
   });
 
-  it('reports a secret in quotes as one line or one JSON object, in every CLI mode', async () => {
+  it('prints BAD_CONFIG as one line or one JSON object in every CLI mode if CONCORD_SECRET is in quotes', async () => {
     writeFileSync(path('batch.yaml'), 'version: 1\nsteps:\n  - size\n');
     const modes = ['', 'size', 'exec size', 'with-lock k -- true', 'run batch.yaml', 'drill batch.yaml', 'bench queue'];
     for (const mode of [...modes, 'doctor', 'backup file', 'invite', 'certs renew']) {

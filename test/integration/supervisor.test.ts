@@ -112,7 +112,7 @@ describe('local cluster supervisor', () => {
       }
     });
 
-    it('runs only once if several clients start at the same time', async () => {
+    it('keeps only one supervisor running if several clients start at the same time', async () => {
       const options = Array.from({ length: 4 }, () => cluster.startCli());
       const clis = await Promise.all(options);
       await until('the redundant supervisors have exited', () => cluster.supervisors.length === 1);

@@ -56,7 +56,7 @@ const STUBBORN_SCRIPT = [
     await closed;
   });
 
-  it('sends SIGTERM first if the lock is not about to expire @long', async () => {
+  it('sends the program SIGTERM before SIGKILL if with-lock dies and the lock is not about to expire @long', async () => {
     await startScript('trap "echo cleaned; exit" TERM; echo "pids $$."; sleep 100 & wait', 60_000);
     const closed = once(child, 'close');
     child.kill('SIGKILL');
@@ -69,13 +69,13 @@ const STUBBORN_SCRIPT = [
     await waitUntilAllExited();
   });
 
-  it('kills descendants in another session if the process group is killed @long', async () => {
+  it("kills the program's descendants in another process session if with-lock's process group is killed @long", async () => {
     await startScript(STUBBORN_SCRIPT, 300);
     process.kill(-Number(child.pid), 'SIGKILL');
     await waitUntilAllExited();
   });
 
-  it('is restarted if it is killed @long', async () => {
+  it('restarts the watchdog if it is killed, and keeps the program running @long', async () => {
     await startScript(STUBBORN_SCRIPT, 60_000);
     await until('the watchdog runs', () => findWatchdogs().length === 1);
     const [first = Number.NaN] = findWatchdogs();

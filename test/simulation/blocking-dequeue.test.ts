@@ -105,7 +105,7 @@ describe('a blocking dequeue', () => {
     expect(await size()).to.equal(0);
   });
 
-  it('has its response cached until the client confirms it, and no longer', async () => {
+  it('keeps its response cached on the replicas only until the client confirms it', async () => {
     const { call } = await startWaiting();
     const { id } = consumer.session;
     const outcome = (node: string) => cluster.replica(node, 's0')?.machine.cachedResponse(id, 1)?.form;

@@ -79,7 +79,7 @@ describe('cluster bootstrap', () => {
     expect(lostMembers, 'seeds in which a disk was lost and the cluster had bootstrapped').to.be.above(1);
   });
 
-  it('does not treat a member with a lost disk as new if the two other nodes met it at different times', async () => {
+  it('elects no leader if a member lost its disk and the only node that knew its old incarnation is down', async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start('n1', 'n2');
     await cluster.advance(500);
@@ -109,7 +109,7 @@ describe('cluster bootstrap', () => {
     expect(cluster.time.now() - startedAt).to.be.below(500);
   });
 
-  it('completes on nodes whose link came up after the bootstrap was announced', async () => {
+  it('completes within 1 s on a node that reconnects after its peers have bootstrapped', async () => {
     const cluster = new SimulatedCluster(1);
     cluster.start('n1');
     await cluster.until(() => cluster.replica('n1', 's0') !== undefined, STEP_TIMEOUT_MS);

@@ -46,7 +46,7 @@ describe('coherent cache', () => {
     expect(await read('city', 'n2')).to.deep.equal(['Samarinda', 'S', 'miss']);
   });
 
-  it('fetches a cache line from its owner while the request is being committed to the Raft log', async () => {
+  it('fetches a cache line from its owner in parallel with the Raft commit, so that a read takes eight network hops', async () => {
     await setUp('n1', 'n2', 'n3');
     cluster.network.drawDelay = () => 100;
     const countHops = async (call: Promise<unknown>) => {
@@ -212,7 +212,7 @@ describe('coherent cache', () => {
     await cluster.result(pendingWrite);
   });
 
-  it('does not report a conflict based on a stale value after a machine suspend, before the session timer fires', async () => {
+  it("fails a cas with TIMEOUT, not a stale CONFLICT, if the node's cache session has expired but its timer is late", async () => {
     await set('city', 'first', 'n1');
     await makeLeader(cluster, 'n2', ...cluster.groups);
     const { process } = cluster.machine('n1');
@@ -409,7 +409,7 @@ describe('coherent cache', () => {
     expect(Object.isFrozen(shared)).to.equal(true);
   });
 
-  it('repeats an invalidation if getMany() returns the invalidated value late', async () => {
+  it('calls the invalidation listener again if a slow getMany() returns a value that was already invalidated', async () => {
     const known = new Map<string, string | undefined>();
     cache.onInvalidate((key) => known.delete(key));
     await makeLeader(cluster, 'n1', ...cluster.groups);
@@ -531,7 +531,7 @@ describe('coherent cache', () => {
     expect(removed).to.deep.equal(['city']);
   });
 
-  it("does not close a node cache's session immediately on a client's request, even at a leader that has not applied its opening", async () => {
+  it("keeps a node cache's session open on a client's session.close, even if the leader has not yet applied the entry that opened it", async () => {
     const { host } = cluster.node('n3').cache;
     const former = host.session.id;
     await cluster.result(client.command('session.close', [former]));
@@ -723,7 +723,7 @@ describe('coherent cache', () => {
       expect((await read('city', other))?.[0]).to.equal('first');
     });
 
-    it('does not acknowledge writes if the owner returns to its old backup replica while a new one is being registered', async () => {
+    it('does not acknowledge writes if the owner switches back to its old backup replica while the shard registers a new one', async () => {
       // The backup replica is unresponsive, so n1 starts to register the third node with the shard as its replacement.
       partition('n1', other);
       cluster.network.block(backup, 'n1');

@@ -71,7 +71,7 @@ describe('tracking of the locks that a simulated client assumes it holds', () =>
     await cluster.result(released);
   });
 
-  it('allows another client to acquire an expired lock, even if a re-entrant grant reaches the owner with the expiry event', async () => {
+  it("reports no violation if another client acquires an expired lock while its former owner's re-entrant grant is delayed", async () => {
     await cluster.result(acquire({ hold_ms: LOSS_DELAY_MS }));
     blockInbound();
     const reacquired = acquire();

@@ -74,7 +74,7 @@ describe('an exception while a log entry is applied', () => {
       expect(await drainQueue(faults.cluster, queue())).to.deep.equal(['in the checkpoint', 'in the log']);
     });
 
-    it('lets the stopped replicas elect a leader', async () => {
+    it('elects a new leader among the stopped replicas if the leader is killed', async () => {
       faults.cluster.kill('n1');
       await faults.cluster.until(() => !['', 'n1'].includes(leaderOf(faults.cluster)), STEP_TIMEOUT_MS);
     });

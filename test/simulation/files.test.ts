@@ -209,7 +209,7 @@ describe('file storage', () => {
     for (const chunk of splitIntoChunks(data).chunks) await client.readChunk(sha256(chunk), 'n2', false);
   });
 
-  it('does not count a node as holding a copy if it has since lost the chunks', async () => {
+  it('does not count a node as a replica of a chunk that it has lost and not yet refetched', async () => {
     const data = pseudoRandomBytes(100_000);
     await client.put('x', data, 'n1', 'all');
     cluster.kill('n2');
@@ -312,7 +312,7 @@ describe('file storage', () => {
       expect(await client.commit('y', data, await client.stageChunks(data, 'n1'))).to.equal(2);
     });
 
-    it('accepts a put at the first attempt after a long idle period', async () => {
+    it("accepts a put after a long idle period, although the receiving node's cluster time is stale", async () => {
       await makeLeader(cluster, 'n2', 'c');
       await client.put('x', Buffer.from('x'), 'n1');
       await cluster.advance(2 * GRACE_PERIOD_MS);

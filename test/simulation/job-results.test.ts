@@ -126,7 +126,7 @@ describe('job results and events', () => {
     expect(promises.size).to.be.below(500);
   });
 
-  it('warns once about unawaited progress that cannot be stored, and rejects the promise if it is awaited', async () => {
+  it('warns once if unawaited progress() calls cannot store their values, and rejects awaited ones', async () => {
     let codes: unknown[] = [];
     const values = [new Set(), 'x'.repeat(70_000)];
     await runOneJob(async (_, task) => {

@@ -44,7 +44,7 @@ describe('network links', () => {
     expect(await timeToEnqueue()).to.be.below(RESUME_MS_MAX);
   });
 
-  it('resumes within 3 s after a partition of any length @long', async () => {
+  it('accepts an enqueue within 3 s after a partition of any length heals @long', async () => {
     for (let duration_ms = 1500; duration_ms < 30_000; duration_ms += 730) {
       const { cluster, timeToEnqueue } = await startWithClient();
       const endpoints = [...cluster.ids, 'a'];

@@ -55,7 +55,7 @@ describe('membership changes', () => {
     expect(await waitForConvergence(cluster, 'c')).to.equal(true);
   });
 
-  it('does not permanently reject a new member because a partitioned node does not know it yet', async () => {
+  it('admits a new member after a partition heals, although a partitioned node did not know it at first', async () => {
     const { cluster, load } = await startUnderLoad();
     const partition = (id: string) => {
       for (const other of ['n1', 'n3']) {
@@ -75,7 +75,7 @@ describe('membership changes', () => {
     await load.stop();
   });
 
-  it('notifies a node that was removed while down, even if all nodes restart and have no cluster map yet', async () => {
+  it('makes a node that was removed while down exit with REMOVED, even if all nodes restart together', async () => {
     const { cluster, client, load } = await startUnderLoad({ shards: 1 });
     cluster.join('n4');
     await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4');
@@ -109,7 +109,7 @@ describe('membership changes', () => {
     );
   });
 
-  it("accepts operations of a newer release under a leader that learned a down member's supported version from other nodes", async () => {
+  it("accepts a newer release's command if the leader knows a down member's version only from other nodes", async () => {
     const { cluster, client, load } = await startUnderLoad({ shards: 1, copies: 5 });
     cluster.kill('n3');
     cluster.join('n4');
@@ -132,7 +132,7 @@ describe('membership changes', () => {
     await load.stop();
   });
 
-  it('repairs a corrupt member that has no shard replica, while it is needed to replace a lost member', async () => {
+  it('repairs a corrupt member without shard replicas, and uses it to replace a lost member', async () => {
     const { cluster, client, load } = await startUnderLoad({ shards: 1 });
     cluster.join('n4');
     await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4');

@@ -103,7 +103,7 @@ describe('cache line recall timeout', () => {
     expect(cluster.time.now() - startedAt).to.be.below(RECALL_LIMIT_MS);
   });
 
-  it("frees a cache line whose closed owner named a client as backup replica, without revoking that client's lines", async () => {
+  it("frees a closed owner's cache line without revoking the lines of the client that is its backup replica", async () => {
     const backup = await login('write key=conf:*', {}, 'backup');
     await takeCacheLine(backup, TAKE_MODE.S, 0, 'conf:other');
     const owner = await login('write key=conf:*');
@@ -113,7 +113,7 @@ describe('cache line recall timeout', () => {
     expect(await timeWrite(2, 'conf:other')).to.be.above(2500);
   });
 
-  it("frees a cache line whose unresponsive owner named a node's cache as backup replica", async () => {
+  it("frees a cache line if its owner is unresponsive and its backup replica is a node's cache", async () => {
     const holder = await login('write key=conf:*', { ttl_ms: 2500 });
     await takeCacheLine(holder, TAKE_MODE.X, cluster.node('n3').cache.host.session.id);
     expect(await timeWrite(2)).to.be.below(RECALL_LIMIT_MS);

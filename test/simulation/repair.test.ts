@@ -134,7 +134,7 @@ describe('repair of a node with a corrupt disk', () => {
     await expectNothingLost();
   });
 
-  it('finds the leader even if that node lost power after reporting its term', async () => {
+  it('completes the repair even if the leader lost power after reporting its term to the repairing node', async () => {
     // Repair n1, because it is the node that opens the links, and so does not notice that its link to n3 is dead after
     // the power cut.
     cluster.kill('n1');

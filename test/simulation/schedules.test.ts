@@ -65,7 +65,7 @@ describe('cron schedules', () => {
     expect(checkRuns()).to.equal(before + 8 * 20);
   });
 
-  it('follows jumps of a majority of clocks in both directions, and ignores a single clock @long', async () => {
+  it("fires a schedule by the majority's clocks if they jump forward or back, and ignores one clock's jump @long", async () => {
     await setUp();
     setClocks(clockErrorFor(HOUR_MS));
     await cluster.advance(CLOCK_SYNC_WAIT_MS);
@@ -92,7 +92,7 @@ describe('cron schedules', () => {
     await cluster.result(jobs.schedule('quarter', 0, { cron: '0/15 * * * *' }));
   });
 
-  it('accepts an unchanged schedule whose only run is in the past', async () => {
+  it('accepts a repeated schedule() call for a one-time schedule that has already run', async () => {
     await setUp();
     const cron = new Date(cluster.wallTime + 2000).toISOString();
     await cluster.result(jobs.schedule('once', 0, { cron }));

@@ -99,7 +99,7 @@ describe('resources named like Object.prototype members', () => {
 });
 
 describe('the metrics table', () => {
-  it('keeps the title of a row if a node is named metric', () => {
+  it('keeps the `metric` column intact if a node is also named "metric"', () => {
     const rows = buildMetricTable([{ node: 'metric', name: 'other', labels: {}, value: 1 }]);
     expect(rows).to.deep.equal([{ metric: 'other', 'node metric': '1' }]);
   });

@@ -47,7 +47,7 @@ describe('TUI rendering', () => {
 
   for (const size of SCREEN_SIZES) {
     const name = `${size.columns}x${size.rows}`;
-    it(`shows an ordinary session at ${name}`, async () => {
+    it(`shows the commands and results of a typical session at ${name}`, async () => {
       expectGolden(`session-${name}`, await sessionScene(render(size)).text());
     });
     it(`shows a failover at ${name}`, async () => {

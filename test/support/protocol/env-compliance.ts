@@ -171,7 +171,7 @@ export function describeEnvCompliance(name: string, make: () => EnvUnderTest): v
         expect(farEvents.events).to.deep.equal(['close']);
       });
 
-      it('returns true from the optional ended() no later than the close event', async () => {
+      it("makes socket.ended(), if implemented, return true once the peer's close has been reported", async () => {
         const { near, nearEvents, far } = await connectPair();
         expect(near.ended?.() ?? false).to.equal(false);
         far.destroy();

@@ -160,7 +160,7 @@ export function describeStoreContract(name: string, make: () => StoreFixture): v
       expect(allRows(1, 'b')).to.deep.equal([]);
     });
 
-    it('reads rows until they reach the requested number of bytes', async () => {
+    it('ends each batch of a row reader once its rows reach the requested number of bytes', async () => {
       await put(1, ['a', '12345'], ['b', '12345'], ['c', '12345']);
       const reader = store.read(1, null);
       const sizes = [7, 1, 1000, 1000].map((bytes) => reader.next(bytes).length);

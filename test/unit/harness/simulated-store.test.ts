@@ -108,7 +108,7 @@ describe('simulated state store', () => {
     expect([...observed].sort()).to.deep.equal(['1', '2']);
   });
 
-  it("makes a dead process's written transaction durable before exposing it", () => {
+  it("makes a killed process's unflushed transaction durable before the next process can read it", () => {
     put('1');
     write('2');
     stores.kill();

@@ -154,7 +154,7 @@ describe('a cron schedule when the wall clock jumps', () => {
     expect(jobs()).to.equal(1);
   });
 
-  it('runs once for all run times that a forward jump passes, or with skipMissed not at all if over a minute late', () => {
+  it('runs once for all runs missed in a forward jump, unless skipMissed is set and they are over a minute late', () => {
     for (const [skipMissed, late, expected] of [
       [false, 10 * DAY, 1],
       [true, MINUTE + 1, 0],

@@ -40,7 +40,7 @@ describe('sweep of ended sessions from a shard', () => {
     for (const id of ['n1', 'n2', 'n3']) expect(lanes(id), id).to.deep.equal([long]);
   });
 
-  it("records the coordination log index at which the session was seen to have ended as the shard's swept index", () => {
+  it("advances the shard's `sweptIndex` to at least the coordination log index of the session's end", () => {
     const session = fixture.openSession('n2', TTL_MS);
     createLanes([session]);
     for (let i = 0; i < 10; i++) fixture.openSession('n2', LONG_TTL_MS);
@@ -100,7 +100,7 @@ describe('sweep of ended sessions from a shard', () => {
     expect(lanes('n3')).to.deep.equal([]);
   });
 
-  it('applies the entries that earlier leaders committed before a new leader looks for lanes of ended sessions', () => {
+  it('removes a lane that the previous leader created if the new leader has not yet applied that entry', () => {
     const session = fixture.openSession('n2', TTL_MS);
     fixture.advance(TTL_MS + 1100);
     // The previous leader accepts a late command. n3 has it in its log, but does not yet know that it is committed.

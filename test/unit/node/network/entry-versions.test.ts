@@ -21,7 +21,7 @@ describe('detection of members that run an older release', () => {
     expect(outdated({ n2: 2 }, {}, 'n2')).to.equal('');
   });
 
-  it('does not report a member of unknown version if its boot ID, recorded before this node restarted, proves a recent release', () => {
+  it('does not report a member of unknown version if its persisted boot ID comes from a recent release', () => {
     expect(outdated({ n2: 2 }, { n3: '7-00cc' }, 'n2', 'n3')).to.equal('');
     expect(outdated({ n2: 2, n3: 1 }, { n3: '7-00cc' }), 'unless the member was downgraded').to.equal('n3');
   });

@@ -45,7 +45,7 @@ describe('fair scheduling of requests among users', () => {
     expect(startedCount).to.equal(5000);
   });
 
-  it('limits a user while another user has a request in flight, however long that request takes', () => {
+  it('applies the in-flight limit to a user while another user has a request in flight, however long it takes', () => {
     expect(lightUser.tryAcquire(0)).to.equal(true);
     now += 60_000;
     submit(5000);
@@ -54,7 +54,7 @@ describe('fair scheduling of requests among users', () => {
     expect(startedCount).to.equal(IN_FLIGHT_MAX + 10);
   });
 
-  it('limits a user while another user was recently active', () => {
+  it('applies the in-flight limit to a user while another user was recently active', () => {
     lightUser.tryAcquire(0);
     lightUser.release(1, 0);
     now += 50;
@@ -112,14 +112,14 @@ describe('fair scheduling of requests among users', () => {
     }
   });
 
-  it("starts a user's requests at only the guaranteed minimum rate while none of them completes", () => {
+  it("starts one in-flight limit's worth of a user's requests every 10 ms while none of them completes", () => {
     lightUser.tryAcquire(0);
     submit(5000);
     advance(100);
     expect(startedCount).to.equal(11 * IN_FLIGHT_MAX);
   });
 
-  it("starts no requests beyond the in-flight limit while the user's requests complete faster than the guaranteed rate", () => {
+  it("keeps a user within the in-flight limit while the user's requests complete quickly", () => {
     lightUser.tryAcquire(0);
     submit(50_000);
     for (let i = 0; i < 100; i++) {

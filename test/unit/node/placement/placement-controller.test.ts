@@ -200,7 +200,7 @@ describe("placement controller on the coordination group's leader", () => {
     expect(fixture.markUp('n2').advance(2000).assignedNodes).to.include('n2');
   });
 
-  it('removes a lost member while a node under repair waits for that member, and makes the node a voter only afterwards', () => {
+  it("removes a lost member that blocks a node's repair, and only then makes the repairing node a voter", () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
     fixture.coordination.join('n4');
     fixture.notifyAndAdvance(1000).markDown('n3');

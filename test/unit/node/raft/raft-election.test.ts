@@ -235,7 +235,7 @@ describe('Raft election with slow disks', () => {
     expect(core.receive('n3', grantVote(1)).role).to.equal('leader');
   });
 
-  it("makes a candidate ignore a pre-vote for the next term while it can still win, unless the requester's log is newer", () => {
+  it("makes a candidate that can still win ignore a pre-vote request, unless the requester's log is newer", () => {
     const core = new RaftHarness().link('n2', 'n3').timeOut();
     core.receive('n2', grantVote(1, true));
     const requestPreVote = (last = 0) =>

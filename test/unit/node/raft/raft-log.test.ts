@@ -68,7 +68,7 @@ describe('RaftLog', () => {
     );
   });
 
-  it('reports a possible match before its first index if another log can match only in the compacted range', () => {
+  it('returns an index in the compacted range from lastPossibleMatch if no retained entry can match', () => {
     const log = new RaftLog(logOf([1, 1, 2, 4, 4, 6]), 0, 0);
     log.compact(3);
     expect(log.lastPossibleMatch(6, 4)).to.equal(5);

@@ -26,7 +26,7 @@ describe('timestamp proposer', () => {
     expect(proposer.hasJumped).to.equal(false);
   });
 
-  it('requests an entry before the next batch if only the clock uncertainty has changed', () => {
+  it('requests a timestamp entry before the next batch even if only the clock uncertainty has changed', () => {
     proposer.onProposed(observe(NOON_MS));
     expect([proposer.isEntryNeeded(observe(NOON_MS)), proposer.isEntryNeeded(observe(NOON_MS, 2000))]).to.deep.equal([
       false,

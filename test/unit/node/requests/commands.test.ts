@@ -303,7 +303,7 @@ describe('command submission', () => {
     ).to.equal(null);
   });
 
-  it("delays closing a cache's session until its opening entry is applied, then lets that session expire by its TTL", () => {
+  it("waits for a cache session's `session.open` to be applied before a close marks that session as expiring", () => {
     startCluster(['n1']);
     const session = fixture.openSession('n1');
     fixture.stalledReplicas.add('n1/c');

@@ -59,7 +59,7 @@ describe('client reads on a node', () => {
     expect(client.failure(submitted[2] ?? 0)).to.include({ code: 'OVERLOADED', definite: true });
   });
 
-  it('restores the time budget within a second after the process was suspended during a read', () => {
+  it('refills the time budget for reads within a second after the process was suspended during a read', () => {
     const budget = new WorkBudget(() => fixture.now, 100);
     budget.spend(() => (fixture.now += 60_000));
     expect(budget.isExhausted).to.equal(true);

@@ -172,7 +172,7 @@ describe('main loop', () => {
       expect(events.slice(0, 2)).to.deep.equal(['heartbeat', 'tick']);
     });
 
-    it('yields twice, so that input that is read one phase later still precedes the tick', () => {
+    it('defers the tick by two event loop phases, so that input that arrives one phase late is read first', () => {
       loop.runDeferred();
       events.push('heartbeat');
       loop.runDeferred();

@@ -97,7 +97,7 @@ describe('concord-node setup', () => {
       expect(readdirSync(data).sort()).to.deep.equal(['files', 'identity.json', 'lib', 'log', 'lost+found']);
     });
 
-    it('treats `log` and `files` without an identity file as node data only if setup claimed the directory', () => {
+    it('treats `log` and `files` without an identity file as node data only if setup once found the directory empty', () => {
       expect(isNodeDirectory(data, false)).to.equal(true);
       for (const path of ['log/1', 'files/1']) writeDataFile(path);
       expect([isNodeDirectory(data, false), isNodeDirectory(data, true)]).to.deep.equal([false, true]);

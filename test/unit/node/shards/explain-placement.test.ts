@@ -23,7 +23,7 @@ describe('placement explanation', () => {
     });
   });
 
-  it('reports each node that it passes on the hash ring as either chosen or full, directly after bootstrap', () => {
+  it('gives every examined node the verdict `chosen` or `full` directly after bootstrap', () => {
     fc.assert(
       fc.property(anyNodes, fc.constantFrom(1, 32, 64), fc.string(), (nodes, shards, name) => {
         const placements = plan(bootstrapLayout(shards, nodes), nodes);
@@ -44,7 +44,7 @@ describe('placement explanation', () => {
     );
   });
 
-  it('reports an earlier node on the hash ring as having capacity if it was skipped to avoid moving a replica', () => {
+  it('gives the verdict `room` to a node with free capacity that was skipped to avoid moving a replica', () => {
     const placements = [
       { replicas: ['gone', 'n1'], leader: null },
       { replicas: ['n1'], leader: 'n1' },

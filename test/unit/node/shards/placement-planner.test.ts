@@ -124,7 +124,7 @@ for (const shards of [1, 32, 64])
       );
     });
 
-    it('needs no extra moves if it replans after each shard, even across membership changes', () => {
+    it("moves no more replicas if it replans after each shard's move than if it plans once, even as members change", () => {
       const order = fc.infiniteStream(fc.nat());
       fc.assert(
         fc.property(
@@ -196,7 +196,7 @@ describe('placement plan for 4 shards', () => {
     }
   });
 
-  it('makes an otherwise unnecessary move if a node has more than 1.25 times the mean of replicas', () => {
+  it('moves a replica off a node that has more than 1.25 times the mean number of replicas', () => {
     // With 4, 2, 2, 2 and 2 replicas, a difference of two alone causes no move, but the maximum per node is ceil(1.25 *
     // 12 / 5) = 3.
     const state = ['abc', 'abd', 'ace', 'ade'].map((ids) => ({ replicas: [...ids], leader: null }));

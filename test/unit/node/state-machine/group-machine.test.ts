@@ -188,7 +188,7 @@ describe('Raft group state machine', () => {
 describe('per-session sequence numbers (lanes) in a shard', () => {
   const enqueue = (lane: number) => commandEnvelope('s0', SESSION_A, lane, 'queue.enqueue', [encodedValue(lane)]);
 
-  it("treats a session without a lane as expired, unless the leader marked the entry as a live session's first command", () => {
+  it('rejects a session without a lane with SESSION_EXPIRED, unless the entry is marked as its first command', () => {
     const s0 = createShard();
     expect(responseOf(s0.apply(encodeCommandEntry(enqueue(1))).outcome)).to.equal('SESSION_EXPIRED');
     expect(responseOf(s0.apply(encodeFirstCommandEntry(20, enqueue(1))).outcome)).to.equal(1);
@@ -242,7 +242,7 @@ describe('per-session sequence numbers (lanes) in a shard', () => {
     expect(s0.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
   });
 
-  it('removes each session that a sweep entry lists once, and skips unknown sessions and sessions newer than the sweep', () => {
+  it('removes a session once even if a sweep entry lists it twice, and skips unknown sessions and those newer than the sweep', () => {
     const s0 = createShard();
     s0.run(SESSION_A, 1, 'queue.dequeue', [0]);
     s0.run(50, 1, 'queue.dequeue', [0]);

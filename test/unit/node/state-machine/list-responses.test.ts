@@ -167,7 +167,7 @@ describe('size of list responses', () => {
     expect((await group.asCluster().read('queue.schedules', ['', 1000])).value).to.have.length.within(300, 599);
   });
 
-  it('applies the skip offset of `lock.waits` at every position', () => {
+  it('returns the correct page of `lock.waits` for every skip offset', () => {
     const group = SingleSessionGroup.createCoordination();
     const acquire = (owner: number, mode: number) =>
       group.command('lock.acquire', [owner, [['lock', mode]], 60_000, 0, 0, 0, '']);

@@ -37,7 +37,7 @@ describe('boot IDs of a node', () => {
     expect(isOlderCopy(currentBootIds, ''), 'no peer has seen a boot ID').to.equal(false);
   });
 
-  it('reveal an outdated copy of the data, however often it was started in isolation', () => {
+  it('identify an old copy of the data directory as outdated, however often that copy was started in isolation', () => {
     for (const times of [1, 2, 3, 20])
       expect(isOlderCopy(bootIdsAfterStarts(times, copiedBootIds), lastSeenBootId), `${times}`).to.equal(true);
   });
@@ -55,11 +55,11 @@ describe('boot IDs of a node', () => {
     expect([lastSeenBootId, '7-12345678'].map(versionOfBootId)).to.deep.equal([4, 2]);
   });
 
-  it('can restart from 1 without being marked as outdated, after a release without boot IDs has used the data directory', () => {
+  it('are not treated as outdated if they restart from 1 because an older release has used the data directory', () => {
     expect(isOlderCopy(bootIdsAfterStarts(1), lastSeenBootId)).to.equal(false);
   });
 
-  it('reveal a second process that runs on a copy of a data directory that was started once', () => {
+  it('detect a second node process that runs on a copy of the data directory made after its first start', () => {
     const first = bootIdsAfterStarts(1);
     const twin = bootIdsAfterStarts(1, first).at(-1) ?? '';
     expect(isOlderCopy(first, twin, true)).to.equal(true);

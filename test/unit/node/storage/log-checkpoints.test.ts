@@ -98,7 +98,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
       expect(recoverTwice()).to.equal('9-9 10-10 11-11');
     });
 
-    it('records the discarding of the log with the next append, so that a later rollback of the checkpoint is detected', () => {
+    it('fails to open with an older checkpoint once an append has recorded that the log was discarded', () => {
       fixture.append([entryBatch('c', 1, 9)]);
       setCheckpoint('c', 12).crash().open();
       fixture.append([entryBatch('c', 13)]);
@@ -165,7 +165,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
       }
     });
 
-    it('matches the start record against the right entry batch after overwrites', () => {
+    it("compares the start record's term with the entry batch that last overwrote its index", () => {
       for (const [index, term, isKept] of [
         [2, 1, true],
         [3, 1, false],

@@ -76,7 +76,7 @@ describe('write-ahead log on a full copy-on-write file system', () => {
     }
   });
 
-  it('deletes the preallocated segment to free space, and recreates it only if appends have space too', () => {
+  it('deletes the preallocated segment to free space, and recreates it once there is space for both it and appends', () => {
     fixture.disk.faults.setFreeSpace(0);
     fixture.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
     const isAcknowledged = append(entryBatch('c', 2));

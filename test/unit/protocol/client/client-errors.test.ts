@@ -171,7 +171,7 @@ describe('client errors', () => {
       await env.result(enqueue('next'));
     });
 
-  it('finds out whether an earlier attempt ran before it reports that a retry was rejected', async () => {
+  it("reports a retry's rejection only if the first attempt did not run, and otherwise returns that attempt's result", async () => {
     for (const ran of [true, false]) {
       env = new FakeEnv(11);
       fake = new FakeCluster(env);

@@ -128,7 +128,7 @@ describe('the cache controller with a single cache line', () => {
     expect(controller.tryHit('k', 1)?.safeRecord.version).to.equal(7);
   });
 
-  it('does not serve a new reader from a grant that was requested for earlier, abandoned reads', () => {
+  it('does not serve a new read from a grant that was requested for an earlier read, which was then abandoned', () => {
     const controller = controllerInState('I');
     controller.read('k', 'early', 0);
     controller.onLeaseUncertain();

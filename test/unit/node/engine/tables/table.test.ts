@@ -151,7 +151,7 @@ describe('in-memory table', () => {
     expect(seen).to.deep.equal([10, 20, 25, 30, 99]);
   });
 
-  it('serves as a queue of a million rows', () => {
+  it('appends a million rows and deletes them from the front in order', () => {
     const table = createIndex<number, number>(compareNumbers);
     for (let i = 0; i < 1_000_000; i++) table.put(i, i);
     for (let i = 0; i < 1_000_000; i++) {

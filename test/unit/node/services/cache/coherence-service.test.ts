@@ -128,7 +128,7 @@ describe('cache lines in a shard', () => {
     expect(responseOf(recovered.settled[0]?.outcome)).to.deep.equal([4, HOLD_STATE.S, recordOf('Samarinda', 5), 0]);
   });
 
-  it('reverts to the last flush and skips versions if both the owner and its backup replica fail', () => {
+  it('reverts to the last flushed value and raises its version by 2^32 if the owner and its backup replica both fail', () => {
     take(N1, 'X', N2);
     give(N1, 1, 'E', recordOf('flushed', 1), N2);
     sweep(N1);

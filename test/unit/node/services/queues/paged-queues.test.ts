@@ -251,7 +251,7 @@ describe('queue data in the state store', () => {
     expect(unplanned()).to.have.length(1);
   });
 
-  it('makes the lowest waiting ID of a message group deliverable next, across checkpoints, restarts and the v4 rules switch', () => {
+  it("delivers a message group's lowest waiting ID next, across checkpoints, restarts and the switch to v4 rules", () => {
     const kinds = ['join', 'next', 'next', 'die', 'remove', 'redrive', 'cut', 'restart', 'switch'] as const;
     const step = fc.tuple(fc.constantFrom(...kinds), fc.constantFrom('a', 'b'), fc.integer({ min: 1, max: 70 }));
     const property = fc.property(fc.array(step, { maxLength: 50, size: 'max' }), (steps) => {

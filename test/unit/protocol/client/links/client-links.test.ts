@@ -165,7 +165,7 @@ describe('client connections to nodes', () => {
     expect(down.sort()).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
-  it("does not adopt the unique name of another cluster with the same name that reuses a member's address", async () => {
+  it("does not connect to another cluster with the same name that reuses a member's address", async () => {
     env = new FakeEnv(47);
     fake = new FakeCluster(env);
     fake.name = 'fake';

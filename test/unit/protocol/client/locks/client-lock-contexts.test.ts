@@ -41,7 +41,7 @@ describe('client locks of one owner', () => {
       expect(await failure(cluster.lockContext().acquire('k', { wait_ms: 0 }))).to.include({ code: 'WOULD_BLOCK' });
     });
 
-    it('keeps its original age (its priority in deadlocks) in retries after a deadlock, until it has released all locks', async () => {
+    it('reuses its start index (`birth`) in retries after a deadlock, until it has released all locks', async () => {
       const { env, service, cluster, failure } = clients();
       const context = cluster.lockContext();
       const [a] = await env.result(context.acquire('a'));

@@ -149,7 +149,7 @@ describe('client lock events', () => {
       return { first, second, deliverEvent };
     }
 
-    it('marks the old handle as lost before the event arrives if only a loss can explain the new fencing token', async () => {
+    it('marks the old handle as lost immediately if the new fencing token cannot come from an upgrade', async () => {
       const { first, second, deliverEvent } = await revokeAndReacquire('x', 's');
       expect([first?.state, second?.state]).to.deep.equal(['lost', 'held']);
       await deliverEvent();

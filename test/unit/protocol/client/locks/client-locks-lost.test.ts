@@ -138,7 +138,7 @@ describe('client lock loss', () => {
   });
 
   describe('when contact is restored before the session expires', () => {
-    it('releases each lost lock once per acquisition, before any later request', async () => {
+    it('sends one release per acquisition of each lost lock, before any later request', async () => {
       const context = cluster.lockContext();
       await env.result(context.acquire(['a', 'b']));
       await env.result(context.acquire('a'));

@@ -179,7 +179,7 @@ describe('client job queues', () => {
       expect(commandsNamed('queue.ack').length).to.be.at.most(4);
     });
 
-    it('keeps a message for as long as its handler runs', async () => {
+    it('prevents the redelivery of a message for as long as its handler runs', async () => {
       await produce('a');
       await runWorker(1, () => new Promise((resolve) => env.scheduler.after(50_000, () => resolve(undefined))));
       expect(queueService().queue('jobs')[0]).to.include({ state: 'done', deliveries: 1 });
@@ -216,7 +216,7 @@ describe('client job queues', () => {
       await env.result(workerDone);
     });
 
-    it('keeps a message while its shard is unresponsive, as long as the session is alive', async () => {
+    it('completes a message without a redelivery if its shard is unresponsive for a while but the session is alive', async () => {
       await produce('a');
       await runWorker(1, () => {
         fake.commitsBlocked = true;
@@ -322,7 +322,7 @@ describe('client job queues', () => {
       expect(commandsNamed('queue.reject').map(([, argument]) => argument)).to.deep.equal([[1, 1, 'no picture']]);
     });
 
-    it('honours a reject or nack that the handler did not await', async () => {
+    it('dead-letters or delays a message even if the handler did not await its reject or nack', async () => {
       await produce('a', 'b', 'c');
       const { progress } = await runWorker(3, (job, task) => {
         if (job.resize === 'a') void task.reject('no picture');
@@ -332,7 +332,7 @@ describe('client job queues', () => {
       expect(progress).to.include({ done: 1, failed: 2 });
     });
 
-    it('honours a reject that timed out, even if the session was suspended afterwards', async () => {
+    it('dead-letters a message whose reject timed out but was committed, even if the session was suspended in between', async () => {
       await produce('a', 'b');
       const { progress } = await runWorker(2, async (job, task) => {
         if (job.resize === 'b') return;

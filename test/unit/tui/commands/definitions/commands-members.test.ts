@@ -116,7 +116,7 @@ describe('`remove` command', () => {
     ]);
   });
 
-  it('counts shards that were assigned to the node just before it began to leave in the progress message', async () => {
+  it('includes a shard in the progress total if it was assigned to the node just before the node began to leave', async () => {
     let polls = 0;
     const map = () => ['s0', 's1'].map((group, i) => [group, i === 0 || polls++ > 0 ? ['n3'] : ['n1'], 'n1', 2, true]);
     expect(

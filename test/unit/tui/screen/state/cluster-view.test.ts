@@ -164,7 +164,7 @@ describe('cluster state in the TUI', () => {
     expect(selectSafety(screen.state)).to.include({ level: 'edge', alive: 2 });
   });
 
-  it('stops counting a voter as alive if it knows no leader two seconds after another node reports being leader', () => {
+  it('stops counting a voter as alive if it still knows no leader two seconds after a leader was reported', () => {
     const withLeaderlessVoter = (since_ms: number) =>
       healthyScreen()
         .observe(statusEvent('n1', { s0: leaderState('n1', { since_ms }) }))
@@ -223,7 +223,7 @@ describe('cluster state in the TUI', () => {
     expect(ready(), 'the new leader reports no queues').to.deep.equal([]);
   });
 
-  it('reports "no data lost" after a failover only if no other node was down, since unflushed writes are on just two nodes', () => {
+  it('reports "no data lost" after a failover only if no other node was down', () => {
     const screen = healthyScreen().setProcesses(['n1'], ['n2'], ['n3']);
     const look = createTheme({ ascii: false, colour: false });
     const takeoverText = (id: string) => describeNode(screen.state, screen.node(id), look).failoverTexts[0];

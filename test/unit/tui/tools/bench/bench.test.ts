@@ -192,7 +192,7 @@ describe('benchmark options', () => {
     expect([inFlight, seconds]).to.deep.equal([[1, 512], 3]);
   });
 
-  it('allows fewer commands in flight than clients, but not more than the sessions permit', () => {
+  it('allows --in-flight below the client count, but rejects more than 1,024 per client', () => {
     const parseWith = (inFlight: number[], clients: number) => () =>
       resolveBenchOptions('queue', { ...DEFAULT_OPTIONS, inFlight, clients });
     expect(parseWith([1], 8)).to.not.throw();

@@ -58,7 +58,7 @@ describe('health command', () => {
     expect(await runForResult(context, 'health')).to.deep.equal(HEALTHY_RESULT);
   });
 
-  it('ignores a new replica that has no leader yet and installs a snapshot', async () => {
+  it('reports healthy while a new learner with no leader installs a snapshot', async () => {
     const voters = ['n1', 'n2'];
     const added = groupState({ role: 'learner', leader: '', installing: true });
     const context = contextWithNodeStates((id) => ({
@@ -141,7 +141,7 @@ describe('advice from `concord doctor`', () => {
       .and.not.contain('--force');
   });
 
-  it('names a missing data directory if no node responds', () => {
+  it('includes the path of a missing data directory in the remedy if no node responds', () => {
     const own = { node: { ...node, data: '/srv/n3' }, isRunning: false, lacksData: true };
     expect(unreachableFinding('no answer', own).mend).to.contain('/srv/n3');
   });
@@ -152,7 +152,7 @@ describe('advice from `concord doctor`', () => {
     expect(unreachableFinding('no answer', { ...own, hasSystemd: true }).mend).to.contain('systemctl');
   });
 
-  it('does not mention recovery if certificates are the cause', () => {
+  it('does not advise recovery if certificate errors caused the loss of quorum', () => {
     expect(findingsText(clusterStatusWithout(['n2', 'n3'], 'certificate'))).not.to.contain('recover');
   });
 
