@@ -20,7 +20,10 @@ const BACKUP_TIMEOUT_MS = 250;
 const AVOID_UNRESPONSIVE_MS = 10_000;
 
 type BackupReplicationHost = ShutdownHost &
-  Pick<CacheHost<unknown>, 'session' | 'hasLease' | 'watchAll' | 'recover' | 'save'> & {
+  Pick<
+    CacheHost<unknown>,
+    'session' | 'hasLease' | 'watchAllShards' | 'recoverOrphanedLines' | 'saveBackedUpRecords'
+  > & {
     withController(
       action: (controller: Pick<CacheController<unknown>, 'setBackupReplica' | 'onBackupAck'>, now_ms: number) => void,
     ): void;
@@ -97,7 +100,7 @@ export class BackupReplication {
   chooseBackup(): void {
     const { timers } = this.#host;
     timers.setAligned(this.#searchTimer, BACKUP_SEARCH_INTERVAL_MS);
-    this.#host.watchAll();
+    this.#host.watchAllShards();
     const ended = [...this.#cacheSessionByNode].filter(([, session]) => !this.#peers.isSessionOpen(session));
     for (const [id] of ended) this.#cacheSessionByNode.delete(id);
     if (ended.length > 0) {
@@ -224,7 +227,7 @@ export class BackupReplication {
       if (this.#runningRecoveries.has(recoveryId)) continue;
       this.#runningRecoveries.add(recoveryId);
       const onWritten = (key: string, version: number) => this.records.dropFlushed(owner, key, version);
-      this.#host.recover(group, owner, this.records.seal(owner), onWritten, () =>
+      this.#host.recoverOrphanedLines(group, owner, this.records.seal(owner), onWritten, () =>
         this.#runningRecoveries.delete(recoveryId),
       );
     }

@@ -6,7 +6,7 @@ import type { CacheLine, LineRecord } from '../../protocol/coherence/cache-line.
 import { copyIfPooled, decodeCacheWrite, type RecallNotice } from '../../protocol/coherence/wire.js';
 import { SETTINGS } from '../../protocol/config/settings.js';
 import { encode } from '../../protocol/encoding/codec.js';
-import { requestCodeOf } from '../../protocol/encoding/fields.js';
+import { fieldErrorCodeOf } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Env } from '../../protocol/platform/env.js';
 import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
@@ -163,7 +163,11 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     try {
       change = decodeCacheWrite(message.change);
     } catch (error) {
-      sendFailure(client, correlation, new ConcordError(requestCodeOf(error) ?? 'INVALID', (error as Error).message));
+      sendFailure(
+        client,
+        correlation,
+        new ConcordError(fieldErrorCodeOf(error) ?? 'INVALID', (error as Error).message),
+      );
       return;
     }
     const request = this.#addPending(client, message);
@@ -229,8 +233,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   close(done: () => void): void {
     const replication = this.#replication;
     this.host.close(done, {
-      isNeeded: () => !replication.canStop(),
-      isCutOff: () => replication.isCutOff,
+      isNeededByPeers: () => !replication.canStop(),
+      isLogUnwritable: () => replication.isCutOff,
       timeout_ms: SHUTDOWN_FLUSH_MS_MAX,
     });
   }
@@ -275,7 +279,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     this.#replication.onSessionEnded();
   }
 
-  replicate(key: string, backup: number, record: LineRecord): void {
+  sendToBackup(key: string, backup: number, record: LineRecord): void {
     this.#replication.replicate(key, backup, record);
   }
 
@@ -289,7 +293,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     this.#replication.onFlushed(key, version);
   }
 
-  onOrphans(group: string, orphans: RecallNotice['orphans']): void {
+  onOrphanedLines(group: string, orphans: RecallNotice['orphans']): void {
     this.#replication.recoverOrphans(group, orphans);
   }
 
@@ -374,12 +378,12 @@ function encodeFlaggedHit({ safeRecord, state }: CacheLine, flags: number): Buff
 /** Encodes the response to a cache hit. A small response is encoded only once per value and cache line state. */
 function encodeHit(line: CacheLine): Buffer {
   const { safeRecord, state } = line;
-  if (line.responseRecord === safeRecord && line.responseState === state && line.response !== undefined)
-    return line.response;
+  if (line.hitResponseRecord === safeRecord && line.hitResponseState === state && line.hitResponse !== undefined)
+    return line.hitResponse;
   const response = encode([safeRecord.value, safeRecord.version, state, 'hit']);
   if (response.length > CACHED_RESPONSE_BYTES_MAX) return response;
-  line.response = copyIfPooled(response);
-  line.responseRecord = safeRecord;
-  line.responseState = state;
-  return line.response;
+  line.hitResponse = copyIfPooled(response);
+  line.hitResponseRecord = safeRecord;
+  line.hitResponseState = state;
+  return line.hitResponse;
 }

@@ -20,7 +20,7 @@ export interface PeerLiveness {
 }
 
 export class OrphanFlusher {
-  readonly #cacheHost: Pick<CacheHost<unknown>, 'timers' | 'save'>;
+  readonly #cacheHost: Pick<CacheHost<unknown>, 'timers' | 'saveBackedUpRecords'>;
   readonly #peers: PeerLiveness;
   readonly #records: BackupRecords;
   /** For each node, the count of received messages and the time at which that count was last seen to change. */
@@ -30,7 +30,11 @@ export class OrphanFlusher {
   readonly #flushingOwners = new Set<number>();
   readonly #checkTimer = new CallbackTimer(() => this.checkOwners());
 
-  constructor(host: Pick<CacheHost<unknown>, 'timers' | 'save'>, peers: PeerLiveness, records: BackupRecords) {
+  constructor(
+    host: Pick<CacheHost<unknown>, 'timers' | 'saveBackedUpRecords'>,
+    peers: PeerLiveness,
+    records: BackupRecords,
+  ) {
     this.#cacheHost = host;
     this.#peers = peers;
     this.#records = records;
@@ -71,6 +75,8 @@ export class OrphanFlusher {
     this.#handledOwners.add(owner);
     this.#flushingOwners.add(owner);
     const onWritten = (key: string, version: number) => this.#records.dropFlushed(owner, key, version);
-    this.#cacheHost.save(owner, this.#records.recordsOf(owner), onWritten, () => this.#flushingOwners.delete(owner));
+    this.#cacheHost.saveBackedUpRecords(owner, this.#records.recordsOf(owner), onWritten, () =>
+      this.#flushingOwners.delete(owner),
+    );
   }
 }

@@ -1,7 +1,7 @@
 /** Fast paths for encoding and decoding every enqueue and dequeue. Tests compare them with the general codec. */
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { MsgpackReader } from '../../protocol/encoding/reader.js';
-import { bytesSize, encodedUintSize, MsgpackWriter } from '../../protocol/encoding/writer.js';
+import { encodedBinarySize, encodedUintSize, MsgpackWriter } from '../../protocol/encoding/writer.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 
 const reader = new MsgpackReader('the argument');
@@ -38,7 +38,7 @@ export function writeInteger(value: number): Buffer {
 
 /** Encodes a queue message as the MessagePack array [id, body]. */
 export function writeMessage(id: number, body: Buffer): Buffer {
-  const out = new MsgpackWriter(Buffer.allocUnsafe(1 + encodedUintSize(id) + bytesSize(body)));
+  const out = new MsgpackWriter(Buffer.allocUnsafe(1 + encodedUintSize(id) + encodedBinarySize(body)));
   return out.array(2).uint(id).bytes(body).view();
 }
 
@@ -48,7 +48,7 @@ export type DeliveryTuple = readonly [id: number, body: Buffer, delivery: number
 export function writeDeliveries(list: readonly DeliveryTuple[]): Buffer {
   let size = list.length < 16 ? 1 : 3;
   for (const [id, body, delivery, failures] of list)
-    size += 1 + encodedUintSize(id) + bytesSize(body) + encodedUintSize(delivery) + encodedUintSize(failures);
+    size += 1 + encodedUintSize(id) + encodedBinarySize(body) + encodedUintSize(delivery) + encodedUintSize(failures);
   const out = new MsgpackWriter(Buffer.allocUnsafe(size)).array(list.length);
   for (const [id, body, delivery, failures] of list) out.array(4).uint(id).bytes(body).uint(delivery).uint(failures);
   return out.view();

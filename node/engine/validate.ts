@@ -1,7 +1,7 @@
 /** Validates the argument of a new request against the types and bounds that its operation declares. */
 
 import { decode } from '../../protocol/encoding/codec.js';
-import { type Field, type FieldBound, FieldError, requestCodeOf } from '../../protocol/encoding/fields.js';
+import { type Field, type FieldBound, FieldError, fieldErrorCodeOf } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
 import { compileFastValidator } from './fast-validator.js';
@@ -23,7 +23,7 @@ export function validateArgument(operationNumber: number, body: Buffer): Concord
   try {
     argument = operation.argument.check(decode(body));
   } catch (error) {
-    const code = requestCodeOf(error);
+    const code = fieldErrorCodeOf(error);
     const message = `${name}: ${(error as Error).message}`;
     return new ConcordError(code ?? 'INVALID', code === undefined ? (operation.malformedMessage ?? message) : message);
   }

@@ -82,7 +82,7 @@ export class PeerChunks implements LinksWatcher {
         node,
         group: '',
         needsLeader: false,
-        follow: false,
+        followsRedirects: false,
         hasEffect: false,
         buildMessage,
         onResponse: (response) => done(null, response.kind === 'answer' ? response.value : null),

@@ -235,7 +235,7 @@ export class NodeNetwork {
           if (peer !== null) this.peers.onClosed(peer, connection, reason);
         },
         onDrain: () => client?.onDrained(),
-        onDirty: (connection) => this.#handlers.onOutputQueued(connection),
+        onFlushNeeded: (connection) => this.#handlers.onOutputQueued(connection),
       },
     );
   }

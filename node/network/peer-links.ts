@@ -354,7 +354,7 @@ export class PeerLinks {
         if (isCurrent && !isWelcomed) this.#onDialFailed(peer, address, connection, reason);
         this.onClosed(peer.id, connection, reason);
       },
-      onDirty: (connection) => this.#handlers.onOutputQueued(connection),
+      onFlushNeeded: (connection) => this.#handlers.onOutputQueued(connection),
     });
   }
 

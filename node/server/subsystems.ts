@@ -334,7 +334,7 @@ export class Subsystems {
         else if (this.#members.features.supports(leader, RULES_V4))
           this.network.peers.send(leader, { kind: 'overdue', sessions });
       },
-      reclaim: (group, session, asBackup, done) => this.cache.host.reclaim(group, session, asBackup, done),
+      reclaim: (group, session, asBackup, done) => this.cache.host.reclaimLines(group, session, asBackup, done),
     });
   }
 

@@ -3,7 +3,7 @@
  * minimum-cost flow with convex costs, solved by successive shortest paths. Each path is found by Dijkstra's algorithm
  * with potentials (Ahuja, Magnanti and Orlin, Network Flows, 9.7 and 14.4).
  */
-import { domainSizes, spreadEvenly, type ZoneLookup } from '../../protocol/schema/primitives/replication.js';
+import { domainSizes, spreadReplicas, type ZoneLookup } from '../../protocol/schema/primitives/replication.js';
 
 /** A shard can have `replicas_max` replicas per failure domain, in at most `fullDomains_max` domains. */
 export interface ZoneLimit {
@@ -13,7 +13,7 @@ export interface ZoneLimit {
 
 /** Returns the zone limit that forces a shard's `replicas` to be spread as evenly as possible over the zones. */
 export function zoneLimitOf(nodes: readonly string[], zoneOf: ZoneLookup, replicas: number): ZoneLimit {
-  const counts = spreadEvenly(domainSizes(nodes, zoneOf), replicas);
+  const counts = spreadReplicas(domainSizes(nodes, zoneOf), replicas);
   const [replicas_max = 0] = counts;
   return { replicas_max, fullDomains_max: counts.filter((count) => count === replicas_max).length };
 }

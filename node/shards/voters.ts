@@ -5,7 +5,7 @@ import {
   failureDomainOf,
   NO_ZONES,
   REPLICAS_DEFAULT,
-  spreadEvenly,
+  spreadReplicas,
   type ZoneLookup,
 } from '../../protocol/schema/primitives/replication.js';
 
@@ -73,7 +73,7 @@ function voterCount(members: readonly string[], replicas: number, zoneOf: ZoneLo
   const copies = Math.min(replicas, members.length);
   const minimum = Math.max(3, copies % 2 === 1 ? copies : copies - 1);
   const sizes = domainSizes(members, zoneOf);
-  const zoneFailuresSurvived = (count: number) => domainFailureTolerance(spreadEvenly(sizes, count));
+  const zoneFailuresSurvived = (count: number) => domainFailureTolerance(spreadReplicas(sizes, count));
   let best = minimum;
   for (let count = minimum + 2; count <= preferred; count += 2)
     if (zoneFailuresSurvived(count) >= zoneFailuresSurvived(best)) best = count;

@@ -50,7 +50,7 @@ const COMPRESSION_MAGIC = { gzip: '1f8b', zstd: '28b52ffd', xz: 'fd377a585a00' }
 
 const CLUSTER_RECORD_SCHEMA = tuple(text(LIMITS.name_length_max), u32);
 const DATE_RECORD_SCHEMA = tuple(u53);
-const MISSING_RECORD_SCHEMA = tuple(text(LIMITS.group_length_max));
+const MISSING_SHARD_SCHEMA = tuple(text(LIMITS.group_length_max));
 
 /** What a trial restore found in a backup. */
 export interface BackupContents {
@@ -159,7 +159,7 @@ export function decodeStartTimeMs({ body }: BackupRecord): number {
 }
 
 export function decodeMissingShard({ body }: BackupRecord): string {
-  return MISSING_RECORD_SCHEMA.check(decode(body))[0];
+  return MISSING_SHARD_SCHEMA.check(decode(body))[0];
 }
 
 function encodeRecord(kind: number, body: Buffer): Buffer {

@@ -137,12 +137,12 @@ export class Client implements Cluster {
   }
 
   queue<Job = unknown>(name = DEFAULT_QUEUE, unused?: unknown): Queue<Job> {
-    CLUSTER_OPTIONS.queue.checkUnused(unused);
+    CLUSTER_OPTIONS.queue.checkSurplusArgument(unused);
     return this.#queues.handleFor<Job>(name);
   }
 
   lock(name: string, unused?: unknown): NamedLock {
-    CLUSTER_OPTIONS.lock.checkUnused(unused);
+    CLUSTER_OPTIONS.lock.checkSurplusArgument(unused);
     return this.#locks.lock(name);
   }
 
@@ -159,7 +159,7 @@ export class Client implements Cluster {
   }
 
   semaphore(name: string, unused?: unknown): Semaphore {
-    CLUSTER_OPTIONS.semaphore.checkUnused(unused);
+    CLUSTER_OPTIONS.semaphore.checkSurplusArgument(unused);
     return this.#locks.semaphore(name);
   }
 
@@ -168,7 +168,7 @@ export class Client implements Cluster {
   }
 
   cache<T = unknown>(unused?: unknown): Cache<T> {
-    CLUSTER_OPTIONS.cache.checkUnused(unused);
+    CLUSTER_OPTIONS.cache.checkSurplusArgument(unused);
     return this.#caches.cache<T>();
   }
 

@@ -38,7 +38,7 @@ export interface GiveAction {
   readonly grant: number;
   readonly keep: 'I' | 'S' | 'E';
   /** If `keep` is E: the session of the cache that the shard must record as the key's backup replica. */
-  readonly backup: number;
+  readonly backupSession: number;
   /** The value to write back, or null if the shard already has the newest version. */
   readonly record: LineRecord | null;
 }

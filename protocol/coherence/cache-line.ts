@@ -27,17 +27,17 @@ export class CacheLine<R = unknown> {
   readonly key: string;
   state: LineState = 'I';
   /** The ID of the shard's grant, which identifies this copy of the key in messages to and from the shard. */
-  grant = 0;
+  grantId = 0;
   /** The record that reads return: the newest one that would survive the loss of this process. */
   safeRecord = ABSENT_RECORD;
-  newest = ABSENT_RECORD;
+  newestRecord = ABSENT_RECORD;
   /** The newest versions that the shard and the backup replica are known to have. */
   flushedVersion = 0;
-  backupVersion = 0;
+  backedUpVersion = 0;
   /** The session of the backup replica that the shard has recorded for this key, or 0. Only its acks are valid. */
-  backup = 0;
+  backupSession = 0;
   /** The monotonic time until which a shared copy stays valid once ownership ends. Infinity after a local write. */
-  copyUntil_ms = Number.POSITIVE_INFINITY;
+  sharedUntil_ms = Number.POSITIVE_INFINITY;
   /** The version whose flush to the shard is in flight, or 0 for none. */
   flushingVersion = 0;
   /** The monotonic time since which the shard's value has been out of date. */
@@ -53,17 +53,17 @@ export class CacheLine<R = unknown> {
   isEvicting = false;
   reads: R[] = [];
   writes: { readonly change: CacheWrite; readonly request: R }[] = [];
-  unconfirmed: UnconfirmedWrite<R>[] = [];
+  unconfirmedWrites: UnconfirmedWrite<R>[] = [];
   /** Memoizes the decoded value, so that each record is decoded at most once. */
-  decoded: unknown;
+  decodedValue: unknown;
   decodedFrom: LineRecord | undefined;
   /** Memoizes the encoded response to a cache hit, with the record and state from which it was built. */
-  response: Buffer | undefined;
-  responseRecord: LineRecord | undefined;
-  responseState: LineState | undefined;
+  hitResponse: Buffer | undefined;
+  hitResponseRecord: LineRecord | undefined;
+  hitResponseState: LineState | undefined;
 
   /** State of the eviction policy: list membership, the SIEVE visited flag, and the links of the list. */
-  isListed = false;
+  isInEvictionList = false;
   isVisited = false;
   newer: CacheLine<R> | undefined;
   older: CacheLine<R> | undefined;

@@ -45,18 +45,18 @@ export class CacheCapacity<R> {
   }
 
   remove(line: CacheLine<R>): void {
-    if (!line.isListed) return;
+    if (!line.isInEvictionList) return;
     this.#policy.remove(line);
     this.#bytes -= sizeOf(line);
   }
 
   touch(line: CacheLine<R>): void {
-    if (line.isListed) this.#policy.touch(line);
+    if (line.isInEvictionList) this.#policy.touch(line);
   }
 
   /** Updates the byte count. Must be called before `value` replaces the cache line's current value. */
   accountForValue(line: CacheLine<R>, value: Buffer | null): void {
-    if (line.isListed) this.#bytes += bytesOf(value) - bytesOf(line.newest.value);
+    if (line.isInEvictionList) this.#bytes += bytesOf(value) - bytesOf(line.newestRecord.value);
   }
 
   nextToEvict(): CacheLine<R> | undefined {
@@ -69,8 +69,8 @@ function createPolicy<R>(name: EvictionPolicyName): EvictionPolicy<R> {
   return name === 'sieve' ? new SievePolicy() : new LruPolicy();
 }
 
-function sizeOf({ key, newest }: CacheLine): number {
-  return LINE_OVERHEAD_BYTES + key.length + bytesOf(newest.value);
+function sizeOf({ key, newestRecord }: CacheLine): number {
+  return LINE_OVERHEAD_BYTES + key.length + bytesOf(newestRecord.value);
 }
 
 function bytesOf(value: Buffer | null): number {

@@ -135,17 +135,18 @@ export class CacheController<R> {
       return;
     }
     // The shard measured the value's remaining lifetime at some point between the request and now.
-    line.copyUntil_ms =
+    line.sharedUntil_ms =
       expire_left_ms === 0 ? Number.POSITIVE_INFINITY : line.takeSent_ms + discountClockDrift(expire_left_ms);
-    const record = { value, version, until_ms: line.copyUntil_ms };
+    const record = { value, version, until_ms: line.sharedUntil_ms };
     const cause = line.takeMode === 'X' ? 'write' : line.state === 'S' ? 'expire' : 'read';
     this.#untrackLine(line);
     line.takeMode = '';
-    line.grant = grant;
-    line.safeRecord = line.newest = expire_left_ms === 0 ? record : { ...record, latest_ms: now_ms + expire_left_ms };
+    line.grantId = grant;
+    line.safeRecord = line.newestRecord =
+      expire_left_ms === 0 ? record : { ...record, latest_ms: now_ms + expire_left_ms };
     line.flushedVersion = version;
-    line.backupVersion = 0;
-    line.backup = backup;
+    line.backedUpVersion = 0;
+    line.backupSession = backup;
     line.flushingVersion = 0;
     line.isEvicting = false;
     this.#transition(line, state, cause, now_ms);
@@ -185,7 +186,7 @@ export class CacheController<R> {
       return;
     }
     const line = this.#lines.get(key);
-    if (line === undefined || (line.takeMode === '' && grant !== line.grant)) return;
+    if (line === undefined || (line.takeMode === '' && grant !== line.grantId)) return;
     if (grant < line.highestRecalledGrant || (grant === line.highestRecalledGrant && to === 'S')) return;
     line.highestRecalledGrant = grant;
     line.recalledTo = to;
@@ -197,15 +198,15 @@ export class CacheController<R> {
   /** Called when the shard has stored `version` and has recorded `backup` as the key's backup replica. */
   onFlushed(key: string, grant: number, version: number, backup: number, now_ms: number): void {
     const line = this.#lines.get(key);
-    if (line === undefined || line.grant !== grant || !line.isOwned) return;
+    if (line === undefined || line.grantId !== grant || !line.isOwned) return;
     line.flushedVersion = Math.max(line.flushedVersion, version);
     line.flushingVersion = 0;
-    const isNewBackup = line.backup !== backup;
-    line.backup = backup;
-    if (line.flushedVersion < line.newest.version) {
+    const isNewBackup = line.backupSession !== backup;
+    line.backupSession = backup;
+    if (line.flushedVersion < line.newestRecord.version) {
       this.#markDirty(line, now_ms);
       // The new backup replica does not have the writes that were made since the flush was sent.
-      if (isNewBackup && backup !== 0) this.#actions.push({ kind: 'record', key, backup, record: line.newest });
+      if (isNewBackup && backup !== 0) this.#actions.push({ kind: 'record', key, backup, record: line.newestRecord });
     } else if (line.state === 'M') this.#transition(line, 'E', 'flush', now_ms);
     this.#ackSafeWrites(line);
     this.#advanceLine(line, now_ms);
@@ -214,8 +215,9 @@ export class CacheController<R> {
   /** Records that a backup replica has `version`. Ignored unless the shard has recorded that replica for the key. */
   onBackupAck(key: string, backup: number, version: number, now_ms: number): void {
     const line = this.#lines.get(key);
-    if (line === undefined || !line.isOwned || line.backup !== backup || version > line.newest.version) return;
-    line.backupVersion = Math.max(line.backupVersion, version);
+    if (line === undefined || !line.isOwned || line.backupSession !== backup || version > line.newestRecord.version)
+      return;
+    line.backedUpVersion = Math.max(line.backedUpVersion, version);
     this.#ackSafeWrites(line);
     this.#advanceLine(line, now_ms);
   }
@@ -241,7 +243,7 @@ export class CacheController<R> {
     // Unsent actions would run in the next session, which would get cache lines that this controller does not track.
     this.#actions = this.#actions.filter((action) => action.kind !== 'take' && action.kind !== 'give');
     for (const line of this.#lines.values()) {
-      for (const { request, isConflict } of line.unconfirmed)
+      for (const { request, isConflict } of line.unconfirmedWrites)
         if (request !== undefined) this.#actions.push({ kind: 'drop', request, definite: isConflict });
       for (const request of line.reads) this.#actions.push({ kind: 'drop', request, definite: true });
       for (const { request } of line.writes) this.#actions.push({ kind: 'drop', request, definite: true });
@@ -280,9 +282,9 @@ export class CacheController<R> {
     }
     if (now_ms < this.#expiryScanDue_ms) return;
     for (const line of [...this.#expiringLines])
-      if (line.isOwned && line.newest.latest_ms === undefined) this.#deleteIfExpired(line, now_ms);
+      if (line.isOwned && line.newestRecord.latest_ms === undefined) this.#deleteIfExpired(line, now_ms);
       // Evict an expired value, which is never served, so that the next cache to write the key needs no recall.
-      else if (line.takeMode === '' && now_ms >= line.newest.until_ms) this.#evictLine(line, now_ms);
+      else if (line.takeMode === '' && now_ms >= line.newestRecord.until_ms) this.#evictLine(line, now_ms);
     this.#expiryScanDue_ms = this.#expiringLines.size > 0 ? now_ms + EXPIRY_SCAN_INTERVAL_MS : Number.POSITIVE_INFINITY;
   }
 
@@ -305,7 +307,7 @@ export class CacheController<R> {
   }
 
   /** The number of cache lines that the shards consider held by this cache. */
-  get heldCount(): number {
+  get heldLineCount(): number {
     const { M, E, S } = this.history.linesByState;
     return M + E + S + this.#evictedGrantByKey.size;
   }
@@ -318,8 +320,12 @@ export class CacheController<R> {
   /** True if every acknowledged write is stored in its shard or in the current backup replica. */
   get isBackedUp(): boolean {
     if (this.history.linesByState.M === 0) return true;
-    for (const { state, safeRecord, flushedVersion, backup } of this.#lines.values())
-      if (state === 'M' && safeRecord.version > flushedVersion && (backup === 0 || backup !== this.#backupSession))
+    for (const { state, safeRecord, flushedVersion, backupSession } of this.#lines.values())
+      if (
+        state === 'M' &&
+        safeRecord.version > flushedVersion &&
+        (backupSession === 0 || backupSession !== this.#backupSession)
+      )
         return false;
     return true;
   }
@@ -341,7 +347,7 @@ export class CacheController<R> {
     const match = key === undefined ? undefined : this.#lines.get(key);
     const lines = key === undefined ? this.#lines.values() : match === undefined ? [] : [match];
     for (const line of lines)
-      if (line.state !== 'I') yield [line.key, line.state, line.safeRecord.version, line.backup];
+      if (line.state !== 'I') yield [line.key, line.state, line.safeRecord.version, line.backupSession];
     for (const invalidatedKey of this.history.invalidatedKeys)
       if (key === undefined || invalidatedKey === key) yield [invalidatedKey, 'I', 0, 0];
   }
@@ -374,7 +380,7 @@ export class CacheController<R> {
       if (line.isOwned) this.#deleteIfExpired(line, now_ms);
       if (now_ms < line.safeRecord.until_ms) this.#serveReads(line, line.reads.length);
     }
-    if (line.isOwned && mayHaveExpired(line.newest, now_ms) && line.reads.length + line.writes.length > 0) {
+    if (line.isOwned && mayHaveExpired(line.newestRecord, now_ms) && line.reads.length + line.writes.length > 0) {
       // Only the shard knows whether the value has expired, so relinquish the cache line and request it again.
       this.#capacity.remove(line);
       line.isEvicting = true;
@@ -399,13 +405,14 @@ export class CacheController<R> {
     this.#deleteIfExpired(line, now_ms);
     let count = 0;
     for (const { change, request } of line.writes) {
-      const { newest } = line;
-      if (change.condition !== null && count >= earlyCount && mayHaveExpired(newest, now_ms)) break;
+      const { newestRecord } = line;
+      if (change.condition !== null && count >= earlyCount && mayHaveExpired(newestRecord, now_ms)) break;
       count++;
-      const isMet = isConditionMet(change.condition, newest);
+      const isMet = isConditionMet(change.condition, newestRecord);
       // Deleting a key that does not exist needs no new version and no flush.
-      if (isMet && (change.value !== null || newest.value !== null)) this.#setValue(line, change, request, now_ms);
-      else line.unconfirmed.push({ record: newest, request, isConflict: !isMet });
+      if (isMet && (change.value !== null || newestRecord.value !== null))
+        this.#setValue(line, change, request, now_ms);
+      else line.unconfirmedWrites.push({ record: newestRecord, request, isConflict: !isMet });
     }
     line.writes = count === line.writes.length ? [] : line.writes.slice(count);
     this.#capacity.touch(line);
@@ -418,24 +425,30 @@ export class CacheController<R> {
     request: R | undefined,
     now_ms: number,
   ): void {
-    const version = line.newest.version + 1;
+    const version = line.newestRecord.version + 1;
     const record =
-      expire_ms === null && line.newest.value !== null
-        ? { ...line.newest, value, version }
+      expire_ms === null && line.newestRecord.value !== null
+        ? { ...line.newestRecord, value, version }
         : { value, version, until_ms: expire_ms ? now_ms + expire_ms : Number.POSITIVE_INFINITY };
     this.#capacity.accountForValue(line, value);
-    line.newest = record;
-    line.copyUntil_ms = Number.POSITIVE_INFINITY;
-    line.unconfirmed.push({ record, request, isConflict: false });
+    line.newestRecord = record;
+    line.sharedUntil_ms = Number.POSITIVE_INFINITY;
+    line.unconfirmedWrites.push({ record, request, isConflict: false });
     this.#trackExpiry(line, now_ms);
     if (line.state === 'E') this.#transition(line, 'M', 'write', now_ms);
     if (line.flushingVersion === 0 && !this.#dirtyLines.has(line)) this.#markDirty(line, now_ms);
-    if (line.backup !== 0) this.#actions.push({ kind: 'record', key: line.key, backup: line.backup, record });
+    if (line.backupSession !== 0)
+      this.#actions.push({ kind: 'record', key: line.key, backup: line.backupSession, record });
   }
 
   /** Deletes an expired value if this cache owns the key and set the expiry. The shard decides any other expiry. */
   #deleteIfExpired(line: CacheLine<R>, now_ms: number): void {
-    if (now_ms < line.newest.until_ms || line.newest.latest_ms !== undefined || !line.isOwned || !this.#hasLease)
+    if (
+      now_ms < line.newestRecord.until_ms ||
+      line.newestRecord.latest_ms !== undefined ||
+      !line.isOwned ||
+      !this.#hasLease
+    )
       return;
     this.#setValue(line, { value: null, expire_ms: 0 }, undefined, now_ms);
     this.#advanceLine(line, now_ms);
@@ -447,7 +460,7 @@ export class CacheController<R> {
   }
 
   #trackExpiry(line: CacheLine<R>, now_ms: number): void {
-    if (line.newest.until_ms === Number.POSITIVE_INFINITY) {
+    if (line.newestRecord.until_ms === Number.POSITIVE_INFINITY) {
       this.#expiringLines.delete(line);
       return;
     }
@@ -457,9 +470,9 @@ export class CacheController<R> {
 
   /** Responds to the writes that are now stored in the shard or in the backup replica. */
   #ackSafeWrites(line: CacheLine<R>): void {
-    const safeVersion = Math.max(line.flushedVersion, line.backupVersion);
+    const safeVersion = Math.max(line.flushedVersion, line.backedUpVersion);
     let ackedCount = 0;
-    for (const { record, request, isConflict } of line.unconfirmed) {
+    for (const { record, request, isConflict } of line.unconfirmedWrites) {
       if (record.version > safeVersion) break;
       ackedCount++;
       line.safeRecord = record;
@@ -468,20 +481,20 @@ export class CacheController<R> {
         isConflict ? { kind: 'conflict', request, record } : { kind: 'respond', request, record, state: line.state },
       );
     }
-    if (ackedCount === line.unconfirmed.length) line.unconfirmed = [];
-    else if (ackedCount > 0) line.unconfirmed.splice(0, ackedCount);
+    if (ackedCount === line.unconfirmedWrites.length) line.unconfirmedWrites = [];
+    else if (ackedCount > 0) line.unconfirmedWrites.splice(0, ackedCount);
   }
 
   /** Flushes a modified cache line after `flush_ms`, or immediately if it does not use the current backup replica. */
   #flushIfDue(line: CacheLine<R>, now_ms: number): void {
     if (TRANSITIONS[line.state].flush.does !== 'write_back' || line.flushingVersion > 0) return;
-    const hasBackup = line.backup !== 0 && line.backup === this.#backupSession;
+    const hasBackup = line.backupSession !== 0 && line.backupSession === this.#backupSession;
     if (hasBackup && now_ms < line.dirtySince_ms + this.#flush_ms) return;
     // Until the shard responds, it may have recorded the old or the new backup replica, so ignore acks from both.
-    if (!hasBackup) line.backup = 0;
-    line.flushingVersion = line.newest.version;
+    if (!hasBackup) line.backupSession = 0;
+    line.flushingVersion = line.newestRecord.version;
     // After this flush, the shard times the value's expiry with its own clock, so allow for clock drift.
-    line.copyUntil_ms = now_ms + discountClockDrift(line.newest.until_ms - now_ms);
+    line.sharedUntil_ms = now_ms + discountClockDrift(line.newestRecord.until_ms - now_ms);
     this.#dirtyLines.delete(line);
     this.#emitGive(line, 'E', this.#backupSession);
   }
@@ -489,30 +502,30 @@ export class CacheController<R> {
   /** Relinquishes a recalled or evicted cache line once the shard or the backup replica has all its writes. */
   #relinquishIfDue(line: CacheLine<R>, now_ms: number): void {
     // A copy that may have expired is useless, and the shard might wait for that copy before it expires the value.
-    const keepsCopy = line.recalledTo === 'S' && now_ms < line.newest.until_ms;
+    const keepsCopy = line.recalledTo === 'S' && now_ms < line.newestRecord.until_ms;
     const event = this.#isRecalled(line) ? (keepsCopy ? 'share' : 'invalidate') : 'evict';
     if (event === 'evict' && !line.isEvicting) return;
     const { does, to } = TRANSITIONS[line.state][event];
-    if (does !== 'give' || line.newest.version > Math.max(line.flushedVersion, line.backupVersion)) return;
-    const isClean = line.newest.version <= line.flushedVersion;
+    if (does !== 'give' || line.newestRecord.version > Math.max(line.flushedVersion, line.backedUpVersion)) return;
+    const isClean = line.newestRecord.version <= line.flushedVersion;
     if (to[0] === 'S') {
       this.#emitGive(line, 'S', 0);
-      line.flushedVersion = line.newest.version;
-      line.backup = 0;
+      line.flushedVersion = line.newestRecord.version;
+      line.backupSession = 0;
       line.flushingVersion = 0;
-      const { until_ms, ...record } = line.newest;
+      const { until_ms, ...record } = line.newestRecord;
       const left_ms = discountClockDrift(until_ms - now_ms);
       if (record.latest_ms === undefined)
-        line.safeRecord = line.newest = { ...record, until_ms: Math.min(line.copyUntil_ms, now_ms + left_ms) };
+        line.safeRecord = line.newestRecord = { ...record, until_ms: Math.min(line.sharedUntil_ms, now_ms + left_ms) };
       this.#dirtyLines.delete(line);
       this.#transition(line, 'S', event, now_ms);
       return;
     }
-    if (event === 'evict' && isClean) this.#evictedGrantByKey.set(line.key, line.grant);
+    if (event === 'evict' && isClean) this.#evictedGrantByKey.set(line.key, line.grantId);
     else this.#emitGive(line, 'I', 0);
     this.#untrackLine(line);
     this.#transition(line, 'I', event, now_ms);
-    line.grant = 0;
+    line.grantId = 0;
     line.isEvicting = false;
     if (event === 'invalidate') this.history.counts.invalidations++;
     this.#actions.push({ kind: 'invalidated', key: line.key });
@@ -521,10 +534,10 @@ export class CacheController<R> {
       this.#relinquishDue_ms = Math.min(this.#relinquishDue_ms, now_ms + RELINQUISH_DELAY_MS);
   }
 
-  #emitGive(line: CacheLine<R>, keep: GiveAction['keep'], backup: number): void {
-    const record = line.newest.version > line.flushedVersion ? line.newest : null;
+  #emitGive(line: CacheLine<R>, keep: GiveAction['keep'], backupSession: number): void {
+    const record = line.newestRecord.version > line.flushedVersion ? line.newestRecord : null;
     if (record !== null) this.history.counts.write_backs++;
-    this.#actions.push({ kind: 'give', key: line.key, grant: line.grant, keep, backup, record });
+    this.#actions.push({ kind: 'give', key: line.key, grant: line.grantId, keep, backupSession, record });
   }
 
   /** Requests a copy or ownership of the key from its shard, if waiting reads or writes need it. */
@@ -552,7 +565,7 @@ export class CacheController<R> {
   }
 
   #isRecalled(line: CacheLine<R>): boolean {
-    if (line.highestRecalledGrant === 0 || line.highestRecalledGrant !== line.grant) return false;
+    if (line.highestRecalledGrant === 0 || line.highestRecalledGrant !== line.grantId) return false;
     return line.recalledTo === 'I' || line.isOwned;
   }
 
@@ -595,7 +608,7 @@ export class CacheController<R> {
 
   #relinquishEvicted(key: string, grant: number): void {
     this.#evictedGrantByKey.delete(key);
-    this.#actions.push({ kind: 'give', key, grant, keep: 'I', backup: 0, record: null });
+    this.#actions.push({ kind: 'give', key, grant, keep: 'I', backupSession: 0, record: null });
   }
 }
 

@@ -22,7 +22,7 @@ class LineList<R> {
     if (this.newest === undefined) this.oldest = line;
     else this.newest.newer = line;
     this.newest = line;
-    line.isListed = true;
+    line.isInEvictionList = true;
     this.size++;
   }
 
@@ -34,14 +34,14 @@ class LineList<R> {
     else older.newer = newer;
     line.newer = undefined;
     line.older = undefined;
-    line.isListed = false;
+    line.isInEvictionList = false;
     this.size--;
   }
 }
 
 export class LruPolicy<R> extends LineList<R> implements EvictionPolicy<R> {
   touch(line: CacheLine<R>): void {
-    if (this.newest === line || !line.isListed) return;
+    if (this.newest === line || !line.isInEvictionList) return;
     this.remove(line);
     this.add(line);
   }

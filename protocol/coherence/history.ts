@@ -50,7 +50,7 @@ export class CacheHistory {
   readonly #recentChanges = new Map<string, LineChange>();
 
   recordTransition(
-    { key, state, newest: { version } }: CacheLine,
+    { key, state, newestRecord: { version } }: CacheLine,
     from: LineState,
     cause: LineChangeCause,
     at_ms: number,

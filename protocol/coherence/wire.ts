@@ -4,7 +4,7 @@ import { decode, encode } from '../encoding/codec.js';
 import { bytes, type FieldValue, orNull, tuple, u53 } from '../encoding/fields.js';
 import { encodeValue } from '../encoding/user-value.js';
 import { ConcordError } from '../errors.js';
-import { CACHE_SERVICE, HOLD_STATE, KEEP_EXPIRY_MARKER, TAKE_MODE } from '../schema/services/cache.js';
+import { CACHE_SERVICE, HELD_LINE_STATE, KEEP_EXPIRY_MARKER, TAKE_MODE } from '../schema/services/cache.js';
 import type { GiveAction, LineGrant, TakeMode } from './actions.js';
 import type { CacheWrite, LineRecord } from './cache-line.js';
 
@@ -26,11 +26,11 @@ export function encodeTake(mode: TakeMode, backup: number): Buffer {
 /** Encodes the argument of `line.give`. Each expiry is sent as the time that remains at `now_ms`. */
 export function encodeGive(gives: readonly GiveAction[], now_ms: number): Buffer {
   return encode(
-    gives.map(({ key, grant, keep, backup, record }) => [
+    gives.map(({ key, grant, keep, backupSession, record }) => [
       key,
       grant,
-      HOLD_STATE[keep],
-      backup,
+      HELD_LINE_STATE[keep],
+      backupSession,
       record && toWireRecord(record, now_ms),
     ]),
   );
@@ -57,7 +57,7 @@ export function decodeGrant(response: unknown): LineGrant {
   const [value, version, expire_left_ms] = record;
   return {
     grant,
-    state: state === HOLD_STATE.E ? 'E' : 'S',
+    state: state === HELD_LINE_STATE.E ? 'E' : 'S',
     value: copyIfPooled(value),
     version,
     expire_left_ms,
@@ -75,12 +75,12 @@ export function encodeBackupRecord(record: LineRecord, now_ms: number): Buffer {
   return encode([record.value, record.version, timeToExpiry(record, now_ms)]);
 }
 
-const BACKUP_RECORD = tuple(orNull(bytes(CACHE_SERVICE.limits.value_bytes_max.value)), u53, u53);
+const BACKUP_RECORD_FIELD = tuple(orNull(bytes(CACHE_SERVICE.limits.value_bytes_max.value)), u53, u53);
 
 /** Decodes a write that another node has sent to this backup replica. Returns undefined if it is malformed. */
 export function decodeBackupRecord(encoded: Buffer, now_ms: number): LineRecord | undefined {
   try {
-    const [value, version, left_ms] = BACKUP_RECORD.check(decode(encoded));
+    const [value, version, left_ms] = BACKUP_RECORD_FIELD.check(decode(encoded));
     return {
       value: copyIfPooled(value),
       version,
@@ -138,9 +138,9 @@ export function copyIfPooled<B extends Buffer | null>(bytes: B): B | Buffer {
   return copy;
 }
 
-type CheckedOperation = 'line.take' | 'line.give' | 'line.watch';
+type ResponseCheckedOperation = 'line.take' | 'line.give' | 'line.watch';
 
-function checkResponse<N extends CheckedOperation>(
+function checkResponse<N extends ResponseCheckedOperation>(
   name: N,
   response: unknown,
 ): FieldValue<(typeof operations)[N]['result']> {

@@ -19,7 +19,7 @@ const FIELD_RANGES: readonly { readonly min: number; readonly max: number; reado
   { min: 0, max: 6, names: WEEKDAYS },
 ];
 /** Matches a month or weekday with more than three letters, as node-cron accepts, but not `FRIL` (last Friday). */
-const FULL_NAME = new RegExp(`\\b(${[...WEEKDAYS, ...MONTHS].join('|')})(?!L\\b)[a-z]+`, 'gi');
+const LONG_MONTH_OR_WEEKDAY = new RegExp(`\\b(${[...WEEKDAYS, ...MONTHS].join('|')})(?!L\\b)[a-z]+`, 'gi');
 const DAY_FIELD = 3;
 const WEEKDAY_FIELD = 5;
 const SYNTAX_HINT =
@@ -124,7 +124,7 @@ function describeOtherDialect(expression: string): string | undefined {
   const fields = splitFields(expression);
   if (fields.length === 6 && /^\d{4}/.test(fields[5] ?? ''))
     return `has a year but no seconds field: use \`0 ${fields.join(' ')}\``;
-  const abbreviated = fields.join(' ').replace(FULL_NAME, (_, start: string) => start.toUpperCase());
+  const abbreviated = fields.join(' ').replace(LONG_MONTH_OR_WEEKDAY, (_, start: string) => start.toUpperCase());
   if (tryParsePattern(abbreviated) !== undefined) return `spells out a month or weekday: use \`${abbreviated}\``;
   const split = splitWrappedRanges(fields).join(' ');
   return tryParsePattern(split) && `has a range that wraps around: use \`${split}\``;

@@ -25,7 +25,7 @@ export function getSearchPattern(expression: string, startYear: number): CronPat
   if (pattern !== undefined) return pattern;
   pattern = parsePattern(expression);
   if (pattern.starYear && defaultYears?.startYear === startYear) pattern.year = defaultYears.years;
-  else pattern.year = selectDistinctYears(pattern.year, startYear);
+  else pattern.year = selectDistinctCalendarYears(pattern.year, startYear);
   if (pattern.starYear) defaultYears = { startYear, years: pattern.year };
   pattern.starYear = false;
   if (patternCache.size === CACHED_PATTERNS_MAX) patternCache.clear();
@@ -37,7 +37,7 @@ export function getSearchPattern(expression: string, startYear: number): CronPat
  * There are only 14 calendars: a year begins on one of seven weekdays, and is a leap year or not. If a pattern does not
  * match in a year, it does not match in a later year with the same calendar, so such years are omitted.
  */
-function selectDistinctYears(listed: readonly number[], startYear: number): number[] {
+function selectDistinctCalendarYears(listed: readonly number[], startYear: number): number[] {
   const years = Uint8Array.from(listed);
   const calendars = new Set<number>();
   // The years around the start year are only partly searched, so they cannot represent other years.

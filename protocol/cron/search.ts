@@ -13,7 +13,7 @@ import { TimeZone } from './time-zone.js';
 const SECOND_MS = 1000;
 const DAY_MS = 86_400_000;
 /** The longest interval that repeats when clocks are set back. */
-const REPEAT_MS_MAX = 3 * 3_600_000;
+const CLOCK_SETBACK_MS_MAX = 3 * 3_600_000;
 
 /** The first run after `wall_ms`, both in Unix ms; null if none. @throws Error for an invalid expression or zone */
 export function nextCronTime(expression: string, timezone: string, wall_ms: number): number | null {
@@ -66,7 +66,7 @@ function findLocalTime(pattern: CronPattern, from: number): number {
 
 /** True if the local time at `instant` has already occurred, before the clocks were set back. */
 function isRepeatedLocalTime(zone: TimeZone, instant: number, offset: number): boolean {
-  const earlier = zone.offsetAt(instant - REPEAT_MS_MAX);
+  const earlier = zone.offsetAt(instant - CLOCK_SETBACK_MS_MAX);
   return earlier > offset && zone.offsetAt(instant - (earlier - offset)) === earlier;
 }
 

@@ -14,7 +14,7 @@ import { MsgpackReader } from './reader.js';
 import { createScratchBuffer, MsgpackWriter } from './writer.js';
 
 /** The parts of msgpack-lite that its typings leave out. */
-interface LibraryEncoder {
+interface MsgpackLiteEncoder {
   buffer: Buffer | undefined;
   buffers: Buffer[] | undefined;
   start: number;
@@ -24,10 +24,10 @@ interface LibraryEncoder {
 }
 interface Codec extends TypedCodec {
   extPackers: unknown;
-  encode(encoder: LibraryEncoder, value: unknown): void;
+  encode(encoder: MsgpackLiteEncoder, value: unknown): void;
 }
 const { Encoder, createCodec } = msgpack as {
-  readonly Encoder: new (options: EncoderOptions) => LibraryEncoder;
+  readonly Encoder: new (options: EncoderOptions) => MsgpackLiteEncoder;
   readonly createCodec: () => Codec;
 };
 
@@ -37,8 +37,8 @@ const codec = createCodec();
 // msgpack-lite finds packers by constructor name. With a prototype, {constructor: {name: 'toString'}} would match.
 codec.extPackers = Object.create(null);
 // This hook also sees nested values. Without it, a Uint8Array that is not a Buffer would be encoded as a map.
-const libraryEncode = codec.encode;
-codec.encode = (target, value) => libraryEncode(target, asBuffer(value));
+const msgpackLiteEncode = codec.encode;
+codec.encode = (target, value) => msgpackLiteEncode(target, asBuffer(value));
 const encoder = new Encoder({ codec });
 const scratch = createScratchBuffer();
 const reader = new MsgpackReader('the value');
@@ -51,17 +51,17 @@ const reader = new MsgpackReader('the value');
 export function encode(value: unknown): Buffer {
   const writer = new MsgpackWriter(scratch);
   if (writer.tryValue(value)) return writer.copy();
-  checkRoot(value);
-  return Buffer.from(encodeWithLibrary(undefinedAt === '' ? value : stripUndefined(value)));
+  checkRootValue(value);
+  return Buffer.from(encodeWithMsgpackLite(firstUndefinedPath === '' ? value : stripUndefined(value)));
 }
 
 /** Like `encode`, but without checks. The next call overwrites the result, so copy it immediately. */
 export function encodeBorrowed(value: unknown): Buffer {
   const writer = new MsgpackWriter(scratch);
-  return writer.tryValue(value) ? writer.view() : encodeWithLibrary(value);
+  return writer.tryValue(value) ? writer.view() : encodeWithMsgpackLite(value);
 }
 
-function encodeWithLibrary(value: unknown): Buffer {
+function encodeWithMsgpackLite(value: unknown): Buffer {
   encoder.start = 0;
   encoder.offset = 0;
   try {
@@ -98,14 +98,14 @@ export function decode(bytes: Buffer): unknown {
  * than LIMITS.items_max items
  */
 export function checkEncodable(value: unknown): void {
-  checkRoot(value);
-  if (undefinedAt !== '') throwUnencodable('undefined', 'use null', undefinedAt);
+  checkRootValue(value);
+  if (firstUndefinedPath !== '') throwUnencodable('undefined', 'use null', firstUndefinedPath);
 }
 
 /** Rejects values that `encode` does not support, and records the location of the first undefined. */
-function checkRoot(value: unknown): void {
+function checkRootValue(value: unknown): void {
   checkedPath.length = 0;
-  undefinedAt = '';
+  firstUndefinedPath = '';
   if (checkValue(value, 0) > LIMITS.items_max)
     throw new ConcordError('TOO_BIG', `cannot encode a value of more than ${LIMITS.items_max} items`);
 }
@@ -113,7 +113,7 @@ function checkRoot(value: unknown): void {
 /** The keys and indexes that lead to the value being checked, for errors. Only one check runs at a time. */
 const checkedPath: (string | number)[] = [];
 /** The location of the first undefined in the checked value, or '' if there is none. */
-let undefinedAt = '';
+let firstUndefinedPath = '';
 
 /** Keys that set a prototype, or that make msgpack-lite mistake a plain object for one of its own types. */
 const RESERVED_KEYS = new Set(['__proto__', '_isUint64BE', '_isInt64BE']);
@@ -135,7 +135,7 @@ function checkValue(value: unknown, priorItems: number): number {
       return Array.isArray(value) ? checkArray(value, priorItems + 1) : checkObject(value, priorItems + 1);
     case 'undefined':
       if (checkedPath.length === 0) throwUnencodable('undefined', 'use null');
-      undefinedAt ||= ` at ${checkedPath.join('.')}`;
+      firstUndefinedPath ||= ` at ${checkedPath.join('.')}`;
       break;
     default:
       throwUnencodable(`a ${typeof value}`);

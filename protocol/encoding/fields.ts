@@ -125,8 +125,8 @@ export const orNull = <T>(inner: Field<T>): Field<T | null> => ({
 });
 
 /** The error code, such as TOO_BIG, for a request that failed a field check. State machines must not use this. */
-export function requestCodeOf(error: unknown): ErrorCode | undefined {
-  return error instanceof FieldError ? (error.code ?? requestCodeOf(error.cause)) : undefined;
+export function fieldErrorCodeOf(error: unknown): ErrorCode | undefined {
+  return error instanceof FieldError ? (error.code ?? fieldErrorCodeOf(error.cause)) : undefined;
 }
 
 export function either<A, B>(a: Field<A>, b: Field<B>): Field<A | B> {
@@ -141,7 +141,7 @@ export function either<A, B>(a: Field<A>, b: Field<B>): Field<A | B> {
           return candidate.check(value);
         } catch (error) {
           // Keep going, because the value may still match the other field type.
-          if (requestCodeOf(error) !== undefined) cause = error;
+          if (fieldErrorCodeOf(error) !== undefined) cause = error;
         }
       }
       // The error has no code of its own, because that would change the results of committed entries.

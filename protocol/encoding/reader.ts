@@ -32,7 +32,7 @@ const TIMESTAMP_TYPE = 0xff;
 /** The range of a JavaScript Date, in both directions from 1970. */
 const DATE_MS_MAX = 8.64e15;
 /** Limits the stack depth of `exactValue`. */
-const EXACT_DEPTH_MAX = 500;
+const EXACT_VALUE_DEPTH_MAX = 500;
 const EMPTY_BUFFER = Buffer.alloc(0);
 
 /** Reads one input at a time and is reusable. All methods except `decode` throw FieldError for unexpected input. */
@@ -166,7 +166,7 @@ export class MsgpackReader {
 
   /** Reads any value that JavaScript can represent exactly, using BigInt, Date and Map where necessary. */
   exactValue(depth = 0): unknown {
-    if (depth > EXACT_DEPTH_MAX) throw this.#expectedError(`at most ${EXACT_DEPTH_MAX} levels`);
+    if (depth > EXACT_VALUE_DEPTH_MAX) throw this.#expectedError(`at most ${EXACT_VALUE_DEPTH_MAX} levels`);
     const tag = this.#readByte();
     switch (TAG_KINDS[tag]) {
       case 'number': {
@@ -336,9 +336,9 @@ function hasLostPrecision(tag: number, value: number): boolean {
 
 const INTERNED_BYTES_MAX = 32;
 /** The number of slots for interned strings, which must be a power of 2. */
-const INTERNED_MAX = 4096;
+const INTERNED_STRINGS_MAX = 4096;
 /** A hash table of recent strings. A collision replaces the older string. */
-const internedStrings = new Array<string>(INTERNED_MAX).fill('');
+const internedStrings = new Array<string>(INTERNED_STRINGS_MAX).fill('');
 
 /** Returns a short ASCII string from the intern table, because names repeat. Returns undefined for other strings. */
 function internAscii(bytes: Buffer, start: number, end: number): string | undefined {
@@ -352,7 +352,7 @@ function internAscii(bytes: Buffer, start: number, end: number): string | undefi
     hash = (31 * hash + byte) | 0;
   }
   if (bits >= 0x80) return undefined;
-  const slot = (hash ^ (hash >>> 12)) & (INTERNED_MAX - 1);
+  const slot = (hash ^ (hash >>> 12)) & (INTERNED_STRINGS_MAX - 1);
   const cached = internedStrings[slot] as string;
   if (cached.length === length && equalsAscii(cached, bytes, start)) return cached;
   const value = bytes.toString('latin1', start, end);

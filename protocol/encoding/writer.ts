@@ -2,7 +2,7 @@
 import { LIMITS } from '../limits.js';
 
 /** The maximum size of an item without its text, bytes or elements: a tag and a float64. */
-export const ITEM_BYTES_MAX = 9;
+export const ITEM_HEADER_BYTES_MAX = 9;
 /** Up to this many bytes, a loop copies faster than a native call. */
 const LOOP_COPY_BYTES_MAX = 24;
 /** Extra space after the buffer has grown, for the small items that follow a large one. */
@@ -19,7 +19,7 @@ export function encodedUintSize(value: number): number {
 }
 
 /** The encoded size of a binary, including its header. */
-export function bytesSize({ length }: Uint8Array): number {
+export function encodedBinarySize({ length }: Uint8Array): number {
   return length + (length < 0xff ? 2 : length < 0x1_0000 ? 3 : 5);
 }
 
@@ -77,12 +77,12 @@ export class MsgpackWriter {
 
   /** Writes a string. An unpaired surrogate, which UTF-8 cannot represent, becomes U+FFFD. */
   text(text: string): this {
-    return this.#tryShortAscii(text) ? this : this.#writeUtf8(text, Buffer.byteLength(text));
+    return this.#tryWriteShortAscii(text) ? this : this.#writeUtf8(text, Buffer.byteLength(text));
   }
 
   /** Like `text`, but returns false and writes nothing if the string contains an unpaired surrogate. */
   tryText(text: string): boolean {
-    if (this.#tryShortAscii(text)) return true;
+    if (this.#tryWriteShortAscii(text)) return true;
     const length = Buffer.byteLength(text);
     if (length !== text.length && /\p{Surrogate}/u.test(text)) return false;
     this.#writeUtf8(text, length);
@@ -143,13 +143,13 @@ export class MsgpackWriter {
     else if (typeof value === 'string') return this.tryText(value);
     else if (typeof value === 'boolean') this.flag(value);
     else if (value === null) this.nil();
-    else if (Array.isArray(value)) return this.#tryArray(value, depth);
+    else if (Array.isArray(value)) return this.#tryWriteArray(value, depth);
     else if (Buffer.isBuffer(value)) this.bytes(value);
     else return false;
     return true;
   }
 
-  #tryArray(items: readonly unknown[], depth: number): boolean {
+  #tryWriteArray(items: readonly unknown[], depth: number): boolean {
     this.#itemCount += items.length;
     // Compare with `>=`, because the outermost array also counts as an item.
     if (depth === LIMITS.depth_max || this.#itemCount >= LIMITS.items_max) return false;
@@ -158,7 +158,7 @@ export class MsgpackWriter {
     return true;
   }
 
-  #tryShortAscii(text: string): boolean {
+  #tryWriteShortAscii(text: string): boolean {
     const { length } = text;
     if (length > FIXSTR_MAX) return false;
     const buffer = this.#reserve(1 + length);

@@ -9,7 +9,7 @@ import os from 'node:os';
 import { performance } from 'node:perf_hooks';
 
 /** A wall-clock jump of this size triggers a suspend check. It exceeds rounding errors, but is still harmless. */
-const CLOCK_JUMP_MS_MIN = 50;
+const SUSPEND_CHECK_JUMP_MS = 50;
 const UPTIME_RESOLUTION_MS = 10;
 
 /** The clocks of a machine, all in ms. */
@@ -31,7 +31,7 @@ export function createSuspendAwareClock({ monotonic, wall, uptime }: SystemClock
   return () => {
     const now_ms = monotonic();
     const offset_ms = wall() - now_ms;
-    if (Math.abs(offset_ms - wall_offset_ms) < CLOCK_JUMP_MS_MIN) return now_ms + suspended_ms;
+    if (Math.abs(offset_ms - wall_offset_ms) < SUSPEND_CHECK_JUMP_MS) return now_ms + suspended_ms;
     wall_offset_ms = offset_ms;
     suspended_ms = Math.max(suspended_ms, uptime() - monotonic() - uptime_offset_ms);
     return now_ms + suspended_ms;

@@ -5,13 +5,13 @@
 import type { Scheduler, Timer } from './env.js';
 
 /** A timer that is later than this was delayed by a stall of its own process. */
-const LATENESS_TOLERANCE_MS = 10;
+const TIMER_LATENESS_TOLERANCE_MS = 10;
 /** Long enough for a request that the stall delayed to reach the disks of a majority in a loaded cluster. */
-const GRACE_MS_MAX = 1000;
+const STALL_GRACE_MS_MAX = 1000;
 
 /** The extra time to wait for a response if its timeout fires `late_ms` late: 0 if on time, then proportional. */
 export function gracePeriodMs(late_ms: number): number {
-  return late_ms > LATENESS_TOLERANCE_MS ? Math.min(10 * late_ms, GRACE_MS_MAX) : 0;
+  return late_ms > TIMER_LATENESS_TOLERANCE_MS ? Math.min(10 * late_ms, STALL_GRACE_MS_MAX) : 0;
 }
 
 /** Runs `task` after `delay_ms`. Input that arrived by then is read first, and can still cancel the timer. */

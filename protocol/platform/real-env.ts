@@ -12,14 +12,14 @@ import { createResolver, type ResolvingConnectOptions } from './resolver.js';
 const { setTimeout, clearTimeout, setImmediate } = timers;
 
 /** Node.js timers stop while the machine is suspended. Rearming them at this interval limits how late they fire. */
-const TIMER_MS_MAX = 1000;
+const TIMER_REARM_INTERVAL_MS = 1000;
 /** The idle time before TCP keepalive probes start, which eventually detect a remote end that lost power. */
-const KEEPALIVE_DELAY_MS = 60_000;
+const TCP_KEEPALIVE_IDLE_MS = 60_000;
 /** All sockets read into this buffer, because allocating memory for each read costs more than a small request. */
 const READ_BUFFER = Buffer.allocUnsafeSlow(64 << 10);
 /** Cached views of the read buffer by length: small requests have few distinct lengths, and views are costly. */
 const READ_VIEWS_BY_LENGTH: Buffer[] = [];
-const SHORT_VIEW_BYTES_MAX = 1024;
+const CACHED_VIEW_BYTES_MAX = 1024;
 const RANDOM_BATCH_SIZE = 256;
 
 const RESOLVER = createResolver({
@@ -57,7 +57,7 @@ function realScheduler(): Scheduler {
       let handle: NodeJS.Timeout;
       // Rearm the timer until it is due, because Node.js timers can fire a millisecond early.
       const arm = () => {
-        handle = setTimeout(fire, Math.min(Math.max(Math.ceil(due_ms - now()), 0), TIMER_MS_MAX));
+        handle = setTimeout(fire, Math.min(Math.max(Math.ceil(due_ms - now()), 0), TIMER_REARM_INTERVAL_MS));
       };
       const fire = () => {
         if (now() < due_ms) arm();
@@ -140,7 +140,7 @@ function sharedReadOptions(handlers: () => SocketHandlers | null): net.SocketCon
 }
 
 function readBufferView(length: number): Buffer {
-  if (length > SHORT_VIEW_BYTES_MAX) return READ_BUFFER.subarray(0, length);
+  if (length > CACHED_VIEW_BYTES_MAX) return READ_BUFFER.subarray(0, length);
   READ_VIEWS_BY_LENGTH[length] ??= READ_BUFFER.subarray(0, length);
   return READ_VIEWS_BY_LENGTH[length];
 }
@@ -183,7 +183,7 @@ function isConnectionRefused({ code }: NodeJS.ErrnoException): boolean {
 
 export function wrapSocket(socket: net.Socket, remote: string): Socket {
   socket.setNoDelay(true);
-  socket.setKeepAlive(true, KEEPALIVE_DELAY_MS);
+  socket.setKeepAlive(true, TCP_KEEPALIVE_IDLE_MS);
   return {
     remote,
     buffered: () => socket.writableLength,

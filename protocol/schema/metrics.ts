@@ -3,7 +3,7 @@ import {
   counter,
   gauge,
   histogram,
-  limited,
+  limitedGauge,
   type MetricDeclaration,
   type MetricKind,
   summary,
@@ -62,23 +62,27 @@ export const METRICS = {
     [],
     'Commands and reads rejected before they reached a Raft group, because the node was stopping or not yet a member, the group was unknown, or the request was malformed.',
   ),
-  client_requests: limited(
+  client_requests: limitedGauge(
     'requests',
     [],
     'In-flight requests of the busiest client connection. At the limit, the node stops reading from that connection.',
   ),
-  commands_parked: limited(
+  commands_parked: limitedGauge(
     'commands',
     [],
     'Commands held back because this node has not yet learned of the client session that sent them.',
   ),
-  commands_parked_bytes: limited(
+  commands_parked_bytes: limitedGauge(
     'bytes',
     [],
     'Total size of the commands held back because this node has not yet learned of the client session that sent them.',
   ),
-  commands_waiting: limited('commands', ['group'], 'Commands proposed to the Raft group that have no response yet.'),
-  reads_waiting: limited(
+  commands_waiting: limitedGauge(
+    'commands',
+    ['group'],
+    'Commands proposed to the Raft group that have no response yet.',
+  ),
+  reads_waiting: limitedGauge(
     'reads',
     ['group'],
     'Reads and keepalives that are waiting for a quorum or for log entries to be applied.',
@@ -89,7 +93,7 @@ export const METRICS = {
     ['group'],
     'Commands rejected because their fencing token was older than one already seen, or than every token still held. Counted by the leader.',
   ),
-  fence_marks: limited(
+  fence_marks: limitedGauge(
     'locks',
     ['group'],
     'Locks whose highest fencing token the Raft group tracks. At the limit, fenced commands for other locks are rejected.',
@@ -182,27 +186,27 @@ export const METRICS = {
     ['group'],
     '1 if the replica is resyncing from its peers after data corruption. It does not vote until it has finished.',
   ),
-  uncommitted_bytes: limited(
+  uncommitted_bytes: limitedGauge(
     'bytes',
     ['group'],
     'Size of the log entries after the commit index. Above the limit, the leader rejects proposals.',
   ),
-  reads_unconfirmed: limited(
+  reads_unconfirmed: limitedGauge(
     'reads',
     ['group'],
     'Reads that are waiting for a quorum to confirm the leader; on the leader, this includes the reads of all nodes. At the limit, further reads are rejected.',
   ),
-  messages_held: limited(
+  messages_held: limitedGauge(
     'messages',
     ['group'],
     'Raft votes and acknowledgements that are held back until the state that they confirm is on disk.',
   ),
-  appends_in_flight: limited(
+  appends_in_flight: limitedGauge(
     'appends',
     ['group'],
     'Highest number of unacknowledged Raft append messages to any one follower. At the limit, the leader waits for a response.',
   ),
-  log_cache_bytes: limited(
+  log_cache_bytes: limitedGauge(
     'bytes',
     ['group'],
     'Size of the Raft log entries cached in memory. Entries that are unapplied or were just read from disk can exceed the limit.',
@@ -221,12 +225,12 @@ export const METRICS = {
     [],
     'Entry batches read from the write-ahead log, to apply them, to send them to a follower, or for the `log` command.',
   ),
-  disk_log_bytes: limited(
+  disk_log_bytes: limitedGauge(
     'bytes',
     [],
     'Size of the write-ahead log on disk. The limit is log_budget, which can be exceeded while a lagging member catches up.',
   ),
-  log_runs: limited(
+  log_runs: limitedGauge(
     'runs',
     [],
     'Entry batches in the write-ahead log, each of which is indexed in memory. At the limit, the log is compacted regardless of its size.',
@@ -250,7 +254,7 @@ export const METRICS = {
     [],
     'Size of the changed state that each checkpoint wrote to the on-disk state store.',
   ),
-  dirty_bytes: limited(
+  dirty_bytes: limitedGauge(
     'bytes',
     ['group'],
     'Size of the state that has changed since the last checkpoint began. At the limit, a new checkpoint is due.',
@@ -261,7 +265,7 @@ export const METRICS = {
     [],
     '1 if a checkpoint (a write of changed state to the state store) is waiting for free disk space.',
   ),
-  message_memory_bytes: limited(
+  message_memory_bytes: limitedGauge(
     'bytes',
     [],
     'Memory used by message bodies, cache values and their index. The limit is their share of memory_budget. The index, and bodies that are not yet checkpointed, cannot be evicted.',
@@ -272,12 +276,12 @@ export const METRICS = {
     'Size of the message bodies and cache values held in memory, excluding those that are only on disk.',
   ),
   message_index_bytes: gauge('bytes', ['group'], 'Memory used by the index of messages and cache values.'),
-  snapshots_sending: limited(
+  snapshots_sending: limitedGauge(
     'snapshots',
     [],
     'Raft snapshots being sent to members that are too far behind to catch up from the log. At the limit, further snapshots wait.',
   ),
-  snapshot_chunks: limited(
+  snapshot_chunks: limitedGauge(
     'messages',
     [],
     'Snapshot chunks that this node has sent and that are not yet acknowledged.',
@@ -289,7 +293,11 @@ export const METRICS = {
     'Outgoing snapshots aborted because the receiver disconnected, leadership was lost, or the transfer timed out.',
   ),
   snapshot_sent_bytes_total: counter('bytes', [], 'Total size of the snapshot data that this node sent.'),
-  snapshots_receiving: limited('snapshots', [], 'Snapshots that this node is receiving, at most one per Raft group.'),
+  snapshots_receiving: limitedGauge(
+    'snapshots',
+    [],
+    'Snapshots that this node is receiving, at most one per Raft group.',
+  ),
   snapshots_installed_total: counter('snapshots', [], 'Snapshots that this node received and installed.'),
   snapshots_declined_total: counter(
     'snapshots',
@@ -306,15 +314,19 @@ export const METRICS = {
   ...mergeDeclarations('metrics'),
 
   // Network metrics.
-  client_connections: limited('connections', [], 'Open client connections on this node.'),
-  user_connections: limited('connections', [], 'Open connections of the user with the most connections on this node.'),
-  user_request_bytes: limited(
+  client_connections: limitedGauge('connections', [], 'Open client connections on this node.'),
+  user_connections: limitedGauge(
+    'connections',
+    [],
+    'Open connections of the user with the most connections on this node.',
+  ),
+  user_request_bytes: limitedGauge(
     'bytes',
     [],
     "Size of the in-flight requests of the busiest user. At the limit, the node stops reading from that user's connections.",
   ),
-  client_request_bytes: limited('bytes', [], 'Size of the in-flight requests of the busiest client connection.'),
-  request_bytes: limited('bytes', [], 'Total size of in-flight client requests on this node.'),
+  client_request_bytes: limitedGauge('bytes', [], 'Size of the in-flight requests of the busiest client connection.'),
+  request_bytes: limitedGauge('bytes', [], 'Total size of in-flight client requests on this node.'),
   logins_failed_total: counter('logins', [], 'Authentication attempts that failed because of an invalid secret.'),
   connections_turned_away_total: counter(
     'connections',
@@ -331,7 +343,7 @@ export const METRICS = {
   client_received_frames_total: counter('frames', [], 'Protocol frames received from clients.'),
   client_sent_bytes_total: counter('bytes', [], 'Bytes sent to clients.'),
   client_sent_frames_total: counter('frames', [], 'Protocol frames sent to clients.'),
-  client_outgoing_bytes: limited(
+  client_outgoing_bytes: limitedGauge(
     'bytes',
     [],
     'Size of the largest send buffer of any client connection. At the limit, that client is disconnected.',
@@ -342,12 +354,12 @@ export const METRICS = {
   member_received_frames_total: counter('frames', ['peer'], 'Protocol frames received from the peer.'),
   member_sent_bytes_total: counter('bytes', ['peer'], 'Bytes sent to the peer.'),
   member_sent_frames_total: counter('frames', ['peer'], 'Protocol frames sent to the peer.'),
-  member_outgoing_bytes: limited(
+  member_outgoing_bytes: limitedGauge(
     'bytes',
     ['peer'],
     'Size of the send buffer for the peer. At the limit, the connection is closed.',
   ),
-  connections_silent: limited(
+  connections_silent: limitedGauge(
     'connections',
     [],
     'Connections that have not yet sent the first message of the handshake (hello). At the limit, the oldest is closed.',

@@ -24,7 +24,7 @@ export interface SecretStoreOptions {
 const READ_TIMEOUT_MS = 5000;
 const WARNING_INTERVAL_MS = 60_000;
 const CAUSE_LENGTH_MAX = 300;
-const TIMER_MS_MAX = 2 ** 31 - 1;
+const SET_TIMEOUT_MS_MAX = 2 ** 31 - 1;
 const NOOP_TIMER: Timer = { cancel() {} };
 
 type RefreshCallback = (error: Error | null) => void;
@@ -33,15 +33,15 @@ export class SecretStore {
   readonly #source: SecretSource;
   readonly #options: SecretStoreOptions;
   #current: Secrets;
-  #failure: Error | null = null;
+  #sourceError: Error | null = null;
   /** The timeout of the async call in flight, which all waiters share. */
   #readTimer: NodeJS.Timeout | null = null;
   readonly #waiters = new Set<RefreshCallback>();
   /** Numbers the calls of the secret source, so that a late result never replaces a newer one. */
   #callCount = 0;
-  #lastAcceptedCall = 0;
+  #lastAcceptedCallNumber = 0;
   /** True if `open` called the source in this event loop iteration, so the first connections need not call it. */
-  #isFresh = false;
+  #wasJustLoaded = false;
   #last_warning_ms = Number.NEGATIVE_INFINITY;
 
   private constructor(source: SecretSource, initialValue: unknown, options: SecretStoreOptions) {
@@ -61,13 +61,13 @@ export class SecretStore {
     if (typeof source !== 'function') return SecretStore.from(source, options);
     let timer: NodeJS.Timeout | undefined;
     const initialValue = await new Promise((resolve, reject) => {
-      timer = setTimeout(() => reject(timeoutError(wait_ms)), Math.min(wait_ms, TIMER_MS_MAX));
+      timer = setTimeout(() => reject(timeoutError(wait_ms)), Math.min(wait_ms, SET_TIMEOUT_MS_MAX));
       Promise.resolve(callSource(source)).then(resolve, (error) => reject(sourceError(error)));
     }).finally(() => clearTimeout(timer));
     const store = new SecretStore(source, initialValue, options);
-    store.#isFresh = true;
+    store.#wasJustLoaded = true;
     setImmediate(() => {
-      store.#isFresh = false;
+      store.#wasJustLoaded = false;
     });
     return store;
   }
@@ -80,14 +80,14 @@ export class SecretStore {
   /** Why new connections currently cannot authenticate, or undefined if they can. */
   get problem(): string | undefined {
     return (
-      this.#failure?.message ?? (this.#waiters.size > 0 ? 'the `secret` function has not returned yet' : undefined)
+      this.#sourceError?.message ?? (this.#waiters.size > 0 ? 'the `secret` function has not returned yet' : undefined)
     );
   }
 
   /** Reloads the source and calls `done` once, synchronously unless the source is async. Never throws. */
   refresh(done: RefreshCallback): Timer {
     const source = this.#source;
-    if (typeof source !== 'function' || this.#isFresh) {
+    if (typeof source !== 'function' || this.#wasJustLoaded) {
       done(null);
       return NOOP_TIMER;
     }
@@ -127,14 +127,14 @@ export class SecretStore {
 
   /** Accepts valid secrets even after their timeout; otherwise a consistently slow source would never succeed. */
   #acceptSecrets(call: number, value: unknown): void {
-    if (call < this.#lastAcceptedCall) return;
+    if (call < this.#lastAcceptedCallNumber) return;
     try {
       this.#current = this.#parse(value);
     } catch (error) {
       this.#failCall(call, error as Error);
       return;
     }
-    this.#lastAcceptedCall = call;
+    this.#lastAcceptedCallNumber = call;
     this.#notifyWaiters(null);
   }
 
@@ -145,7 +145,7 @@ export class SecretStore {
   #notifyWaiters(error: Error | null): void {
     clearTimeout(this.#readTimer ?? undefined);
     this.#readTimer = null;
-    this.#failure = error;
+    this.#sourceError = error;
     if (error !== null && this.#waiters.size > 0) this.#warn(error);
     for (const waiter of [...this.#waiters]) if (this.#waiters.delete(waiter)) waiter(error);
   }

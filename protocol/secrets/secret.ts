@@ -18,13 +18,13 @@ export interface Secret {
 export const USER_NAME_PATTERN = /^[A-Za-z][A-Za-z0-9_.-]{0,63}$/;
 export const USER_NAME_RULE = 'a letter followed by up to 63 letters, digits, dots, underscores or hyphens';
 
-const RANDOM_BYTES = 16;
+const SECRET_RANDOM_BYTES = 16;
 const SECRET_PATTERN = /^([A-Za-z][A-Za-z0-9_.-]{0,63})@([A-Za-z0-9_.-]{1,253})\/([A-Za-z0-9_-]{43})$/;
 
 export function parseSecret(text: string): Secret | undefined {
   const [, user, tls_name, encoded] = SECRET_PATTERN.exec(text) ?? [];
   if (user === undefined || tls_name === undefined || encoded === undefined) return undefined;
-  return { user, tls_name, authorityId: Buffer.from(encoded, 'base64url').subarray(RANDOM_BYTES), text };
+  return { user, tls_name, authorityId: Buffer.from(encoded, 'base64url').subarray(SECRET_RANDOM_BYTES), text };
 }
 
 /** Parses one user's whitespace-separated secrets (one per CA during a rotation). Undefined for any other text. */
@@ -44,7 +44,7 @@ export function generateSecret(
   user: string,
   { tls_name, authorityId }: Pick<Secret, 'tls_name' | 'authorityId'>,
 ): Secret {
-  const encoded = Buffer.concat([randomBytes(RANDOM_BYTES), authorityId]).toString('base64url');
+  const encoded = Buffer.concat([randomBytes(SECRET_RANDOM_BYTES), authorityId]).toString('base64url');
   return { user, tls_name, authorityId, text: `${user}@${tls_name}/${encoded}` };
 }
 

@@ -63,13 +63,13 @@ export function findNextAuthority(node: NodeAuthorities, users: readonly UserAut
   if (candidate === undefined || others.length > 1 || node.former.includes(candidate.id)) return null;
   if (users.some(([, [newer, older]]) => newer === node.root && older === candidate.id)) return null;
   const current = node.trusted.find(({ id }) => id === node.root);
-  return candidate.begins_at > (current?.begins_at ?? 0) || isNextDespiteTie(candidate, current, users)
+  return candidate.begins_at > (current?.begins_at ?? 0) || isNextCaOnTie(candidate, current, users)
     ? candidate.id
     : null;
 }
 
 /** True if `other` is the next CA despite an equal start time: unless users were just given secrets for `current`. */
-function isNextDespiteTie(
+function isNextCaOnTie(
   other: AuthorityInfo,
   current: AuthorityInfo | undefined,
   users: readonly UserAuthorities[],

@@ -16,7 +16,7 @@ import { type Credentials, extractCertificates, isIssuedFor, type PemFiles } fro
 import { HandshakeQueue } from './handshake-queue.js';
 
 const TLS_FIRST_BYTE = 0x16;
-const FRAME_FIRST_BYTE = 0x00;
+const PLAINTEXT_FIRST_BYTE = 0x00;
 const TLS_VERSION = { minVersion: 'TLSv1.3' } as const;
 
 /** A node's TLS network. Open connections are unaffected if its certificate is replaced. */
@@ -112,7 +112,7 @@ export class TlsNetwork implements Network {
             if (!tcpSocket.destroyed) server.emit('connection', tcpSocket);
           };
           queue.add(startHandshake, hasPriority(remote));
-        } else if (firstBytes[0] === FRAME_FIRST_BYTE) tcpSocket.end(TLS_NEEDED_FRAME);
+        } else if (firstBytes[0] === PLAINTEXT_FIRST_BYTE) tcpSocket.end(TLS_NEEDED_FRAME);
         else tcpSocket.destroy();
       });
     };

@@ -1,8 +1,8 @@
 /** Counts values in fixed buckets that widen with the value. Recording a value allocates no memory. */
 
-const CLAMPED_VALUE_MAX = 2 ** 32 - 1;
+const RECORDED_VALUE_MAX = 2 ** 32 - 1;
 /** The upper bounds of the buckets that metrics export. */
-const EXPORTED_BOUNDS = Array.from({ length: 16 }, (_, i) => 4 ** i);
+const EXPORTED_BUCKET_BOUNDS = Array.from({ length: 16 }, (_, i) => 4 ** i);
 
 export interface BucketLayout {
   /** Each power of two is divided into 2^stepBits buckets. */
@@ -22,7 +22,7 @@ export interface Distribution {
 
 /** A histogram of integers up to 2^32 - 1, which it can report in a larger unit. */
 export class Histogram implements Distribution {
-  readonly #perUnit: number;
+  readonly #scaleFactor: number;
   readonly #layout: BucketLayout;
   readonly #counts: Float64Array;
   #count = 0;
@@ -31,9 +31,9 @@ export class Histogram implements Distribution {
 
   /** With a `perUnit` of 1,000,000, the histogram records microseconds and reports seconds. */
   constructor(perUnit = 1, layout = METRIC_LAYOUT) {
-    this.#perUnit = perUnit;
+    this.#scaleFactor = perUnit;
     this.#layout = layout;
-    this.#counts = new Float64Array(this.#bucketOf(CLAMPED_VALUE_MAX) + 1);
+    this.#counts = new Float64Array(this.#bucketOf(RECORDED_VALUE_MAX) + 1);
   }
 
   get count(): number {
@@ -41,12 +41,12 @@ export class Histogram implements Distribution {
   }
 
   get sum(): number {
-    return this.#sum / this.#perUnit;
+    return this.#sum / this.#scaleFactor;
   }
 
   /** Adds a value, rounded up to an integer. */
   record(value: number): void {
-    const integer = Math.min(Math.max(Math.ceil(value), 0), CLAMPED_VALUE_MAX);
+    const integer = Math.min(Math.max(Math.ceil(value), 0), RECORDED_VALUE_MAX);
     const bucket = this.#bucketOf(integer);
     this.#counts[bucket] = (this.#counts[bucket] ?? 0) + 1;
     this.#count++;
@@ -67,7 +67,7 @@ export class Histogram implements Distribution {
     let cumulative = 0;
     for (let i = 0; i < this.#counts.length; i++) {
       cumulative += this.#counts[i] ?? 0;
-      if (cumulative >= rank) return Math.min(this.#upperBoundOf(i), this.#max) / this.#perUnit;
+      if (cumulative >= rank) return Math.min(this.#upperBoundOf(i), this.#max) / this.#scaleFactor;
     }
     return 0;
   }
@@ -77,9 +77,9 @@ export class Histogram implements Distribution {
     const rows: [number, number][] = [];
     let cumulative = 0;
     let nextBucket = 0;
-    for (const bound of EXPORTED_BOUNDS) {
+    for (const bound of EXPORTED_BUCKET_BOUNDS) {
       for (; this.#upperBoundOf(nextBucket) <= bound; nextBucket++) cumulative += this.#counts[nextBucket] ?? 0;
-      rows.push([bound / this.#perUnit, cumulative]);
+      rows.push([bound / this.#scaleFactor, cumulative]);
     }
     rows.push([Number.POSITIVE_INFINITY, this.count]);
     return rows;

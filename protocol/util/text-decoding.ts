@@ -56,7 +56,7 @@ type Encoding = keyof typeof BYTE_ORDER_MARKS;
 const ENCODINGS = Object.keys(BYTE_ORDER_MARKS) as Encoding[];
 
 /** Replaces an incomplete UTF-16 character, so that UTF-8 validation later fails at the right position. */
-const INVALID_BYTE = Buffer.from([0xff]);
+const INVALID_UTF8_BYTE = Buffer.from([0xff]);
 const EMPTY_BUFFER = Buffer.alloc(0);
 
 /** Converts a byte stream to UTF-8 and drops the byte order mark. UTF-8 input is passed through unchecked. */
@@ -84,7 +84,7 @@ export class Utf8Transcoder {
   end(): Buffer {
     const isTruncated = this.#incompleteBytes.length > 0;
     this.#incompleteBytes = EMPTY_BUFFER;
-    return isTruncated ? INVALID_BYTE : EMPTY_BUFFER;
+    return isTruncated ? INVALID_UTF8_BYTE : EMPTY_BUFFER;
   }
 
   #convertUtf16(bytes: Buffer, isBigEndian: boolean): Buffer {
@@ -96,7 +96,7 @@ export class Utf8Transcoder {
     const units = bytes.subarray(0, length);
     const text = (isBigEndian ? Buffer.from(units).swap16() : units).toString('utf16le');
     const parts = text.split(/\p{Surrogate}/u).map((part) => Buffer.from(part));
-    return Buffer.concat(parts.flatMap((part, i) => (i === 0 ? [part] : [INVALID_BYTE, part])));
+    return Buffer.concat(parts.flatMap((part, i) => (i === 0 ? [part] : [INVALID_UTF8_BYTE, part])));
   }
 }
 

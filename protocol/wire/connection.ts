@@ -20,7 +20,7 @@ const PROGRESS_PONG_INTERVAL_MS = 500;
 /** The correlation ID of an unsolicited progress pong. No ping uses this ID. */
 const PROGRESS_PONG_ID = 0xffff_ffff;
 /** How long a connection counts as slow after a progress pong. */
-const SLOW_PERIOD_MS = 5000;
+const SLOW_AFTER_PONG_MS = 5000;
 
 export interface CloseReason {
   /** `us`: this side closed. `them`: the other side refused. `network`: the other side is gone or unreachable. */
@@ -43,7 +43,7 @@ export interface ConnectionHandlers<G extends WireMessage = WireMessage> {
   /** All flushed data has been passed to the operating system, either immediately or after buffering. */
   onDrain?(connection: Connection): void;
   /** Output is waiting for `flush`. Without this handler, the connection flushes itself via `Scheduler.defer`. */
-  onDirty?(connection: Connection): void;
+  onFlushNeeded?(connection: Connection): void;
 }
 
 /** Traffic counters. Frames count only when complete; bytes count as they are received or sent. */
@@ -80,7 +80,7 @@ export class Connection {
   #timeoutTimer: Timer | null = null;
   #closeReason: CloseReason | null = null;
   #handoffHandlers: SocketHandlers | null = null;
-  #isDirty = false;
+  #needsFlush = false;
   #flushCount = 0;
   #writeCount = 0;
   #traffic = createTrafficCounters();
@@ -93,9 +93,9 @@ export class Connection {
   #isReading = true;
   #failureCause: FailureCause | undefined;
   /** The sent-frame count when a partial frame last arrived. `#quietSince`: when that count changed, in ms. */
-  #sentFramesSeen = -1;
-  #quietSince = 0;
-  #slowUntil = Number.NEGATIVE_INFINITY;
+  #sentAtPartialFrame = -1;
+  #quietSince_ms = 0;
+  #slowUntil_ms = Number.NEGATIVE_INFINITY;
   /** Sends progress pongs while the connection's owner has paused reading. */
   #progressPongTimer: Timer | null = null;
 
@@ -180,7 +180,7 @@ export class Connection {
 
   /** True if either side recently sent a progress pong: data moves slowly, so expect longer idle periods. */
   get isSlow(): boolean {
-    return this.#scheduler.now() < this.#slowUntil;
+    return this.#scheduler.now() < this.#slowUntil_ms;
   }
 
   /** True from the end of the handshake until the connection starts to close. */
@@ -227,7 +227,7 @@ export class Connection {
   }
 
   flush(): void {
-    this.#isDirty = false;
+    this.#needsFlush = false;
     this.#flushCount++;
     const { bytes } = this.#writer;
     const parts = this.#writer.takeParts();
@@ -348,15 +348,15 @@ export class Connection {
 
   #acknowledgeProgress(): void {
     const now = this.#scheduler.now();
-    const isQuiet = this.#sentFramesSeen === this.#traffic.sentFrames;
-    if (isQuiet && now - this.#quietSince < PROGRESS_PONG_INTERVAL_MS) return;
+    const isQuiet = this.#sentAtPartialFrame === this.#traffic.sentFrames;
+    if (isQuiet && now - this.#quietSince_ms < PROGRESS_PONG_INTERVAL_MS) return;
     if (isQuiet) this.#sendProgressPong();
-    this.#sentFramesSeen = this.#traffic.sentFrames;
-    this.#quietSince = now;
+    this.#sentAtPartialFrame = this.#traffic.sentFrames;
+    this.#quietSince_ms = now;
   }
 
   #sendProgressPong(): void {
-    this.#slowUntil = this.#scheduler.now() + SLOW_PERIOD_MS;
+    this.#slowUntil_ms = this.#scheduler.now() + SLOW_AFTER_PONG_MS;
     this.#enqueue({ kind: 'pong', correlation: PROGRESS_PONG_ID });
   }
 
@@ -390,7 +390,7 @@ export class Connection {
   #dispatch(message: WireMessage): void {
     if (message.kind === 'ping') this.#enqueue({ kind: 'pong', correlation: message.correlation });
     else if (message.kind === 'pong' && message.correlation === PROGRESS_PONG_ID)
-      this.#slowUntil = this.#scheduler.now() + SLOW_PERIOD_MS;
+      this.#slowUntil_ms = this.#scheduler.now() + SLOW_AFTER_PONG_MS;
     else if (message.kind === 'refused') this.#onRefused(message);
     else if (message.kind !== this.#lastAllowedKind && !isAllowedAfterHello(message.kind, this.#remoteRole))
       this.refuse('NOT_ALLOWED', `message ${message.kind} is not allowed on this connection`);
@@ -411,10 +411,10 @@ export class Connection {
     addMessage(this.#writer, message);
     this.#traffic.sentFrames++;
     if (this.#writer.bytes > LIMITS.outgoing_bytes_max) this.#disconnectSlowReader();
-    if (this.#isDirty || this.#state === 'closed') return;
-    this.#isDirty = true;
-    if (this.#owner.onDirty !== undefined) {
-      this.#owner.onDirty(this);
+    if (this.#needsFlush || this.#state === 'closed') return;
+    this.#needsFlush = true;
+    if (this.#owner.onFlushNeeded !== undefined) {
+      this.#owner.onFlushNeeded(this);
       return;
     }
     // Skip this deferred flush if an explicit flush came first: newer messages have scheduled their own.

@@ -5,7 +5,7 @@
  */
 import { bytes as bytesField, FieldError, text, u32, u53 } from '../encoding/fields.js';
 import { MsgpackReader } from '../encoding/reader.js';
-import { ITEM_BYTES_MAX, MsgpackWriter } from '../encoding/writer.js';
+import { ITEM_HEADER_BYTES_MAX, MsgpackWriter } from '../encoding/writer.js';
 import { LIMITS } from '../limits.js';
 
 export const ENVELOPE_VERSION = 1;
@@ -51,7 +51,7 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
   checkEnvelope(envelope);
   const textLength = envelope.group.length + envelope.name.length + envelope.fence.length + envelope.principal.length;
   const writer = new MsgpackWriter(
-    Buffer.allocUnsafe(ITEM_COUNT * ITEM_BYTES_MAX + 3 * textLength + envelope.body.length),
+    Buffer.allocUnsafe(ITEM_COUNT * ITEM_HEADER_BYTES_MAX + 3 * textLength + envelope.body.length),
   );
   writer
     .array(ITEM_COUNT)

@@ -7,17 +7,17 @@ import { LIMITS } from '../limits.js';
 export const FRAME_HEADER_BYTES = 4;
 
 /** The initial buffer size for a fragmented frame body, so that a large declared length costs little memory. */
-const INITIAL_BODY_BYTES = 65_536;
+const INITIAL_BODY_BUFFER_BYTES = 65_536;
 
 /** Shorter payloads are copied, because that is faster than a separate socket write. */
 const ZERO_COPY_BYTES_MIN = 32_768;
 
 /** The minimum and maximum initial capacity of a writer's buffer for one flush. */
-const FLUSH_BYTES_MIN = 512;
-const FLUSH_BYTES_MAX = 65_536;
+const INITIAL_CAPACITY_BYTES_MIN = 512;
+const INITIAL_CAPACITY_BYTES_MAX = 65_536;
 
 /** Node.js allocates shorter Buffers from a shared pool, and each longer one from the system. */
-const POOLED_BYTES_MIN = 4096;
+const POOLED_BUFFER_BYTES_MIN = 4096;
 const POOLED_BUFFERS_MAX = 8;
 
 /** Large flush buffers, reused because allocation is slow, and shared so that idle connections hold no memory. */
@@ -31,9 +31,9 @@ export class FrameDecoder {
   /** The maximum body size in bytes. A change, even from within `onBody`, applies from the next frame header. */
   limit: number;
   #headerBytes = 0;
-  #bodyLength = 0;
+  #declaredBodyBytes = 0;
   #body: Buffer | null = null;
-  #bodyBytes = 0;
+  #receivedBodyBytes = 0;
   #error: ConcordError | null = null;
 
   constructor(limit: number) {
@@ -56,7 +56,7 @@ export class FrameDecoder {
         offset = this.#readHeader(chunk, offset);
         continue;
       }
-      const missing = this.#bodyLength - this.#bodyBytes;
+      const missing = this.#declaredBodyBytes - this.#receivedBodyBytes;
       const available = Math.min(missing, chunk.length - offset);
       const end = offset + available;
       if (available < missing) {
@@ -66,7 +66,7 @@ export class FrameDecoder {
         if (readInPlace === undefined || !readInPlace(chunk, offset, end)) onBody(copyBytes(chunk, offset, end));
       } else {
         this.#appendToBody(chunk, offset, end);
-        const body = this.#body.subarray(0, this.#bodyBytes);
+        const body = this.#body.subarray(0, this.#receivedBodyBytes);
         this.#reset();
         onBody(body);
       }
@@ -78,42 +78,42 @@ export class FrameDecoder {
   #readHeader(chunk: Buffer, start: number): number {
     let offset = start;
     if (this.#headerBytes === 0 && chunk.length - offset >= FRAME_HEADER_BYTES) {
-      this.#bodyLength = chunk.readUInt32BE(offset);
+      this.#declaredBodyBytes = chunk.readUInt32BE(offset);
       this.#headerBytes = FRAME_HEADER_BYTES;
       offset += FRAME_HEADER_BYTES;
     } else {
-      this.#bodyLength = this.#bodyLength * 256 + (chunk[offset] ?? 0);
+      this.#declaredBodyBytes = this.#declaredBodyBytes * 256 + (chunk[offset] ?? 0);
       this.#headerBytes++;
       offset++;
       if (this.#headerBytes < FRAME_HEADER_BYTES) return offset;
     }
-    if (this.#bodyLength === 0) this.#error = new ConcordError('BAD_FRAME', 'invalid frame: its length is 0');
-    if (this.#bodyLength > this.limit)
+    if (this.#declaredBodyBytes === 0) this.#error = new ConcordError('BAD_FRAME', 'invalid frame: its length is 0');
+    if (this.#declaredBodyBytes > this.limit)
       this.#error = new ConcordError(
         'FRAME_TOO_BIG',
-        `frame too large: ${this.#bodyLength} bytes, the limit is ${this.limit}`,
+        `frame too large: ${this.#declaredBodyBytes} bytes, the limit is ${this.limit}`,
       );
     return offset;
   }
 
   #appendToBody(chunk: Buffer, start: number, end: number): void {
-    const filled = this.#bodyBytes + end - start;
+    const filled = this.#receivedBodyBytes + end - start;
     if (this.#body === null || filled > this.#body.length) {
       // Past 64 KiB, allocate the full declared length, because growing in steps would copy the body repeatedly.
-      const capacity = filled > INITIAL_BODY_BYTES ? this.#bodyLength : INITIAL_BODY_BYTES;
-      const larger = Buffer.allocUnsafe(Math.min(this.#bodyLength, capacity));
-      this.#body?.copy(larger, 0, 0, this.#bodyBytes);
+      const capacity = filled > INITIAL_BODY_BUFFER_BYTES ? this.#declaredBodyBytes : INITIAL_BODY_BUFFER_BYTES;
+      const larger = Buffer.allocUnsafe(Math.min(this.#declaredBodyBytes, capacity));
+      this.#body?.copy(larger, 0, 0, this.#receivedBodyBytes);
       this.#body = larger;
     }
-    chunk.copy(this.#body, this.#bodyBytes, start, end);
-    this.#bodyBytes = filled;
+    chunk.copy(this.#body, this.#receivedBodyBytes, start, end);
+    this.#receivedBodyBytes = filled;
   }
 
   #reset(): void {
     this.#headerBytes = 0;
-    this.#bodyLength = 0;
+    this.#declaredBodyBytes = 0;
     this.#body = null;
-    this.#bodyBytes = 0;
+    this.#receivedBodyBytes = 0;
   }
 }
 
@@ -124,10 +124,10 @@ export class FrameWriter {
   #partBytes = 0;
   #buffer: Buffer | null = null;
   #usedBytes = 0;
-  #initialCapacity = FLUSH_BYTES_MIN;
+  #initialCapacity = INITIAL_CAPACITY_BYTES_MIN;
   /** The buffer of the last flush, if it was small, and the view of it that was returned. */
-  #smallBuffer: Buffer | null = null;
-  #smallView: Buffer | null = null;
+  #lastSmallBuffer: Buffer | null = null;
+  #lastSmallView: Buffer | null = null;
   /** The buffer of the last flush, if it qualifies for the buffer pool. */
   #poolCandidate: Buffer | null = null;
 
@@ -195,7 +195,7 @@ export class FrameWriter {
 
   /** Declares that the bytes taken so far have been sent, so that their memory can be overwritten. */
   reuse(): void {
-    this.#buffer ??= this.#smallBuffer;
+    this.#buffer ??= this.#lastSmallBuffer;
     if (this.#poolCandidate === null) return;
     if (bufferPool.push(this.#poolCandidate) > POOLED_BUFFERS_MAX) bufferPool.shift();
     this.#poolCandidate = null;
@@ -211,16 +211,17 @@ export class FrameWriter {
     if (this.#buffer === null || this.#usedBytes === 0) return null;
     const buffer = this.#buffer;
     // Reuse the previous view, because many responses have the same length as the previous one.
-    const previousView = buffer === this.#smallBuffer ? this.#smallView : null;
+    const previousView = buffer === this.#lastSmallBuffer ? this.#lastSmallView : null;
     const view = previousView?.length === this.#usedBytes ? previousView : buffer.subarray(0, this.#usedBytes);
-    const isSmall = buffer.length === FLUSH_BYTES_MIN;
-    this.#smallBuffer = isSmall ? buffer : null;
-    this.#smallView = isSmall ? view : null;
-    this.#poolCandidate = buffer.length >= POOLED_BYTES_MIN && buffer.length <= FLUSH_BYTES_MAX ? buffer : null;
+    const isSmall = buffer.length === INITIAL_CAPACITY_BYTES_MIN;
+    this.#lastSmallBuffer = isSmall ? buffer : null;
+    this.#lastSmallView = isSmall ? view : null;
+    this.#poolCandidate =
+      buffer.length >= POOLED_BUFFER_BYTES_MIN && buffer.length <= INITIAL_CAPACITY_BYTES_MAX ? buffer : null;
     // The next flush is likely to be as large as this one.
     this.#initialCapacity = Math.min(
-      Math.max(1 << (32 - Math.clz32(this.#usedBytes - 1)), FLUSH_BYTES_MIN),
-      FLUSH_BYTES_MAX,
+      Math.max(1 << (32 - Math.clz32(this.#usedBytes - 1)), INITIAL_CAPACITY_BYTES_MIN),
+      INITIAL_CAPACITY_BYTES_MAX,
     );
     this.#buffer = null;
     this.#usedBytes = 0;
@@ -239,8 +240,8 @@ export class FrameWriter {
 
 function allocateBuffer(bytes: number): Buffer {
   // A small buffer is retained for the next flush, so it must not pin a slab of the shared Node.js pool.
-  if (bytes === FLUSH_BYTES_MIN) return Buffer.allocUnsafeSlow(bytes);
-  const index = bytes < POOLED_BYTES_MIN ? -1 : bufferPool.findLastIndex(({ length }) => length >= bytes);
+  if (bytes === INITIAL_CAPACITY_BYTES_MIN) return Buffer.allocUnsafeSlow(bytes);
+  const index = bytes < POOLED_BUFFER_BYTES_MIN ? -1 : bufferPool.findLastIndex(({ length }) => length >= bytes);
   return index < 0 ? Buffer.allocUnsafe(bytes) : (bufferPool.splice(index, 1)[0] as Buffer);
 }
 

@@ -6,7 +6,7 @@
 import { checkEncodable, decode, encodeBorrowed } from '../encoding/codec.js';
 import { any } from '../encoding/fields.js';
 import { ignoreFieldError, MsgpackReader } from '../encoding/reader.js';
-import { ITEM_BYTES_MAX, MsgpackWriter } from '../encoding/writer.js';
+import { ITEM_HEADER_BYTES_MAX, MsgpackWriter } from '../encoding/writer.js';
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import { FILE_SERVICE, HASH_BYTES, HASH_FIELD } from '../schema/services/files.js';
@@ -21,7 +21,7 @@ import {
 } from './messages.js';
 
 /** An upper bound on the total size of a message's numbers, flags and item headers. */
-const OVERHEAD_BYTES_MAX = 64;
+const MESSAGE_OVERHEAD_BYTES_MAX = 64;
 const EMPTY_BUFFER = Buffer.alloc(0);
 
 /** The start of a message's MessagePack array: its length (`items`) and its first element (`number`). */
@@ -46,7 +46,7 @@ const ANSWER = headerOf('answer');
 const reader = new MsgpackReader('the message');
 
 /** Only messages with an `any` field are checked before encoding. The types of the others guarantee valid values. */
-const MESSAGES_WITH_ANY: ReadonlySet<string> = new Set(
+const MESSAGES_WITH_ANY_FIELD: ReadonlySet<string> = new Set(
   Object.entries(MESSAGES)
     .filter(([, schema]) => Object.values(schema.fields).some((field) => field === any))
     .map(([name]) => name),
@@ -56,10 +56,10 @@ const MESSAGES_WITH_ANY: ReadonlySet<string> = new Set(
 export function addMessage(frames: FrameWriter, message: WireMessage): void {
   if (message.kind === 'chunk_write') {
     const { correlation, hash, data, spread } = message;
-    const prefix = beginPrefix(CHUNK_WRITE, hash.length).uint(correlation).bytes(hash).bytesHeader(data.length);
+    const prefix = beginZeroCopyPrefix(CHUNK_WRITE, hash.length).uint(correlation).bytes(hash).bytesHeader(data.length);
     frames.addZeroCopy(prefix.view(), data, encodeBorrowed(spread));
   } else if (message.kind === 'answer' && Buffer.isBuffer(message.value)) {
-    const prefix = beginPrefix(ANSWER, 0).uint(message.correlation).bytesHeader(message.value.length);
+    const prefix = beginZeroCopyPrefix(ANSWER, 0).uint(message.correlation).bytesHeader(message.value.length);
     frames.addZeroCopy(prefix.view(), message.value, EMPTY_BUFFER);
   } else {
     const writer = writeInPlace(frames, message);
@@ -91,7 +91,7 @@ function writeInPlace(frames: FrameWriter, message: WireMessage): MsgpackWriter 
     case 'append': {
       const { group, term, previousIndex, previousTerm, commit, runs } = message;
       let payload_max = 3 * group.length;
-      for (const batch of runs) payload_max += ITEM_BYTES_MAX + batch.length;
+      for (const batch of runs) payload_max += ITEM_HEADER_BYTES_MAX + batch.length;
       const writer = beginFrame(frames, APPEND, payload_max);
       writer.text(group).uint(term).uint(previousIndex).uint(previousTerm).uint(commit).array(runs.length);
       for (const batch of runs) writer.bytes(batch);
@@ -109,18 +109,20 @@ function writeInPlace(frames: FrameWriter, message: WireMessage): MsgpackWriter 
 
 /** `payload_max` must cover all strings and binaries, or the writer would continue outside the frame's buffer. */
 function beginFrame(frames: FrameWriter, { items, number }: MessageHeader, payload_max: number): MsgpackWriter {
-  return new MsgpackWriter(frames.begin(OVERHEAD_BYTES_MAX + payload_max), frames.position).array(items).uint(number);
+  return new MsgpackWriter(frames.begin(MESSAGE_OVERHEAD_BYTES_MAX + payload_max), frames.position)
+    .array(items)
+    .uint(number);
 }
 
 /** Begins the part of a message that precedes a large binary, which is not copied. */
-function beginPrefix({ items, number }: MessageHeader, payload_max: number): MsgpackWriter {
-  return new MsgpackWriter(Buffer.allocUnsafe(OVERHEAD_BYTES_MAX + payload_max)).array(items).uint(number);
+function beginZeroCopyPrefix({ items, number }: MessageHeader, payload_max: number): MsgpackWriter {
+  return new MsgpackWriter(Buffer.allocUnsafe(MESSAGE_OVERHEAD_BYTES_MAX + payload_max)).array(items).uint(number);
 }
 
 /** The result is valid only until the next call of any encoder, so copy it immediately. @throws ConcordError INVALID */
 export function encodeMessage(message: WireMessage): Buffer {
   const fields = messageToArray(message);
-  if (MESSAGES_WITH_ANY.has(message.kind)) checkEncodable(fields);
+  if (MESSAGES_WITH_ANY_FIELD.has(message.kind)) checkEncodable(fields);
   return encodeBorrowed(fields);
 }
 
@@ -133,7 +135,7 @@ export function checkAdminMessage(message: MessageOf<'admin'>): void {
       throw new ConcordError('INVALID', `${name}: ${(error as Error).message}`);
     }
   }
-  const bytes = encodeMessage(message).length + OVERHEAD_BYTES_MAX;
+  const bytes = encodeMessage(message).length + MESSAGE_OVERHEAD_BYTES_MAX;
   if (bytes <= LIMITS.frame_bytes_max) return;
   throw new ConcordError('TOO_BIG', `message too large: ${bytes} bytes, the limit is ${LIMITS.frame_bytes_max}`);
 }

@@ -32,7 +32,7 @@ describe('coherent cache', () => {
   /** Returns the newest value of the key `city` in the node's cache, even if it is not replicated yet. */
   const newestValue = (node: string) => {
     const line = cluster.node(node).cache.host.controller.tryHit('city', 0);
-    return line?.newest.value && decode(line.newest.value);
+    return line?.newestRecord.value && decode(line.newestRecord.value);
   };
   const stateAt = (node: string, key: string) => cluster.node(node).cache.host.controller.stateOf(key);
 

@@ -2,7 +2,7 @@
  * A client that produces and consumes jobs. It randomly acks, nacks, releases, rejects or abandons them, and records
  * every action.
  */
-import { visibilityFor, type WorkerTask } from '../../protocol/client/queues/worker-task.js';
+import { visibilityForJobTimeout, type WorkerTask } from '../../protocol/client/queues/worker-task.js';
 import type { CallOptions, Cluster, Message, Task } from '../../protocol/client/types.js';
 import type { DeliveryRecord, ProduceRecord, RequestOutcome, WorkerAction } from './job-checker.js';
 import type { JobJournalLine } from './job-journal.js';
@@ -213,7 +213,7 @@ export class JobClient {
   async #runWorker(queue: string): Promise<void> {
     const { dice, now, sleep } = this.#env;
     const limit_ms = dice.pick([0, 0, 1000, 3000]);
-    const visibility_ms = visibilityFor(limit_ms);
+    const visibility_ms = visibilityForJobTimeout(limit_ms);
     const startedAt = now();
     /**
      * Bounds the time of the worker's consume request. The messages of one response are handled in the same tick, and

@@ -5,7 +5,7 @@
 import type { Cluster } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import type { OperationName } from '../../protocol/schema/operations.js';
-import { HOLD_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
+import { HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { LOCK_MODES } from '../../protocol/schema/services/locks.js';
 
 const LONG_WAIT_MS = 60_000;
@@ -84,7 +84,7 @@ const createCacheLineCase = (wait: WaitCase['wait']): WaitCase => ({
     ((await other.command('line.take', [TAKE_MODE.X, 0], keyOptions(name))).value as readonly number[])[0],
   wait,
   unblock: ({ other, name }, grant) =>
-    other.command('line.give', [[name, grant as number, HOLD_STATE.I, 0, null]], keyOptions(name)),
+    other.command('line.give', [[name, grant as number, HELD_LINE_STATE.I, 0, null]], keyOptions(name)),
   isStillAvailable: async ({ other, name }) => (await other.read('line.find', [], keyOptions(name))).value === null,
 });
 

@@ -6,7 +6,7 @@ import { isQuorum } from '../../node/raft/quorum.js';
 import type { ClusterMember } from '../../node/services/cluster/members.js';
 import { hasZoneChoice } from '../../node/shards/assignment.js';
 import { chooseVoters } from '../../node/shards/voters.js';
-import { domainSizes, spreadEvenly } from '../../protocol/schema/primitives/replication.js';
+import { domainSizes, spreadReplicas } from '../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import type { SimulatedCluster } from './cluster.js';
 
@@ -76,7 +76,7 @@ export function findPlacementProblem(cluster: SimulatedCluster, copies: number):
   const { zoneOf } = map;
   const [stale] = members.filter((id) => cluster.isUp(id) && zoneOf(id) !== (cluster.zones.get(id) ?? ''));
   if (stale !== undefined) return `the cluster map has ${stale} in outdated zone "${zoneOf(stale)}"`;
-  const expectedSpread = spreadEvenly(domainSizes(members, zoneOf), copies).join();
+  const expectedSpread = spreadReplicas(domainSizes(members, zoneOf), copies).join();
   for (const { group, replicas, settled } of placements) {
     const { voters: currentVoters, outgoing, learners } = cluster.raftChecker.configuration(group);
     if (!settled || outgoing.length + learners.length > 0 || !haveSameIds(currentVoters, replicas))

@@ -8,7 +8,7 @@ import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { type Permission, parsePermissions } from '../../protocol/schema/primitives/permissions.js';
-import { HOLD_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
+import { HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { packPermissions } from '../../protocol/schema/services/users.js';
 import { hashSecret } from '../../protocol/secrets/secret.js';
 import { SimulatedCluster } from './cluster.js';
@@ -94,7 +94,7 @@ describe('cache line recall timeout', () => {
     const grant = await takeCacheLine(holder, TAKE_MODE.X);
     const startedAt = cluster.time.now();
     const written = operator.cache().set(KEY, 2, { durability: 'quorum' });
-    for (const keep of [HOLD_STATE.E, HOLD_STATE.S]) {
+    for (const keep of [HELD_LINE_STATE.E, HELD_LINE_STATE.S]) {
       await cluster.advance(1000);
       await cluster.result(holder.command('line.give', [[KEY, grant, keep, 0, null]] as never, { key: KEY }));
       holder.command('line.take', [TAKE_MODE.X, 0], { key: KEY }).catch(() => {});

@@ -74,8 +74,8 @@ async function fetchNodeCertificate(cluster: Cluster, options?: CallOptions): Pr
 }
 
 /** Lists users who lack a secret for the CA. If the cluster records no CAs, lists users with only one secret. */
-export function usersNeedingSecret(authority: string, { users, recordsCas }: SecretListing): string[] {
-  return recordsCas
+export function usersNeedingSecret(authority: string, { users, hasCaIds }: SecretListing): string[] {
+  return hasCaIds
     ? findUsersWithoutSecret(authority, users)
     : users.filter(([, ids]) => ids.length === 1).map(([user]) => user);
 }

@@ -6,7 +6,7 @@ import {
   fileQuorumOf,
   majorityOf,
   REPLICAS_DEFAULT,
-  spreadEvenly,
+  spreadReplicas,
   type ZoneLookup,
 } from '../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
@@ -79,7 +79,7 @@ export function stayingMembers(status: ClusterStatus): string[] {
 /** Counts the shards that are not moving, and whose voters match the replication factor and the zones. */
 export function countPlacedShards(status: ClusterStatus, replicas: number): number {
   const { zoneOf } = clusterMapOf(status);
-  const expected = spreadEvenly(domainSizes(stayingMembers(status), zoneOf), replicas).join();
+  const expected = spreadReplicas(domainSizes(stayingMembers(status), zoneOf), replicas).join();
   return groupRows(status, status.groups).filter(
     ({ group, replicas: voters, doing }) =>
       group !== COORDINATION_GROUP && doing === null && domainSizes(voters, zoneOf).join() === expected,

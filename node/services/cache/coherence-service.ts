@@ -7,7 +7,12 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { readAccess, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
-import { CACHE_SERVICE, HOLD_STATE, KEEP_EXPIRY_MARKER, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
+import {
+  CACHE_SERVICE,
+  HELD_LINE_STATE,
+  KEEP_EXPIRY_MARKER,
+  TAKE_MODE,
+} from '../../../protocol/schema/services/cache.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
 import { writeInteger } from '../../engine/fast-codec.js';
@@ -160,16 +165,16 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     // Ignore a message about an earlier grant, or about a cache line that is being recovered from the backup replica.
     if (line === undefined || holdOf(line, session)?.grant !== grant || line.isOrphaned) return false;
     const isOwner = line.owner === session;
-    if (keep === HOLD_STATE.E && !isOwner) return false;
+    if (keep === HELD_LINE_STATE.E && !isOwner) return false;
     const isNewer = record !== null && versionOf(record) > (this.#directory.savedVersions.get(key) ?? 0);
     if (isOwner && isNewer) this.#writeRecord(key, record, at);
     this.#lines.touch(key);
-    if (keep === HOLD_STATE.E) {
+    if (keep === HELD_LINE_STATE.E) {
       line.backup = backup;
       return true;
     }
     if (isOwner) this.#directory.clearOwner(key, line);
-    if (keep === HOLD_STATE.I) this.#directory.removeHold(key, line, session);
+    if (keep === HELD_LINE_STATE.I) this.#directory.removeHold(key, line, session);
     this.#serveWaiters(key, line, at, effects);
     return true;
   }
@@ -307,7 +312,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       (!isHeld && this.#directory.holdCount >= cache_holds_max) ||
       (this.#keys.size >= cache_keys_max && this.#keys.find(key) === undefined);
     if (isFull && mode === TAKE_MODE.X) return TOO_MANY_KEYS;
-    if (isFull || (!isExclusive && others >= sharers_max)) return this.#grantResult(key, 0, HOLD_STATE.S, 0, at);
+    if (isFull || (!isExclusive && others >= sharers_max)) return this.#grantResult(key, 0, HELD_LINE_STATE.S, 0, at);
     const line = existing ?? { holds: [], owner: 0, backup: 0, isOrphaned: false, waiting: [] };
     if (existing === undefined) this.#lines.put(key, line);
     else this.#lines.touch(key);
@@ -316,7 +321,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     line.owner = isExclusive ? session : 0;
     line.backup = isExclusive ? backup : 0;
     this.#directory.updateExpiry(key);
-    return this.#grantResult(key, at.index, isExclusive ? HOLD_STATE.E : HOLD_STATE.S, line.backup, at);
+    return this.#grantResult(key, at.index, isExclusive ? HELD_LINE_STATE.E : HELD_LINE_STATE.S, line.backup, at);
   }
 
   #grantResult(key: string, grant: number, state: number, backup: number, at: Position): Outcome {
@@ -389,7 +394,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     this.#lines.touch(key);
     this.#directory.markRecalled(key, hold, RECALL.give, at.time);
     this.#counts.recalls++;
-    effects.notify({ session, recall: [key, hold.grant, HOLD_STATE.I] });
+    effects.notify({ session, recall: [key, hold.grant, HELD_LINE_STATE.I] });
   }
 
   oldestRecalls(): IterableIterator<readonly [session: number, time: number]> {
@@ -409,7 +414,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       const hold = line && holdOf(line, session);
       if (line === undefined || hold === undefined || line.isOrphaned) continue;
       count++;
-      effects.notify({ session, recall: [key, hold.grant, HOLD_STATE.I] });
+      effects.notify({ session, recall: [key, hold.grant, HELD_LINE_STATE.I] });
       this.#lines.touch(key);
       if (line.owner === session) this.#directory.clearOwner(key, line);
       this.#directory.removeHold(key, line, session);

@@ -1,6 +1,6 @@
 /** Decodes what a command needs from a cache line, and determines which caches must relinquish their copies. */
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
-import { CACHE_SERVICE, HOLD_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
+import { CACHE_SERVICE, HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { readArgument } from '../../engine/fast-codec.js';
 import { EXPIRY_OPERATION, type LineRow, RECALL, type WaitingRequest } from './rows.js';
 
@@ -63,7 +63,7 @@ export function isConflicting(line: LineRow, session: number, requester: number,
 
 /** Returns the state (`HOLD_STATE.S` or `HOLD_STATE.I`) in which a cache can keep a recalled cache line. */
 export function stateAfterRecall(recall: number): number {
-  return recall === RECALL.share ? HOLD_STATE.S : HOLD_STATE.I;
+  return recall === RECALL.share ? HELD_LINE_STATE.S : HELD_LINE_STATE.I;
 }
 
 export function modeOf([mode]: ArgumentOf<'line.take'>): number {

@@ -6,10 +6,10 @@ import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import type { Permission } from '../../../protocol/schema/primitives/permissions.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import {
-  AUTHORITY_ID_BYTES,
+  CA_ID_BYTES,
   PERMISSION_LIST,
   packPermissions,
-  SECRET_AUTHORITIES,
+  SECRET_CA_IDS,
   SECRET_HASH_BYTES,
   USER_SERVICE,
   unpackPermissions,
@@ -80,7 +80,7 @@ const USER_ROW: RowCodec<string, User> = {
     const hasAuthorities = Array.isArray(packed) && packed.length === 4;
     const [rights, secrets, ends] = USER_FIELDS.check(hasAuthorities ? packed.slice(0, 3) : packed);
     const [, , , authorities] = hasAuthorities ? packed : [];
-    const ids = hasAuthorities ? SECRET_AUTHORITIES.check(authorities) : [];
+    const ids = hasAuthorities ? SECRET_CA_IDS.check(authorities) : [];
     return {
       rights: unpackPermissions(rights),
       ...packSecrets(secrets.map((hash, i) => copySecret(hash, ids[i] ?? null))),
@@ -232,7 +232,7 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
 
   #addSecret([name, hash, authority, replaces]: ArgumentOf<'user.secret'>): Outcome {
     if (hash.length !== SECRET_HASH_BYTES) return rejection('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
-    if (authority.length !== AUTHORITY_ID_BYTES)
+    if (authority.length !== CA_ID_BYTES)
       return rejection('INVALID', 'the ID of a certificate authority must be 16 bytes long');
     const user = this.#table.get(name);
     if (user === undefined) return rejection('NO_SUCH_USER', `user ${name} does not exist`, { name });

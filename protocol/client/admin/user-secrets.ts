@@ -25,7 +25,7 @@ export async function addSecret(
 export interface SecretListing {
   readonly users: readonly UserAuthorities[];
   /** False if the cluster's release is too old to record the CA of each secret. */
-  readonly recordsCas: boolean;
+  readonly hasCaIds: boolean;
 }
 
 /** Lists the CA of each secret of each user. The temporary user of an invitation is listed without secrets. */
@@ -41,14 +41,14 @@ export async function listSecrets(cluster: Cluster, options?: CallOptions): Prom
       );
       const [rows, hasMore] = value as ResultOf<'user.authorities'>;
       for (const [user, ids] of rows) users.push([user, ids.map((id) => id && Buffer.from(id).toString('hex'))]);
-      if (!hasMore) return { users, recordsCas: true };
+      if (!hasMore) return { users, hasCaIds: true };
     }
   } catch (error) {
     if (!isUnknownCommand(error)) throw error;
     const { rows } = await listUsers(cluster, '', options);
     return {
       users: rows.map(([user, , secrets, left_ms]) => [user, new Array(left_ms > 0 ? 0 : secrets).fill(null)]),
-      recordsCas: false,
+      hasCaIds: false,
     };
   }
 }

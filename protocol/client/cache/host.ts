@@ -41,10 +41,10 @@ import { TakeWindow } from './take-window.js';
 /** Timeout for ending the session. Also for relinquishing cache lines, in a near cache or if the log is unwritable. */
 const CLOSE_TIMEOUT_MS = 1000;
 /** How long `close` waits for the session to end if the Raft log accepts no writes. */
-const NO_WRITES_TIMEOUT_MS = 250;
+const UNWRITABLE_CLOSE_TIMEOUT_MS = 250;
 /** Limits of one command that relinquishes cache lines: their number, and the size of their keys and values. */
-const GIVE_LINES_MAX = 1000;
-const GIVE_BYTES_MAX = 500_000;
+const LINES_PER_GIVE_MAX = 1000;
+const BYTES_PER_GIVE_MAX = 500_000;
 /** A closing cache relinquishes this many cache lines at a time, so that a recalled one is not queued behind all. */
 const CLOSE_BATCH_LINES = 2000;
 /** Maximum encoded size of a cache line, excluding its key and value. */
@@ -61,13 +61,13 @@ export interface CacheHostHandlers<R> {
   onSessionOpened?(session: number): void;
   onSessionEnded?(): void;
   /** Must send a write to the backup replica whose session is `backup`. */
-  replicate?(key: string, backup: number, record: LineRecord): void;
+  sendToBackup?(key: string, backup: number, record: LineRecord): void;
   /** Called when the key's shard has stored `version`. */
   onFlushed?(key: string, version: number): void;
   /** Returns the trace that records the requests for `key`, or undefined if the key is not being traced. */
   traceFor?(key: string): HopTracer | undefined;
   /** Called with the cache lines whose owner's session has ended and whose backup replica is this cache. */
-  onOrphans?(group: string, orphans: RecallNotice['orphans']): void;
+  onOrphanedLines?(group: string, orphans: RecallNotice['orphans']): void;
 }
 
 export interface CacheHostSettings extends CacheControllerSettings {
@@ -80,16 +80,16 @@ export interface CacheHostSettings extends CacheControllerSettings {
 /** Determines how long a closing cache waits before it ends its session. */
 export interface ClosePolicy {
   /** True while other caches still depend on this cache. */
-  isNeeded(): boolean;
+  isNeededByPeers(): boolean;
   /** True if the Raft log accepts no writes, so that no other cache could acquire this cache's keys. */
-  isCutOff(): boolean;
+  isLogUnwritable(): boolean;
   /** Maximum wait while the Raft log accepts writes. */
   readonly timeout_ms: number;
 }
 
 const NEAR_CACHE_CLOSE_POLICY: ClosePolicy = {
-  isNeeded: () => false,
-  isCutOff: () => false,
+  isNeededByPeers: () => false,
+  isLogUnwritable: () => false,
   timeout_ms: CLOSE_TIMEOUT_MS,
 };
 
@@ -102,7 +102,7 @@ export class CacheHost<R> implements ClientService {
   readonly #handlers: CacheHostHandlers<R>;
   readonly #session: Session;
   /** True for a node's cache, which always keeps a session open because it is the backup replica of other caches. */
-  readonly #isNode: boolean;
+  readonly #isNodeCache: boolean;
   readonly #recallWatchByShard = new Map<string, RecallWatch>();
   readonly #takeWindows = new Map<string, TakeWindow>();
   readonly #tickTimer = new CallbackTimer(() => {
@@ -129,7 +129,7 @@ export class CacheHost<R> implements ClientService {
     this.#nodes = settings.nodes;
     this.#handlers = handlers;
     this.#session = this.#connection.session;
-    this.#isNode = settings.canOwn;
+    this.#isNodeCache = settings.canOwn;
   }
 
   get session(): SessionInfo {
@@ -174,7 +174,7 @@ export class CacheHost<R> implements ClientService {
 
   /** True if other caches would have to wait for this cache's session to end before they get some of its keys. */
   get holdsLines(): boolean {
-    return this.controller.heldCount > 0 || this.#givesInFlight.size > 0 || this.controller.pendingGives.length > 0;
+    return this.controller.heldLineCount > 0 || this.#givesInFlight.size > 0 || this.controller.pendingGives.length > 0;
   }
 
   get hasUnflushedWrites(): boolean {
@@ -194,12 +194,12 @@ export class CacheHost<R> implements ClientService {
   }
 
   /** Subscribes to recalls and recovery requests of all shards, because a backup replica may hold no key of a shard. */
-  watchAll(): void {
+  watchAllShards(): void {
     for (const group of shardGroupNames(this.links.shards)) this.#subscribeToRecalls(group);
   }
 
   /** As backup replica of the ended session `owner`, writes its records to one shard and frees its cache lines. */
-  recover(
+  recoverOrphanedLines(
     group: string,
     owner: number,
     backedUp: ReadonlyMap<string, LineRecord>,
@@ -222,7 +222,7 @@ export class CacheHost<R> implements ClientService {
   }
 
   /** As backup replica of `owner`, writes the backed-up values to their shards. `owner` keeps its cache lines. */
-  save(
+  saveBackedUpRecords(
     owner: number,
     backedUp: ReadonlyMap<string, LineRecord>,
     onWritten: (key: string, version: number) => void,
@@ -275,7 +275,7 @@ export class CacheHost<R> implements ClientService {
   }
 
   /** Sends `line.reclaim` to a shard. `done` gets the number of reclaimed cache lines, or 0 if the command failed. */
-  reclaim(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void {
+  reclaimLines(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void {
     this.#submit(group, { operation: LINE_OPERATIONS.reclaim, body: encode([session, asBackup]) }, (lines) =>
       done(Number(lines ?? 0)),
     );
@@ -297,7 +297,7 @@ export class CacheHost<R> implements ClientService {
 
   /** Relinquishes all cache lines, ends the session and disconnects. A node lets an unneeded session expire. */
   close(done: () => void, policy: ClosePolicy = NEAR_CACHE_CLOSE_POLICY): void {
-    const { isNeeded, isCutOff, timeout_ms } = policy;
+    const { isNeededByPeers, isLogUnwritable, timeout_ms } = policy;
     this.#isClosing = true;
     const start_ms = this.timers.now();
     const pollTimer = new CallbackTimer(() => {
@@ -305,8 +305,8 @@ export class CacheHost<R> implements ClientService {
       for (const { lines } of this.#givesInFlight.values()) inFlight += lines;
       if (inFlight < CLOSE_BATCH_LINES)
         this.withController((controller, now_ms) => controller.evictAll(now_ms, CLOSE_BATCH_LINES));
-      const isUnavailable = isCutOff();
-      const isWaiting = isNeeded() || this.hasUnflushedWrites || (this.holdsLines && !isUnavailable);
+      const isUnavailable = isLogUnwritable();
+      const isWaiting = isNeededByPeers() || this.hasUnflushedWrites || (this.holdsLines && !isUnavailable);
       const limit_ms = isUnavailable ? CLOSE_TIMEOUT_MS : timeout_ms;
       if (isWaiting && this.timers.now() < start_ms + limit_ms) this.timers.set(pollTimer, 5);
       else this.#endSession(done, isUnavailable);
@@ -324,7 +324,7 @@ export class CacheHost<R> implements ClientService {
   // ---- session events
 
   needsSession(): boolean {
-    return !this.#isClosing && !this.#isClosed && (this.#isNode || this.controller.hasWaitingRequests);
+    return !this.#isClosing && !this.#isClosed && (this.#isNodeCache || this.controller.hasWaitingRequests);
   }
 
   onSessionOpened(session: number): void {
@@ -357,7 +357,7 @@ export class CacheHost<R> implements ClientService {
   onLinkDown(link: Link, _wasUp: boolean, reason: CloseReason): void {
     for (const watch of this.#recallWatchByShard.values()) watch.onLinkDown(link);
     // The user or secret was removed, so no recall can arrive. Evict now, or the lease would allow hits for 2 s more.
-    if (!this.#isNode && reason.error?.code === 'LOGIN_FAILED')
+    if (!this.#isNodeCache && reason.error?.code === 'LOGIN_FAILED')
       this.withController((controller, now_ms) => controller.evictAll(now_ms));
   }
 
@@ -431,7 +431,7 @@ export class CacheHost<R> implements ClientService {
         this.#handlers.onLineDropped(action.key);
         return;
       case 'record':
-        this.#handlers.replicate?.(action.key, action.backup, action.record);
+        this.#handlers.sendToBackup?.(action.key, action.backup, action.record);
         return;
       default:
         action satisfies never;
@@ -514,16 +514,16 @@ export class CacheHost<R> implements ClientService {
 
   #onGiveResponse(gives: readonly GiveAction[], accepted: readonly boolean[]): void {
     this.withController((controller, now_ms) => {
-      for (const [i, { key, grant, keep, backup, record }] of gives.entries()) {
+      for (const [i, { key, grant, keep, backupSession, record }] of gives.entries()) {
         if (record === null || !accepted[i]) continue;
-        if (keep === 'E') controller.onFlushed(key, grant, record.version, backup, now_ms);
+        if (keep === 'E') controller.onFlushed(key, grant, record.version, backupSession, now_ms);
         this.#handlers.onFlushed?.(key, record.version);
       }
     });
   }
 
   #onRecalls(group: string, { recalls, orphans }: RecallNotice): void {
-    if (orphans.length > 0) this.#handlers.onOrphans?.(group, orphans);
+    if (orphans.length > 0) this.#handlers.onOrphanedLines?.(group, orphans);
     this.withController((controller, now_ms) => {
       for (const [key, grant, to] of recalls) controller.onRecall(key, grant, to === 0 ? 'I' : 'S', now_ms);
     });
@@ -566,14 +566,14 @@ export class CacheHost<R> implements ClientService {
       this.halt();
       done();
     };
-    const canLeaveToExpire = this.#isNode && !this.holdsLines && !this.controller.isAwaitingGrant;
+    const canLeaveToExpire = this.#isNodeCache && !this.holdsLines && !this.controller.isAwaitingGrant;
     if (canLeaveToExpire || !this.#session.isOpen || this.links.leaderLink(COORDINATION_GROUP) === undefined) {
       finish();
       return;
     }
     this.#isEndingSession = true;
     this.controller.onLeaseUncertain();
-    this.closeSession(this.#session.info.id, isCutOff ? NO_WRITES_TIMEOUT_MS : CLOSE_TIMEOUT_MS, finish);
+    this.closeSession(this.#session.info.id, isCutOff ? UNWRITABLE_CLOSE_TIMEOUT_MS : CLOSE_TIMEOUT_MS, finish);
   }
 }
 
@@ -590,7 +590,7 @@ function countLinesPerCommand(lines: readonly (readonly [key: string, record: Li
   let bytes = 0;
   const end = lines.findIndex(([key, record], i) => {
     bytes += LINE_OVERHEAD_BYTES + Buffer.byteLength(key) + (record?.value?.length ?? 0);
-    return i > 0 && (i === GIVE_LINES_MAX || bytes > GIVE_BYTES_MAX);
+    return i > 0 && (i === LINES_PER_GIVE_MAX || bytes > BYTES_PER_GIVE_MAX);
   });
   return end < 0 ? lines.length : end;
 }

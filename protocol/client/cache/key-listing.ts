@@ -13,7 +13,7 @@ import type { KeysOptions } from './types.js';
 
 type KeyPage = ResultOf<'line.keys'>;
 
-const PAGE_SIZE = CACHE_SERVICE.limits.lines_per_command_max.value;
+const KEYS_PER_PAGE = CACHE_SERVICE.limits.lines_per_command_max.value;
 
 /** Lists the keys that start with `prefix`. `filterExisting` queries the caches for which keys have a value. */
 export async function* listKeys(
@@ -45,7 +45,7 @@ export async function* listKeys(
   }
   async function* listShardKeys(group: string): AsyncGenerator<string, void, undefined> {
     for (let cursor = after; ; ) {
-      const argument: ArgumentOf<'line.keys'> = [prefix, cursor, PAGE_SIZE];
+      const argument: ArgumentOf<'line.keys'> = [prefix, cursor, KEYS_PER_PAGE];
       const page =
         (await skipIfUnavailable(
           group,
@@ -86,13 +86,13 @@ async function* mergeSorted(
   }
 }
 
-const KEY_CONCURRENCY = 256;
+const CONCURRENT_KEYS_MAX = 256;
 
 /** Calls `action` with bounded concurrency, so a timeout excludes queueing. Rejects and stops at the first failure. */
 export async function forEachConcurrent<I>(
   items: Iterable<I>,
   action: (item: I) => Promise<unknown>,
-  concurrency = KEY_CONCURRENCY,
+  concurrency = CONCURRENT_KEYS_MAX,
 ): Promise<void> {
   const all = [...items];
   let next = 0;

@@ -14,7 +14,7 @@ const PROBE_TIMEOUT_MS = 1000;
 
 type ReadAtNode = (key: string, options: ResolvedOptions, flags: number) => Promise<CallResponse>;
 
-export class KeyProbe {
+export class KeyExistenceProbe {
   readonly #connection: ClusterConnection;
   readonly #read: ReadAtNode;
   /** The number of keys that each node has resolved so far, so that the likeliest owner is queried first. */

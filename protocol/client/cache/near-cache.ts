@@ -28,14 +28,14 @@ import { CACHE_OPTIONS } from './options.js';
 import { checkKeys, type NearReads, type RemoteCache } from './remote-cache.js';
 import type { CacheEntry, KeysOptions, NearCache, NearCacheOptions, WriteOptions, WriteResult } from './types.js';
 
-const DEFAULT_LINES = 10_000;
-const DEFAULT_BYTES = 64 << 20;
+const DEFAULT_LINES_MAX = 10_000;
+const DEFAULT_BYTES_MAX = 64 << 20;
 const LISTENERS_MAX = 1024;
 
 /** Maximum reads in flight for one `getMany`. The other keys are queued, so their timeouts do not start yet. */
 const READS_IN_FLIGHT_MAX = 512;
 /** Stored in place of a cache line's decoded value if readers cannot safely share that value. */
-const UNSHARED = Symbol('unshared');
+const UNSHAREABLE_VALUE = Symbol('unshared');
 
 class NearCacheRead implements HeapTimer {
   at_ms = 0;
@@ -70,7 +70,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
   /** `remote` is shared with `cache()`, so that updates through both are batched together. */
   constructor(connection: ClusterConnection, remote: RemoteCache<T>, options: NearCacheOptions | undefined) {
     const { env, links, settings } = connection;
-    const { lines = DEFAULT_LINES, bytes = DEFAULT_BYTES } = parseSizeLimits(options);
+    const { lines = DEFAULT_LINES_MAX, bytes = DEFAULT_BYTES_MAX } = parseSizeLimits(options);
     this.#connection = connection;
     this.#remote = remote;
     this.#host = new CacheHost(
@@ -274,10 +274,10 @@ function parseSizeLimits(options: NearCacheOptions | undefined) {
 function sharedValueOf(line: CacheLine): unknown {
   if (line.decodedFrom !== line.safeRecord) {
     const value = deepFreeze(decodeRecord(line.safeRecord));
-    line.decoded = hasMutableParts(value) ? UNSHARED : value;
+    line.decodedValue = hasMutableParts(value) ? UNSHAREABLE_VALUE : value;
     line.decodedFrom = line.safeRecord;
   }
-  return line.decoded === UNSHARED ? deepFreeze(decodeRecord(line.safeRecord)) : line.decoded;
+  return line.decodedValue === UNSHAREABLE_VALUE ? deepFreeze(decodeRecord(line.safeRecord)) : line.decodedValue;
 }
 
 function decodeRecord({ value }: LineRecord): unknown {

@@ -18,7 +18,7 @@ export class RecallWatch {
   #session = 0;
   /** The link to the leader that pushes recalls, and its epoch. Undefined while no subscription is confirmed. */
   #link: Link | undefined;
-  #epoch = 0;
+  #leaderEpoch = 0;
   #isSubscribing = false;
 
   constructor(group: string, queries: Queries, onRecalls: (recalls: RecallNotice) => void) {
@@ -44,7 +44,7 @@ export class RecallWatch {
     if (
       this.#link !== undefined &&
       links.leaderLink(this.#group) === this.#link &&
-      links.leaderEpoch(this.#group) === this.#epoch
+      links.leaderEpoch(this.#group) === this.#leaderEpoch
     )
       return;
     timers.clear(this.#retryTimer);
@@ -61,7 +61,7 @@ export class RecallWatch {
         node: '',
         group: this.#group,
         needsLeader: true,
-        follow: true,
+        followsRedirects: true,
         hasEffect: false,
         buildMessage: (correlation, deadline_ms) => ({
           kind: 'read',
@@ -78,7 +78,7 @@ export class RecallWatch {
           if (value === undefined || value instanceof ConcordError) return onFailure();
           this.#isSubscribing = false;
           this.#link = link;
-          this.#epoch = epoch;
+          this.#leaderEpoch = epoch;
           if (session === this.#session) this.#onRecalls(decodeRecallNotice(value));
           // A new session began while the request was in flight, so subscribe again.
           else this.#link = undefined;

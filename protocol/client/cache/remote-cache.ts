@@ -21,7 +21,7 @@ import { encodeRequestBody } from '../session/request-body.js';
 import { fullResponse, responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { forEachConcurrent, listKeys } from './key-listing.js';
-import { KeyProbe } from './key-probe.js';
+import { KeyExistenceProbe } from './key-probe.js';
 import { CACHE_OPTIONS } from './options.js';
 import type { Cache, CacheEntry, Durability, KeysOptions, NearCache, WriteOptions, WriteResult } from './types.js';
 import { type StoredValue, UpdateBatcher, type UpdateTarget } from './update-batcher.js';
@@ -35,7 +35,7 @@ export class RemoteCache<T> implements Cache<T> {
   readonly #updates: UpdateBatcher;
   /** A random ID with which node caches deduplicate this client's writes. 0 before the first write. */
   #writerId = 0;
-  #lastSequence = 0;
+  #lastWriteSequence = 0;
   /** Sequence numbers of the writes that have no response yet, in ascending order. */
   readonly #pendingWrites = new Set<number>();
   #listenerCount = 0;
@@ -101,7 +101,9 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   keys(prefix = '', options?: KeysOptions): AsyncIterable<string> {
-    const probe = new KeyProbe(this.#connection, (key, resolved, flags) => this.#readAtNode(key, resolved, flags));
+    const probe = new KeyExistenceProbe(this.#connection, (key, resolved, flags) =>
+      this.#readAtNode(key, resolved, flags),
+    );
     // The probe needs no fencing token, because the shard checked the token when it listed the keys.
     const filterExisting = (keys: readonly string[]) => probe.filterExisting(keys, this.#connection.checkCall(options));
     return listKeys(this.#connection, prefix, options, filterExisting);
@@ -223,7 +225,7 @@ export class RemoteCache<T> implements Cache<T> {
   #writeInMemory(key: string, change: Buffer, resolved: ResolvedOptions): Promise<CallResponse> {
     const { random } = this.#connection;
     this.#writerId ||= (random.uint32() & 0x1f_ffff) * 2 ** 32 + random.uint32() + 1;
-    const number = ++this.#lastSequence;
+    const number = ++this.#lastWriteSequence;
     this.#pendingWrites.add(number);
     const kind = { hasEffect: true, atMostOnce: true, responseKind: 'reply', group: '' } as const;
     const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) => ({
@@ -244,7 +246,7 @@ export class RemoteCache<T> implements Cache<T> {
 
   /** The highest sequence number up to which no write will be retried. */
   #confirmedSequence(): number {
-    const [oldest = this.#lastSequence + 1] = this.#pendingWrites;
+    const [oldest = this.#lastWriteSequence + 1] = this.#pendingWrites;
     return oldest - 1;
   }
 

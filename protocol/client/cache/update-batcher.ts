@@ -21,7 +21,7 @@ const BATCH_BYTES_MAX = 4 << 20;
 const BACKOFF_FACTOR_MAX = 4;
 const BACKOFF_MS_MAX = 250;
 /** How soon an `update` call that has timed out checks again whether its request in flight has ended. */
-const RECHECK_DELAY_MS = 10;
+const TIMEOUT_RECHECK_MS = 10;
 
 /** A key's stored bytes and version: null and 0 if the key does not exist. */
 export interface StoredValue {
@@ -141,7 +141,7 @@ class UpdateQueue {
       const timeout = new CallbackTimer(() => {
         // If the request in flight has the same deadline, wait for it to fail, because its error names the cause.
         const endsWithRequest = this.#batch.has(call) && call.deadline_ms >= this.#deadline_ms;
-        if (endsWithRequest) timers.set(timeout, RECHECK_DELAY_MS);
+        if (endsWithRequest) timers.set(timeout, TIMEOUT_RECHECK_MS);
         else call.reject(this.#timeoutError(call));
       }, false);
       const unlisten = onAbort(signal, () => call.reject(abandonedQueryError('CANCELLED', !call.isWriting)));

@@ -46,17 +46,17 @@ export class FileAppender {
   }
 
   async append(write: FileWrite, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
-    const { first, remaining } = await readFirstChunk(pieces, write.resolved.signal);
+    const { first, remaining } = await readFirstChunk(pieces, write.callOptions.signal);
     const isShort = first.length > 0 && first.length < CHUNK_BYTES;
     const stored = isShort ? await this.#runExclusive(write, () => this.#appendOnNodes(write, first)) : null;
     return stored ?? (await this.#appendByUpload(write, prepend(first, remaining)));
   }
 
-  async #runExclusive<T>({ path, resolved }: FileWrite, work: () => Promise<T>): Promise<T> {
+  async #runExclusive<T>({ path, callOptions }: FileWrite, work: () => Promise<T>): Promise<T> {
     const limiter = this.#limiterByPath.get(path) ?? new ConcurrencyLimiter(1);
     this.#limiterByPath.set(path, limiter);
     try {
-      return await limiter.run(work, resolved.signal);
+      return await limiter.run(work, callOptions.signal);
     } finally {
       if (limiter.isIdle) this.#limiterByPath.delete(path);
     }
@@ -64,16 +64,16 @@ export class FileAppender {
 
   /** Has the nodes append, so that only the new bytes are transferred. Returns null if the nodes cannot do that. */
   async #appendOnNodes(write: FileWrite, data: Buffer): Promise<StoredFile | null> {
-    const { path, copies, resolved, total, options } = write;
-    const backOff = this.#createBackoff(resolved);
+    const { path, copies, callOptions, totalBytes, options } = write;
+    const backOff = this.#createBackoff(callOptions);
     let restages = 0;
     for (let minVersion = 0; ; await backOff()) {
-      const appended = await this.#chunkClient().append(path, data, minVersion, copies, resolved);
+      const appended = await this.#chunkClient().append(path, data, minVersion, copies, callOptions);
       if (appended === null) return null;
-      const [version, root, size, sha256, state, ...fileCopies] = appended;
-      if (minVersion === 0) options.onProgress?.({ bytes: data.length, total });
+      const [version, root, size, sha256, hashState, ...fileCopies] = appended;
+      if (minVersion === 0) options.onProgress?.({ bytes: data.length, total: totalBytes });
       try {
-        return await this.#catalog.put(write, { root, size, sha256, state }, fileCopies, version);
+        return await this.#catalog.put(write, { root, size, sha256, hashState }, fileCopies, version);
       } catch (error) {
         // On CONFLICT, another client appended first through a different node. Retry after that client's bytes.
         const isConflict = error instanceof ConcordError && error.code === 'CONFLICT';
@@ -87,8 +87,10 @@ export class FileAppender {
 
   /** Uploads the file's last chunk again, followed by the new bytes. */
   async #appendByUpload(write: FileWrite, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
-    const { options, total } = write;
-    const first = await this.#uploadAndCommit(write, pieces, (bytes) => options.onProgress?.({ bytes, total }));
+    const { options, totalBytes } = write;
+    const first = await this.#uploadAndCommit(write, pieces, (bytes) =>
+      options.onProgress?.({ bytes, total: totalBytes }),
+    );
     if ('path' in first) return first;
     // All new bytes are on the nodes by now, so the retry does not block other appends for long.
     return this.#runExclusive(write, () => this.#retryAfterConflict(write, first));
@@ -97,11 +99,11 @@ export class FileAppender {
   /** Reads the uploaded bytes back from the nodes, and appends them to the current end of the file. */
   async #retryAfterConflict(write: FileWrite, conflict: ConflictedAppend): Promise<StoredFile> {
     const { timers } = this.#connection;
-    const { resolved } = write;
-    const backOff = this.#createBackoff(resolved);
-    const deadline_ms = timers.now() + resolved.timeout_ms;
+    const { callOptions } = write;
+    const backOff = this.#createBackoff(callOptions);
+    const deadline_ms = timers.now() + callOptions.timeout_ms;
     for (let last = conflict; ; await backOff()) {
-      const next = await this.#uploadAndCommit(write, this.#readUploadedBytes(last, resolved), () => {});
+      const next = await this.#uploadAndCommit(write, this.#readUploadedBytes(last, callOptions), () => {});
       if ('path' in next) return next;
       if (timers.now() > deadline_ms) throw next.error;
       last = next;
@@ -113,13 +115,13 @@ export class FileAppender {
     pieces: AsyncIterable<unknown>,
     onProgress: (bytes: number) => void,
   ): Promise<StoredFile | ConflictedAppend> {
-    const { path, resolved, options } = write;
+    const { path, callOptions, options } = write;
     const row = await this.#catalog.find(path, 0, options);
     const [version = 0] = row ?? [];
-    const { hashes, tail, hasher } = await this.#readAppendBase(row, resolved);
+    const { hashes, tail, hasher } = await this.#readAppendBase(row, callOptions);
     // The upload starts with the file's existing tail, which does not count as progress.
     const onSent = (bytes: number) => onProgress(Math.max(0, bytes - tail.length));
-    const staged = await new FileUpload(this.#chunkClient(), resolved, hasher, hashes, onSent).send(
+    const staged = await new FileUpload(this.#chunkClient(), callOptions, hasher, hashes, onSent).send(
       prepend(tail, pieces),
     );
     try {

@@ -16,9 +16,9 @@ import { ConcurrencyLimiter } from './concurrency-limiter.js';
 
 /** Minimum timeout of a chunk transfer, and idle seconds before a link is dropped. Both allow for slow networks. */
 const TRANSFER_TIMEOUT_MS_MIN = 60_000;
-const IDLE_SECONDS_MAX = 10;
+const LINK_IDLE_CHECKS_MAX = 10;
 /** Timeout for each node when all nodes are queried for whether they have a chunk. */
-const PROBE_TIMEOUT_MS = 1000;
+const HAS_CHUNK_TIMEOUT_MS = 1000;
 
 /** Errors that can resolve once other nodes are available again. */
 const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
@@ -29,12 +29,12 @@ const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'NO_LEADER',
 ]);
 /** How often the nodes are notified that a chunk is still needed. They keep an unreferenced chunk for an hour. */
-const TOUCH_INTERVAL_MS = 20 * 60_000;
+const RETENTION_RENEWAL_MS = 20 * 60_000;
 /** Maximum chunk reads in flight across all files, so that each response arrives in time on a slow network. */
 const READS_IN_FLIGHT_MAX = 32;
 /** Maximum number of chunks to read ahead, for one file and across all files. */
-const READ_AHEAD_PER_FILE = 4;
-const READ_AHEAD_TOTAL = 64;
+const FILE_READ_AHEAD_CHUNKS_MAX = 4;
+const TOTAL_READ_AHEAD_CHUNKS_MAX = 64;
 const BACKOFF_MIN_MS = 25;
 const BACKOFF_MAX_MS = 1000;
 
@@ -60,7 +60,7 @@ export class ChunkClient {
   #isClosed = false;
 
   constructor(env: Env, settings: { readonly clientId: string; readonly cluster: string }, nodes: readonly string[]) {
-    this.#queries = new Queries(env, { ...settings, idleChecks_max: IDLE_SECONDS_MAX });
+    this.#queries = new Queries(env, { ...settings, idleChecks_max: LINK_IDLE_CHECKS_MAX });
     this.#queries.links.start(nodes);
   }
 
@@ -113,7 +113,7 @@ export class ChunkClient {
         if (needed === 0 || pending < needed) resolve(needed === 0);
       };
       for (const { node } of connected)
-        this.#queryHasChunks(node, [hash], { timeout_ms: PROBE_TIMEOUT_MS, signal, node }).then(
+        this.#queryHasChunks(node, [hash], { timeout_ms: HAS_CHUNK_TIMEOUT_MS, signal, node }).then(
           ([, [has = false]]) => onResponse(has),
           () => onResponse(false),
         );
@@ -124,9 +124,9 @@ export class ChunkClient {
   retain(hashes: readonly Buffer[], signal: AbortSignal): () => void {
     const touchTimer = new CallbackTimer(() => {
       void this.#renewRetention(hashes, signal);
-      this.#queries.timers.set(touchTimer, TOUCH_INTERVAL_MS);
+      this.#queries.timers.set(touchTimer, RETENTION_RENEWAL_MS);
     });
-    this.#queries.timers.set(touchTimer, TOUCH_INTERVAL_MS);
+    this.#queries.timers.set(touchTimer, RETENTION_RENEWAL_MS);
     this.#activeTransfers++;
     let isReleased = false;
     return () => {
@@ -137,10 +137,13 @@ export class ChunkClient {
   }
 
   /** The number of chunks that one download can currently read ahead. */
-  get readAhead(): number {
+  get readAheadChunks(): number {
     return Math.max(
       1,
-      Math.min(READ_AHEAD_PER_FILE, Math.floor(READ_AHEAD_TOTAL / Math.max(1, this.#activeTransfers))),
+      Math.min(
+        FILE_READ_AHEAD_CHUNKS_MAX,
+        Math.floor(TOTAL_READ_AHEAD_CHUNKS_MAX / Math.max(1, this.#activeTransfers)),
+      ),
     );
   }
 

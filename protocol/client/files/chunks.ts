@@ -43,7 +43,7 @@ export function parseIndex(index: Buffer, size: number): Buffer[] {
 export interface UploadSource {
   readonly pieces: AsyncIterable<unknown>;
   /** The size of the source in bytes, or null if it is unknown. */
-  readonly total: number | null;
+  readonly totalBytes: number | null;
   /** Closes the source, whether or not it was read to the end. */
   close(): void;
 }
@@ -51,13 +51,14 @@ export interface UploadSource {
 /** Opens a buffer, stream or local file for upload. @throws ConcordError INVALID, LOCAL_FILE */
 export async function openSource(source: FileSource): Promise<UploadSource> {
   // Copy the bytes now, because the application may modify its buffer during the upload.
-  if (types.isUint8Array(source)) return { pieces: yieldOnce(Buffer.from(source)), total: source.length, close() {} };
+  if (types.isUint8Array(source))
+    return { pieces: yieldOnce(Buffer.from(source)), totalBytes: source.length, close() {} };
   if (source instanceof ReadableStream) return openWebStream(source);
   if (typeof source === 'object' && source !== null) {
     if (isHttpRequest(source)) return openHttpRequest(source);
     if (Symbol.asyncIterator in source) {
       if (source instanceof Readable) suppressErrorEvent(source);
-      return { pieces: source, total: null, close: () => destroyIfStream(source) };
+      return { pieces: source, totalBytes: null, close: () => destroyIfStream(source) };
     }
     if (typeof source.file === 'string') return openFile(source.file);
   }
@@ -91,7 +92,7 @@ function isHttpRequest(source: object): source is Readable {
 function openHttpRequest(request: Readable): UploadSource {
   suppressErrorEvent(request);
   const pieces = { [Symbol.asyncIterator]: () => request.iterator({ destroyOnReturn: false }) };
-  return { pieces, total: null, close: () => void request.resume() };
+  return { pieces, totalBytes: null, close: () => void request.resume() };
 }
 
 /** Uses a reader, because a web stream's iterator cannot be stopped while it is waiting for data. */
@@ -100,7 +101,7 @@ function openWebStream(source: ReadableStream<unknown>): UploadSource {
   const next = () => reader.read() as Promise<IteratorResult<unknown>>;
   // `cancel()` rejects if the stream has already failed.
   const close = () => void reader.cancel().catch(() => {});
-  return { pieces: { [Symbol.asyncIterator]: () => ({ next }) }, total: null, close };
+  return { pieces: { [Symbol.asyncIterator]: () => ({ next }) }, totalBytes: null, close };
 }
 
 async function openFile(file: string): Promise<UploadSource> {
@@ -110,7 +111,7 @@ async function openFile(file: string): Promise<UploadSource> {
     if (!stats.isFIFO()) return await openNonPipe(file);
     const stream = await openPipe(file);
     suppressErrorEvent(stream);
-    return { pieces: wrapReadErrors(file, stream), total: null, close: () => stream.destroy() };
+    return { pieces: wrapReadErrors(file, stream), totalBytes: null, close: () => stream.destroy() };
   } catch (error) {
     throw unreadableError(file, error);
   }
@@ -129,8 +130,8 @@ async function openNonPipe(file: string): Promise<UploadSource> {
     };
     const pieces = wrapReadErrors(file, stream);
     return stats.isFile()
-      ? { pieces: verifyUnchanged(file, handle, stats, pieces), total: Number(stats.size), close }
-      : { pieces, total: null, close };
+      ? { pieces: verifyUnchanged(file, handle, stats, pieces), totalBytes: Number(stats.size), close }
+      : { pieces, totalBytes: null, close };
   } catch (error) {
     release();
     throw error;

@@ -35,7 +35,7 @@ export async function* fetchChunks(
 ): AsyncGenerator<FetchedChunk, void, undefined> {
   const inFlight: Promise<FetchedChunk>[] = [];
   for (let next = 0; next < hashes.length || inFlight.length > 0; ) {
-    for (; inFlight.length < nodes.readAhead && next < hashes.length; next++) {
+    for (; inFlight.length < nodes.readAheadChunks && next < hashes.length; next++) {
       const chunk = fetchChunk(nodes, hashes[next] as Buffer, options);
       // Prevent an unhandled rejection. The `await` below throws the first error, and later chunks are never awaited.
       chunk.catch(() => {});
@@ -54,14 +54,14 @@ export class ChunkStream extends Readable implements FileStream {
   readonly file: Promise<FileInfo>;
   readonly #download: Promise<Download>;
   readonly #abortController = new AbortController();
-  readonly #unlisten: () => void;
+  readonly #removeAbortListener: () => void;
   #node = '';
 
   /** `start` receives a signal that is aborted when the stream ends. */
   constructor(start: (signal: AbortSignal) => Promise<Download>, signal: AbortSignal | undefined) {
     super();
     const cancel = () => this.destroy(cancelledError('the download was cancelled before the end of the file'));
-    this.#unlisten = onAbort(signal, cancel);
+    this.#removeAbortListener = onAbort(signal, cancel);
     this.#download = start(this.#abortController.signal);
     this.file = this.#download.then(({ file }) => file);
     // The stream fails with the same error, so the caller need not handle a rejection of this promise.
@@ -81,7 +81,7 @@ export class ChunkStream extends Readable implements FileStream {
   }
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
-    this.#unlisten();
+    this.#removeAbortListener();
     this.#abortController.abort();
     done(error);
   }

@@ -24,9 +24,9 @@ export interface FileWrite {
   readonly path: string;
   readonly copies: 'quorum' | 'all';
   readonly options: TransferOptions;
-  readonly resolved: ResolvedOptions;
+  readonly callOptions: ResolvedOptions;
   /** The size of the source in bytes, or null if it is unknown. */
-  readonly total: number | null;
+  readonly totalBytes: number | null;
   /** The content type and metadata, or undefined if the caller set neither. */
   readonly description?: FileTypeAndMetadata | undefined;
 }
@@ -35,7 +35,7 @@ export class FileCatalog {
   readonly #connection: ClusterConnection;
   readonly #chunkClient: () => ChunkClient;
   /** True once the cluster has responded to a file query, which proves that its release supports files. */
-  isSupported = false;
+  isKnownSupported = false;
 
   constructor(connection: ClusterConnection, nodes: () => ChunkClient) {
     this.#connection = connection;
@@ -50,7 +50,7 @@ export class FileCatalog {
       options,
       ({ value }) => operations['file.find'].result.check(value),
     );
-    this.isSupported = true;
+    this.isKnownSupported = true;
     return row ?? undefined;
   }
 
@@ -69,7 +69,7 @@ export class FileCatalog {
         options,
         ({ value }) => result.check(value),
       );
-      this.isSupported = true;
+      this.isKnownSupported = true;
       return found ?? undefined;
     } catch (error) {
       if (!isUnknownCommand(error)) throw error;
@@ -85,9 +85,9 @@ export class FileCatalog {
     ifVersion: number | undefined,
   ): Promise<StoredFile> {
     for (let attempt = 1; ; attempt++) {
-      const { copies, resolved } = write;
+      const { copies, callOptions } = write;
       const fileCopies = await this.#chunkClient().replicate(staged.root, staged.size, copies, {
-        ...resolved,
+        ...callOptions,
         node: '',
       });
       try {
@@ -102,16 +102,16 @@ export class FileCatalog {
   /** Creates a file version from replicated chunks. @throws ConcordError CONFLICT, or RESTAGE to replicate again */
   async put(
     { path, options, description }: FileWrite,
-    { root, size, sha256, state }: Omit<UploadedFile, 'hashes'>,
+    { root, size, sha256, hashState }: Omit<UploadedFile, 'hashes'>,
     [nodes, staged_at]: FileCopies,
     ifVersion: number | undefined,
   ): Promise<StoredFile> {
     const condition = toVersionCondition(ifVersion);
-    const file: ArgumentOf<'file.put'> = [path, root, size, sha256, state, staged_at, [...nodes], condition];
+    const file: ArgumentOf<'file.put'> = [path, root, size, sha256, hashState, staged_at, [...nodes], condition];
     const decode = ({ value }: CallResponse) => decodeFileVersion(value);
     const version = await (description === undefined
-      ? this.#connection.run('file.put', file, options, decode)
-      : this.#connection.run('file.describe', [file, description], options, decode));
+      ? this.#connection.runAtCoordination('file.put', file, options, decode)
+      : this.#connection.runAtCoordination('file.describe', [file, description], options, decode));
     const hash = (sha256 ?? root).toString('hex');
     return { path, version, size, sha256: hash, on: [...nodes].sort(), missing: this.membersExcept(nodes) };
   }

@@ -64,26 +64,26 @@ export class RemoteFiles implements Files, ClientService {
   }
 
   async put(path: string, source: FileSource, rawOptions?: PutOptions): Promise<StoredFile> {
-    const { pieces, total, close } = await openSource(source);
+    const { pieces, totalBytes, close } = await openSource(source);
     // Close the source even if the arguments are invalid, because an open connection would keep the process alive.
     try {
       const options = checkOptions(FILE_OPTIONS.put.check(rawOptions));
-      const write = this.#prepareWrite(path, options, total);
+      const write = this.#prepareWrite(path, options, totalBytes);
       const { ifVersion, onProgress } = options;
-      if (total !== null && total > limits.file_bytes_max.value) throw fileTooBigError(`${total} bytes`);
+      if (totalBytes !== null && totalBytes > limits.file_bytes_max.value) throw fileTooBigError(`${totalBytes} bytes`);
       // Check that the cluster supports files and that `ifVersion` matches before uploading any bytes.
       let { description } = write;
-      if (!this.#catalog.isSupported || ifVersion !== undefined) {
+      if (!this.#catalog.isKnownSupported || ifVersion !== undefined) {
         const [row, previous] = (await this.#catalog.findWithDescription(path, 0, options)) ?? [];
         const [version = 0] = row ?? [];
         if (ifVersion !== undefined && version !== ifVersion) throw conflictError(path, version, ifVersion);
         // The write succeeds only if the file still has this version, so the merged description cannot be stale.
         if (ifVersion !== undefined) description = mergeDescription(options, previous);
       }
-      const reportProgress = (bytes: number) => onProgress?.({ bytes, total });
+      const reportProgress = (bytes: number) => onProgress?.({ bytes, total: totalBytes });
       const staged = await new FileUpload(
         this.#chunkClient,
-        write.resolved,
+        write.callOptions,
         createFileHasher(),
         [],
         reportProgress,
@@ -95,10 +95,10 @@ export class RemoteFiles implements Files, ClientService {
   }
 
   async append(path: string, source: FileSource, rawOptions?: AppendOptions): Promise<StoredFile> {
-    const { pieces, total, close } = await openSource(source);
+    const { pieces, totalBytes, close } = await openSource(source);
     try {
       const options: PutOptions = checkOptions(FILE_OPTIONS.append.check(rawOptions));
-      const write = this.#prepareWrite(path, options, total);
+      const write = this.#prepareWrite(path, options, totalBytes);
       // A JavaScript caller can pass `contentType` or `metadata` despite the type. Preserve the omitted one.
       const [, previous] = (write.description && (await this.#catalog.findWithDescription(path, 0, options))) ?? [];
       return await this.#appender.append({ ...write, description: mergeDescription(options, previous) }, pieces);
@@ -220,13 +220,13 @@ export class RemoteFiles implements Files, ClientService {
     return this.#connection.checkCall(options);
   }
 
-  #prepareWrite(path: string, options: PutOptions, total: number | null): FileWrite {
+  #prepareWrite(path: string, options: PutOptions, totalBytes: number | null): FileWrite {
     const { copies = 'quorum' } = options;
     if (!FILE_DURABILITY_LEVELS.includes(copies))
       throwInvalid(`\`copies\` must be "quorum" or "all", got ${describeValue(copies)}`);
     toVersionCondition(options.ifVersion);
     const description = mergeDescription(options);
-    return { path, copies, options, resolved: this.#checkPathAndOptions(path, options), total, description };
+    return { path, copies, options, callOptions: this.#checkPathAndOptions(path, options), totalBytes, description };
   }
 
   #runCommand<N extends 'file.remove' | 'file.move' | 'file.revert'>(
@@ -234,7 +234,9 @@ export class RemoteFiles implements Files, ClientService {
     argument: FieldValue<(typeof operations)[N]['argument']>,
     options: CallOptions,
   ): Promise<number> {
-    return this.#connection.run(name, argument as never, options, ({ value }) => decodeFileVersion(value));
+    return this.#connection.runAtCoordination(name, argument as never, options, ({ value }) =>
+      decodeFileVersion(value),
+    );
   }
 }
 

@@ -9,7 +9,7 @@ import { ResumableSha256 } from './resumable-sha256.js';
 
 const CHUNKS_IN_FLIGHT_MAX = 8;
 /** A chunk below this size is sent without first checking whether two nodes have it, which would take longer. */
-const PROBE_BYTES_MIN = 16_384;
+const PROBED_CHUNK_BYTES_MIN = 16_384;
 const FILE_BYTES_MAX = FILE_SERVICE.limits.file_bytes_max.value;
 
 /** Errors after which a different node may still accept the chunk. */
@@ -53,7 +53,7 @@ export interface UploadedFile {
   readonly size: number;
   /** The hash of the whole file, or null if it equals `root`. */
   readonly sha256: Buffer | null;
-  readonly state: Buffer | null;
+  readonly hashState: Buffer | null;
 }
 
 export class FileUpload {
@@ -127,7 +127,7 @@ export class FileUpload {
           hashes: this.#hashes,
           size,
           sha256: isSingleChunk ? null : sha256,
-          state: isSingleChunk ? null : state,
+          hashState: isSingleChunk ? null : state,
         };
     } catch (error) {
       fail(error);
@@ -146,7 +146,7 @@ export class FileUpload {
 
   async #storeOnTwoNodes(hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
     const nodes = this.#chunkClient;
-    for (let skipProbe = data.length < PROBE_BYTES_MIN; ; skipProbe = false) {
+    for (let skipProbe = data.length < PROBED_CHUNK_BYTES_MIN; ; skipProbe = false) {
       if (!skipProbe && (await nodes.isReplicated(hash, options.signal))) return;
       const node = nodes.pickNode(options.node, this.#rejectionsByNode);
       if (node === undefined) {

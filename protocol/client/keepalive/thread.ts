@@ -9,7 +9,7 @@ import { THREAD_SOURCE } from './thread-source.js';
 const { emitWarning } = process;
 
 /** The shared keepalive thread: undefined until it is needed, and null if it could not start or has failed. */
-let thread: Worker | null | undefined;
+let keepaliveThread: Worker | null | undefined;
 let clientCount = 0;
 
 /** Returns a new client's handle to the keepalive thread. The thread starts when a session first needs renewal. */
@@ -18,8 +18,8 @@ export function createKeepaliveHandle(): KeepaliveThread {
   return {
     now: machineUptimeMs,
     keep(session) {
-      if (thread === undefined) thread = startThread();
-      thread?.postMessage([clientNumber, session] satisfies KeepaliveMessage);
+      if (keepaliveThread === undefined) keepaliveThread = startThread();
+      keepaliveThread?.postMessage([clientNumber, session] satisfies KeepaliveMessage);
     },
   };
 }
@@ -30,7 +30,7 @@ function startThread(): Worker | null {
     const url = new URL(`data:text/javascript,${encodeURIComponent(THREAD_SOURCE)}`);
     const worker = new Worker(url, { name: 'concord', execArgv: [], env: {} });
     worker.on('error', (error) => {
-      thread = null;
+      keepaliveThread = null;
       warnUnavailable(error);
     });
     worker.unref();

@@ -19,7 +19,7 @@ const REDIAL_MS_MAX = 1500;
 const HEDGE_INTERVAL_MS = 1000;
 const HEDGE_INITIAL_INTERVAL_MS = 2000;
 /** Timeout for a direct connection to a member, if another member could relay to it instead. */
-const DIRECT_TIMEOUT_MS = 2000;
+const DIRECT_CONNECT_TIMEOUT_MS = 2000;
 /** A TCP connect that has had no response for this long may have been lost in the network. */
 const CONNECT_STALLED_MS = 100;
 /** A connection that lasted this long resets the reconnect backoff. */
@@ -29,7 +29,7 @@ const IDLE_CHECK_INTERVAL_MS = 1000;
 const IDLE_CHECKS_MAX = 3;
 const SLOW_LINK_IDLE_FACTOR = 3;
 /** If an idle check runs this late, this process was paused, so the silence does not count against the node. */
-const PROCESS_PAUSE_MS = 500;
+const PAUSE_THRESHOLD_MS = 500;
 
 /** Above this many unsent bytes, new requests wait, because a node disconnects a client that buffers too much. */
 const SEND_BUFFER_BYTES_MAX = LIMITS.outgoing_bytes_pause;
@@ -87,14 +87,14 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** The ID of the node's data directory, from the last welcome. '' before the first welcome. */
   incarnation = '';
   /** True if the node's handshake response is out of date. The link reconnects once no request is in flight. */
-  isOutdated = false;
+  isHandshakeStale = false;
   /** The instance ID of the node's process, from the last welcome, or '' if the node sent none. */
   instanceId = '';
   /** True if the node has reported that it is shutting down, so new requests may be lost with the connection. */
   isStopping = false;
   #features: readonly string[] = [];
   /** Why the last connection failed or closed, or undefined after a successful handshake. */
-  failure: CloseReason | undefined;
+  lastFailure: CloseReason | undefined;
   #address: string;
   #dialRoute: DialRoute;
   readonly #env: Env;
@@ -104,7 +104,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly #redialTimer = new CallbackTimer(() => this.connect());
   readonly #idleTimer = new CallbackTimer(() => this.#checkIdle());
   readonly #directTimeoutTimer = new CallbackTimer(
-    () => this.drop(`no response within ${DIRECT_TIMEOUT_MS / 1000} s`),
+    () => this.drop(`no response within ${DIRECT_CONNECT_TIMEOUT_MS / 1000} s`),
     false,
   );
   readonly #hedgeTimer = new CallbackTimer(() => this.#startHedge());
@@ -114,7 +114,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
   #hedgeCount = 0;
   #wasRelayed = false;
-  #dialed_ms = 0;
+  #dialedAt_ms = 0;
   /** Set while a connection attempt waits for the application's async function to return the secret. */
   #secretRefresh: Timer | undefined;
   #isUp = false;
@@ -186,11 +186,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   #dial(): void {
     this.#directFailure = undefined;
-    this.#dialed_ms = this.#timers.now();
-    this.#stalledAt_ms = this.#dialed_ms + CONNECT_STALLED_MS;
+    this.#dialedAt_ms = this.#timers.now();
+    this.#stalledAt_ms = this.#dialedAt_ms + CONNECT_STALLED_MS;
     this.#hedgeCount = 0;
     this.#openConnection(this.#address, '');
-    if (this.#owner.relayAddress(this, 0) !== '') this.#timers.set(this.#directTimeoutTimer, DIRECT_TIMEOUT_MS);
+    if (this.#owner.relayAddress(this, 0) !== '') this.#timers.set(this.#directTimeoutTimer, DIRECT_CONNECT_TIMEOUT_MS);
   }
 
   /**
@@ -222,7 +222,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#connection = dial(this.#env, address, this.#owner.buildHello(to), this);
     this.#timers.set(
       this.#hedgeTimer,
-      this.failure?.error?.code === 'UNREACHABLE' ? HEDGE_INTERVAL_MS : HEDGE_INITIAL_INTERVAL_MS,
+      this.lastFailure?.error?.code === 'UNREACHABLE' ? HEDGE_INTERVAL_MS : HEDGE_INITIAL_INTERVAL_MS,
     );
   }
 
@@ -257,7 +257,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   setAddress(address: string): void {
     if (address === this.#address) return;
     this.#address = address;
-    if (this.#isUp && this.isRelayed) this.isOutdated = true;
+    if (this.#isUp && this.isRelayed) this.isHandshakeStale = true;
     else if (!this.#isUp && this.#connection !== undefined) this.#restartAttempt();
   }
 
@@ -358,11 +358,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#timers.clear(this.#directTimeoutTimer);
     this.cluster = welcome.cluster;
     this.incarnation = welcome.incarnation;
-    this.isOutdated = false;
+    this.isHandshakeStale = false;
     this.node = welcome.id;
     this.#features = welcome.features;
     this.instanceId = welcome.features.find((feature) => feature.startsWith('life:')) ?? '';
-    this.failure = undefined;
+    this.lastFailure = undefined;
     this.isStopping = false;
     this.#isUp = true;
     this.#wasRelayed = this.isRelayed;
@@ -413,22 +413,22 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#stopHedging();
     if (!wasUp && this.#tryRelay(reason)) return;
     this.#isUp = false;
-    this.failure = wasUp ? reason : (this.#directFailure ?? reason);
+    this.lastFailure = wasUp ? reason : (this.#directFailure ?? reason);
     this.#timers.clear(this.#idleTimer);
     if (wasUp && this.#timers.now() - this.#upSince_ms >= STABLE_CONNECTION_MS) this.#backoff.reset();
-    const elapsed_ms = wasUp ? 0 : this.#timers.now() - this.#dialed_ms;
+    const elapsed_ms = wasUp ? 0 : this.#timers.now() - this.#dialedAt_ms;
     if (!this.#isClosed) this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs() - elapsed_ms);
     for (const request of this.#requests.clear()) request.onLost(this, connection.writeCount);
-    this.#owner.onLinkDown(this, wasUp, this.failure);
+    this.#owner.onLinkDown(this, wasUp, this.lastFailure);
   }
 
   /** Detects an unresponsive node. A paused node keeps its connections open but sends nothing. */
   #checkIdle(): void {
-    if (this.isOutdated && this.#requests.size === 0) {
+    if (this.isHandshakeStale && this.#requests.size === 0) {
       this.drop('reconnecting to refresh the cluster information');
       return;
     }
-    const wasPaused = this.#timers.now() - this.#idleTimer.at_ms > PROCESS_PAUSE_MS;
+    const wasPaused = this.#timers.now() - this.#idleTimer.at_ms > PAUSE_THRESHOLD_MS;
     const receivedBytes = this.#connection?.receivedBytes ?? 0;
     if (this.#hasNewMessage || receivedBytes !== this.#receivedBytes) this.#idleChecks = 0;
     else if (!wasPaused) this.#idleChecks++;

@@ -46,7 +46,7 @@ export class LinkPool implements LinkOwner {
   readonly #idleChecks_max: number | undefined;
   readonly #leaders = new LeaderTable();
   /** Raft groups for which some node has reported that it has no replica. */
-  readonly #partlyHostedGroups = new Set<string>();
+  readonly #groupsNotOnAllNodes = new Set<string>();
   #shards = 0;
   /** The links in order of preference: to the seed addresses, then to the members in order of discovery. */
   readonly #links: Link[] = [];
@@ -122,7 +122,7 @@ export class LinkPool implements LinkOwner {
 
   /** Returns the leader's link if some node lacks a replica of `group`. If undefined, any link can serve a read. */
   readLink(group: string): Link | undefined {
-    return this.#partlyHostedGroups.has(group) ? this.leaderLink(group) : undefined;
+    return this.#groupsNotOnAllNodes.has(group) ? this.leaderLink(group) : undefined;
   }
 
   /** Returns the node id of the Raft group's leader, or '' if none is known. */
@@ -162,8 +162,8 @@ export class LinkPool implements LinkOwner {
   get unreachableReason(): { readonly text: string; readonly details: ErrorDetails } {
     const problem = this.identity?.source?.problem;
     if (problem !== undefined) return { text: `: ${problem}`, details: { reason: 'LOGIN_FAILED' } };
-    const failures = this.#links.flatMap(({ address, failure }) =>
-      failure === undefined ? [] : [{ address, ...failure }],
+    const failures = this.#links.flatMap(({ address, lastFailure }) =>
+      lastFailure === undefined ? [] : [{ address, ...lastFailure }],
     );
     const [first, ...others] = failures.sort((a, b) => Number(b.by === 'them') - Number(a.by === 'them'));
     if (first === undefined) return { text: '', details: {} };
@@ -210,7 +210,7 @@ export class LinkPool implements LinkOwner {
 
   /** Records that the link's node does not lead `group`. The error's details can name the leader and its address. */
   recordRedirect(group: string, link: Link, { code, details }: ConcordError): void {
-    if (code === 'MOVED') this.#partlyHostedGroups.add(group);
+    if (code === 'MOVED') this.#groupsNotOnAllNodes.add(group);
     const { leader, address } = parseLeaderHint(details);
     if (leader !== '' && address !== '' && !this.#addressByMember.has(leader)) this.#addMember(leader, address);
     this.#leaders.recordRedirect(group, link.node, leader);
@@ -258,7 +258,7 @@ export class LinkPool implements LinkOwner {
       // A node with a new data directory may belong to another cluster with the same name. Nodes that saw this cluster
       // bootstrap are about to report its full name.
       const isReplaced = this.#links.some((link) => link.node === id && ![incarnation, ''].includes(link.incarnation));
-      if (!isReplaced || !this.#links.some((link) => link.isUp && link.isOutdated)) return undefined;
+      if (!isReplaced || !this.#links.some((link) => link.isUp && link.isHandshakeStale)) return undefined;
       return new ConcordError(
         'NOT_FOUNDED',
         `node ${id} restarted with a different data directory, and may not belong to cluster ${expected}`,
@@ -294,7 +294,7 @@ export class LinkPool implements LinkOwner {
   onLinkDown(link: Link, wasUp: boolean, reason: CloseReason): void {
     if (this.#isClosed || !this.#links.includes(link)) return;
     // An outdated link was closed only to repeat its handshake. Watchers are notified if the reconnect fails.
-    if (link.isOutdated) link.isOutdated = false;
+    if (link.isHandshakeStale) link.isHandshakeStale = false;
     else for (const watcher of this.#watchers) watcher.onLinkDown?.(link, wasUp, reason);
     if (wasUp) this.#dialMissingMembers();
     if (wasUp) this.#notifyLinksChanged();
@@ -302,7 +302,7 @@ export class LinkPool implements LinkOwner {
 
   onPush(link: Link, push: PushMessage): void {
     // The node was bootstrapped after this link's handshake. Only a new handshake provides the full cluster name.
-    if (push.kind === 'leaders' && push.map > 0 && !isBootstrapped(link.cluster)) link.isOutdated = true;
+    if (push.kind === 'leaders' && push.map > 0 && !isBootstrapped(link.cluster)) link.isHandshakeStale = true;
     const changed = push.kind === 'leaders' ? this.#applyLeaders(link, push) : NO_GROUPS;
     for (const watcher of this.#watchers) watcher.onPush?.(link, push);
     for (const group of changed) this.#notifyLeaderChanged(group);

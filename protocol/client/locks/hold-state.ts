@@ -12,7 +12,7 @@ export class HoldState {
   readonly #checkLease: () => void;
   #state: Hold['state'] = 'held';
   #lostError: ConcordError | undefined;
-  #isForbidden = false;
+  #isPermissionRevoked = false;
   #controller: AbortController | undefined;
 
   /** `label` names the hold in errors. `checkLease` must call `markLost` if the session may have ended. */
@@ -33,30 +33,30 @@ export class HoldState {
       // Disable the listener limit, because the application may pass this signal to every call under the lock.
       setMaxListeners(0, this.#controller.signal);
       checkOnRead(this.#controller.signal, () => {
-        if (this.state === 'lost') this.abortSignal();
+        if (this.state === 'lost') this.triggerAbort();
       });
     }
-    if (this.state === 'lost') this.abortSignal();
+    if (this.state === 'lost') this.triggerAbort();
     return this.#controller.signal;
   }
 
   /** @throws ConcordError LOCK_LOST or FORBIDDEN if the hold was lost, or NOT_HOLDER if it was released */
   assertHeld(): void {
     const state = this.state;
-    if (this.#isForbidden) throw new ConcordError('FORBIDDEN', this.#lostError?.message);
+    if (this.#isPermissionRevoked) throw new ConcordError('FORBIDDEN', this.#lostError?.message);
     if (state === 'lost') throw this.#lostError ?? new ConcordError('LOCK_LOST');
     if (state === 'released') throw new ConcordError('NOT_HOLDER', `${this.#label} was already released`);
   }
 
   /** Does not abort `signal` yet, because all holds that are lost together must be marked before listeners run. */
   markLost(reason: string): ConcordError {
-    this.#isForbidden ||= this.#lostError === undefined && reason === PERMISSION_LOST_REASON;
+    this.#isPermissionRevoked ||= this.#lostError === undefined && reason === PERMISSION_LOST_REASON;
     this.#lostError ??= new ConcordError('LOCK_LOST', `${this.#label} is lost: ${reason}`);
     this.#state = 'lost';
     return this.#lostError;
   }
 
-  abortSignal(): void {
+  triggerAbort(): void {
     this.#controller?.abort(this.#lostError);
   }
 

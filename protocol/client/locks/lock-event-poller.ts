@@ -18,7 +18,7 @@ export class LockEventPoller {
   readonly #connection: ClusterConnection;
   readonly #shouldPoll: () => boolean;
   readonly #onEvent: (event: LockEvent) => void;
-  readonly #onForbidden: (owner: number, name: string, token: number) => void;
+  readonly #onPermissionRevoked: (owner: number, name: string, token: number) => void;
   readonly #retryTimer = new CallbackTimer(() => this.start());
   #isPolling = false;
   #lastEventSequence = 0;
@@ -29,7 +29,7 @@ export class LockEventPoller {
     onEvent: (event: LockEvent) => void,
     onForbidden: (owner: number, name: string, token: number) => void,
   ) {
-    this.#onForbidden = onForbidden;
+    this.#onPermissionRevoked = onForbidden;
     this.#connection = connection;
     this.#shouldPoll = shouldPoll;
     this.#onEvent = onEvent;
@@ -62,7 +62,9 @@ export class LockEventPoller {
     const argument: [number, number] = [this.#lastEventSequence, POLL_WAIT_MS];
     // Process the events synchronously, because later responses may carry new grants that the events do not apply to.
     const onResponse = (response: CallResponse) => this.#dispatchEvents(response.value);
-    return this.#connection.run('lock.news', argument, { timeout_ms: POLL_TIMEOUT_MS }, onResponse, { mustRun: true });
+    return this.#connection.runAtCoordination('lock.news', argument, { timeout_ms: POLL_TIMEOUT_MS }, onResponse, {
+      mustRun: true,
+    });
   }
 
   #dispatchEvents(rows: unknown): void {
@@ -70,7 +72,7 @@ export class LockEventPoller {
       const [seq, code, owner, lock, token, ms] = row as [number, number, number, string, number, number];
       if (seq <= this.#lastEventSequence) continue;
       this.#lastEventSequence = seq;
-      if (code === PERMISSION_LOST_EVENT) this.#onForbidden(owner, lock, token);
+      if (code === PERMISSION_LOST_EVENT) this.#onPermissionRevoked(owner, lock, token);
       const kind = EVENT_KIND_BY_CODE.get(code);
       if (kind !== undefined) this.#onEvent({ kind, lock, token, owner, ms });
     }

@@ -9,7 +9,7 @@ import {
   checkDuration,
   checkName,
   checkOptions,
-  checkWait,
+  checkWaitMs,
   describeValue,
   throwInvalid,
 } from '../session/arguments.js';
@@ -42,7 +42,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   /** The fencing token of each lock lost during a request, because the loss can be reported before the grant. */
   #revokedTokenByLock: Map<string, number> | undefined;
   /** The owner's age from the last DEADLOCK error, or 0. Reset once a retry has succeeded and released its locks. */
-  #deadlockAge = 0;
+  #deadlockBirthIndex = 0;
   #isDeadlockRetry = false;
 
   constructor(owner: number, sessionHolds: SessionHolds, activeOwners: Map<number, ClientLockOwner>) {
@@ -62,12 +62,12 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   ): Promise<Lock[]> {
     const options = checkOptions(LOCK_OPTIONS.acquire.check(rawOptions));
     const requested = parseLockList(locks, options.mode ?? 'x');
-    const wait_ms = checkWait(options.wait_ms, WAIT_MS);
+    const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
     const hold_ms = checkDuration('hold_ms', options.hold_ms, DURATION_MS_MAX);
     const delay_ms = checkDuration('delay_ms', options.delay_ms, DURATION_MS_MAX);
     const note = options.note ?? '';
     const buildArgument = (): ArgumentOf<'lock.acquire'> => {
-      return [this.owner, requested, wait_ms, hold_ms, delay_ms, this.#deadlockAge, note];
+      return [this.owner, requested, wait_ms, hold_ms, delay_ms, this.#deadlockBirthIndex, note];
     };
     const handles = await this.#trackRequest(() =>
       this.#sessionHolds.acquire('lock.acquire', buildArgument(), options, wait_ms, {
@@ -93,9 +93,9 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     handle.holdState.assertHeld();
     const { hold } = handle;
     const previousMode = hold.mode;
-    const wait_ms = checkWait(options.wait_ms, WAIT_MS);
+    const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
     const buildArgument = (): ArgumentOf<'lock.convert'> => {
-      return [this.owner, hold.name, encodeMode(mode), wait_ms, this.#deadlockAge];
+      return [this.owner, hold.name, encodeMode(mode), wait_ms, this.#deadlockBirthIndex];
     };
     const onConverted = (response: CallResponse) => updateHold(hold, decodeGrant(response.value));
     try {
@@ -193,7 +193,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
 
   #recordDeadlock(birth: unknown): void {
     if (typeof birth !== 'number') return;
-    this.#deadlockAge = birth;
+    this.#deadlockBirthIndex = birth;
     this.#isDeadlockRetry = true;
   }
 
@@ -253,7 +253,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   #deactivateIfIdle(): void {
     if (this.#requestsInFlight > 0 || this.#handles.size > 0) return;
     this.#activeOwners.delete(this.owner);
-    if (!this.#isDeadlockRetry) this.#deadlockAge = 0;
+    if (!this.#isDeadlockRetry) this.#deadlockBirthIndex = 0;
   }
 }
 

@@ -1,5 +1,5 @@
 /** Implements `Semaphore` and `Permits`: acquires a number of permits atomically, and releases them together. */
-import { checkName, checkOptions, checkWait, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
+import { checkName, checkOptions, checkWaitMs, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import { WAIT_MS } from './defaults.js';
 import { HoldState } from './hold-state.js';
@@ -23,7 +23,7 @@ export function createSemaphore(
       checkName('the semaphore name', name);
       if (!Number.isInteger(permits) || permits < 1 || permits > PERMITS_MAX)
         throwInvalid(`the number of permits must be an integer from 1 to ${PERMITS_MAX}, got ${describeValue(count)}`);
-      const wait_ms = checkWait(options.wait_ms, WAIT_MS);
+      const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
       const handle = new PermitsHandle(name, permits, nextOwnerId(), sessionHolds, permitsByOwner);
       return await sessionHolds.acquire('sem.acquire', [handle.owner, name, permits, wait_ms], options, wait_ms, {
         accept: () => {

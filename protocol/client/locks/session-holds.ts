@@ -37,7 +37,7 @@ export interface GrantHandler<T> {
 export class SessionHolds {
   readonly #connection: ClusterConnection;
   readonly #listener: HoldListener;
-  readonly #held = new Set<HoldHandle>();
+  readonly #heldHandles = new Set<HoldHandle>();
   readonly #deferredGrants: DeferredGrants;
 
   constructor(connection: ClusterConnection, listener: HoldListener) {
@@ -65,7 +65,7 @@ export class SessionHolds {
     // Lost holds must be released before a new request. The lease timer may be late, so check the clock.
     const now_ms = this.#connection.timers.now();
     this.#connection.session.hasValidLease(now_ms);
-    if (this.#held.size >= HOLDS_MAX)
+    if (this.#heldHandles.size >= HOLDS_MAX)
       throw new ConcordError('LOCK_LIMIT', `this client has reached its limit of ${HOLDS_MAX} held locks and permits`);
     const timeout_ms = timeoutWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms);
     const { signal } = resolveOptions(options, timeout_ms);
@@ -79,7 +79,7 @@ export class SessionHolds {
         () => discard(response),
       );
     };
-    const result = this.#connection.run(name, argument, { ...options, timeout_ms }, acceptOrDefer, {
+    const result = this.#connection.runAtCoordination(name, argument, { ...options, timeout_ms }, acceptOrDefer, {
       onLateResult: discard,
     });
     // The cast is safe, because a promise that is resolved with another promise adopts its value.
@@ -93,7 +93,10 @@ export class SessionHolds {
     options: CallOptions | undefined,
     toResult: (response: CallResponse) => T,
   ): Promise<T> {
-    return this.#connection.run(name, argument, options, toResult, { mustRun: true, onLateResult: toResult });
+    return this.#connection.runAtCoordination(name, argument, options, toResult, {
+      mustRun: true,
+      onLateResult: toResult,
+    });
   }
 
   async release<N extends OperationName>(
@@ -114,7 +117,7 @@ export class SessionHolds {
       if (error.code === 'SESSION_EXPIRED') return;
       if (error.code === 'NOT_HOLDER') {
         const lostError = holdState.markLost('release() found that the cluster no longer lists this owner as a holder');
-        holdState.abortSignal();
+        holdState.triggerAbort();
         throw lostError;
       }
       if (error.code === 'FORBIDDEN') {
@@ -135,7 +138,7 @@ export class SessionHolds {
   }
 
   add(handle: HoldHandle): void {
-    this.#held.add(handle);
+    this.#heldHandles.add(handle);
     this.#listener.onHeld(handle);
   }
 
@@ -146,7 +149,7 @@ export class SessionHolds {
     }
     // Abort listeners run application code, so call them in a microtask.
     queueMicrotask(() => {
-      for (const { holdState } of handles) holdState.abortSignal();
+      for (const { holdState } of handles) holdState.triggerAbort();
     });
   }
 
@@ -155,7 +158,7 @@ export class SessionHolds {
    * other clients need not wait for unused locks if the session is still alive.
    */
   onSessionSuspended(): void {
-    const handles = [...this.#held];
+    const handles = [...this.#heldHandles];
     this.markLost(handles, 'the client could not renew its session in time, so the session may have expired');
     for (const handle of handles) handle.sendRelease();
     this.#listener.onLost(handles);
@@ -166,7 +169,7 @@ export class SessionHolds {
   }
 
   onSessionLost(session: number): void {
-    const handles = [...this.#held];
+    const handles = [...this.#heldHandles];
     this.markLost(handles, `session ${session} has ended`);
     this.#deferredGrants.failAll(
       new ConcordError('LOCK_LOST', `the lock or permits were granted, but session ${session} has since ended`),
@@ -175,7 +178,7 @@ export class SessionHolds {
   }
 
   close(): void {
-    this.markLost([...this.#held], 'the client was closed');
+    this.markLost([...this.#heldHandles], 'the client was closed');
     this.#deferredGrants.failAll(new ConcordError('CLOSED'));
   }
 
@@ -191,7 +194,7 @@ export class SessionHolds {
   }
 
   #remove(handle: HoldHandle): void {
-    this.#held.delete(handle);
+    this.#heldHandles.delete(handle);
     handle.unregister();
   }
 }

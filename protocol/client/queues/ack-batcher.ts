@@ -27,7 +27,7 @@ export class AckBatcher {
   #pending: PendingAck[] = [];
   #commandsInFlight = 0;
   readonly #isOrdered: boolean;
-  #cancelReservation: (() => void) | undefined;
+  #cancelFlushHook: (() => void) | undefined;
 
   /** If `isOrdered`, later commands cannot overtake an ack. Workers pass false, or each fetch would flush the batch. */
   constructor(inFlight: InFlightMessages, target: RequestDestination, isOrdered: boolean, options?: CallOptions) {
@@ -44,7 +44,7 @@ export class AckBatcher {
     this.#inFlight.unflushedAckBatchers.add(this);
     if (this.#isOrdered) {
       const { group, name } = this.#target;
-      this.#cancelReservation = this.#inFlight.connection.lane(group).beforeNextCommand(name, () => this.flush());
+      this.#cancelFlushHook = this.#inFlight.connection.lane(group).beforeNextCommand(name, () => this.flush());
     }
     // Flush in a microtask, so that all acks of the same tick share one command.
     if (this.#commandsInFlight === 0) void Promise.resolve().then(() => this.flush());
@@ -53,8 +53,8 @@ export class AckBatcher {
   /** Sends the queued acks now, so that they precede any later command. */
   flush(): void {
     this.#inFlight.unflushedAckBatchers.delete(this);
-    this.#cancelReservation?.();
-    this.#cancelReservation = undefined;
+    this.#cancelFlushHook?.();
+    this.#cancelFlushHook = undefined;
     while (this.#pending.length > 0) void this.#send(this.#pending.splice(0, ACKS_PER_COMMAND_MAX));
   }
 

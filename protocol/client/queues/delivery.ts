@@ -17,8 +17,8 @@ import { type AckBatcher, type AckResults, isLateAck, toAckError } from './ack-b
 import { checkPriority, checkVisibility } from './arguments.js';
 import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
 import { OptionalPromise } from './optional-promise.js';
-import { QUEUE_OPTIONS } from './options.js';
-import { withFallback } from './queue-admin.js';
+import { QUEUE_OPTION_NAMES } from './options.js';
+import { withLegacyFallback } from './queue-admin.js';
 import { checkJobValueSize } from './results.js';
 import type { RetentionCheck } from './retention-check.js';
 import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } from './types.js';
@@ -35,7 +35,7 @@ export interface QueueContext {
   readonly inFlight: InFlightMessages;
   readonly target: RequestDestination;
   readonly acks: AckBatcher;
-  readonly retention: RetentionCheck;
+  readonly retentionCheck: RetentionCheck;
 }
 
 export class Delivery<Job> implements Message<Job> {
@@ -45,11 +45,11 @@ export class Delivery<Job> implements Message<Job> {
   readonly failures: number;
   /** `done`: acked. `back`: nacked or rejected. `lost`: redelivered or removed. Unset until the cluster responds. */
   finalState: 'done' | 'returned' | 'lost' | undefined;
-  outcome: NackResult | undefined;
+  nackResult: NackResult | undefined;
   /** True once the application has acked, nacked or rejected. The command is sent even if no caller awaits it. */
-  isDecided = false;
+  isSettleRequested = false;
   /** The pending ack, nack or reject. An ignored failure stays, so that a worker never acks after a failed nack. */
-  settling: Promise<unknown> | undefined;
+  pendingSettlement: Promise<unknown> | undefined;
   readonly #context: QueueContext;
   readonly #deliveryKey: DeliveryKey;
   #hasWarned = false;
@@ -76,7 +76,7 @@ export class Delivery<Job> implements Message<Job> {
   ack(rawOptions?: AckOptions): Promise<{ readonly late: boolean }> {
     if (rawOptions === undefined) return this.#ackInBatch();
     return this.#settleOrWarn('ack', 'done', () => {
-      const { produce, result, ...options } = checkOptions(QUEUE_OPTIONS.ack.check(rawOptions));
+      const { produce, result, ...options } = checkOptions(QUEUE_OPTION_NAMES.ack.check(rawOptions));
       const followUps = (produce ?? []).map(encodeFollowUp);
       if (result !== undefined) {
         if (followUps.length > 0) throwInvalid('ack() accepts either `result` or `produce`, not both');
@@ -92,12 +92,12 @@ export class Delivery<Job> implements Message<Job> {
 
   nack(rawOptions?: NackOptions): Promise<NackResult> {
     return this.#settleOrWarn('nack', 'returned', async () => {
-      const { delay_ms, release, error, ...options } = checkOptions(QUEUE_OPTIONS.nack.check(rawOptions));
+      const { delay_ms, release, error, ...options } = checkOptions(QUEUE_OPTION_NAMES.nack.check(rawOptions));
       const delay = delay_ms === undefined || delay_ms === null ? null : checkDuration('delay_ms', delay_ms);
       const decode = (value: unknown) => {
         const [state, again_ms] = value as FieldValue<QueueOperations['queue.nack']['result']>;
-        this.outcome = { state, again_ms };
-        return this.outcome;
+        this.nackResult = { state, again_ms };
+        return this.nackResult;
       };
       const nack = () =>
         this.#runCommand(
@@ -110,14 +110,14 @@ export class Delivery<Job> implements Message<Job> {
       if (error === undefined || error === null || release === true) return await nack();
       const argument: ArgumentOf<'queue.fail'> = [this.id, this.deliveries, delay, ...describeError(error)];
       // Fall back to a plain nack on release 0.1.0, which stores no failure reason.
-      return await withFallback(this.#runCommand('queue.fail', argument, options, ACK_POLICY, decode), nack);
+      return await withLegacyFallback(this.#runCommand('queue.fail', argument, options, ACK_POLICY, decode), nack);
     });
   }
 
   extend(visibility_ms?: number, options?: CallOptions): Promise<number> {
     return this.warnIfIgnored(
       'extend',
-      tryAsync(() => this.extendVisibility(visibility_ms, QUEUE_OPTIONS.extend.check(options))),
+      tryAsync(() => this.extendVisibility(visibility_ms, QUEUE_OPTION_NAMES.extend.check(options))),
     );
   }
 
@@ -128,8 +128,8 @@ export class Delivery<Job> implements Message<Job> {
         this.deliveries,
         clipText(String(reason), REASON_LENGTH_MAX),
       ];
-      return this.#runCommand('queue.reject', argument, QUEUE_OPTIONS.reject.check(options), ACK_POLICY, () => {
-        this.outcome = { state: 'dead', again_ms: 0 };
+      return this.#runCommand('queue.reject', argument, QUEUE_OPTION_NAMES.reject.check(options), ACK_POLICY, () => {
+        this.nackResult = { state: 'dead', again_ms: 0 };
       });
     });
   }
@@ -166,7 +166,7 @@ export class Delivery<Job> implements Message<Job> {
     failed: (error: unknown) => void,
   ): void {
     this.beforeSettling();
-    this.#markDecided();
+    this.#markSettleRequested();
     acks.add(
       this.#deliveryKey,
       (result) => {
@@ -196,7 +196,7 @@ export class Delivery<Job> implements Message<Job> {
         }),
       );
     const settling = this.#settle('done', send);
-    this.settling = settling;
+    this.pendingSettlement = settling;
     return settling;
   }
 
@@ -209,9 +209,9 @@ export class Delivery<Job> implements Message<Job> {
 
   #settleOrWarn<T>(method: string, state: 'done' | 'returned', run: () => Promise<T>): Promise<T> {
     const settling = this.#settle(state, run);
-    this.settling = settling;
+    this.pendingSettlement = settling;
     return this.warnIfIgnored(method, settling, () => {
-      if (this.finalState === undefined && !this.isDecided) this.settling ??= settling;
+      if (this.finalState === undefined && !this.isSettleRequested) this.pendingSettlement ??= settling;
     });
   }
 
@@ -221,7 +221,7 @@ export class Delivery<Job> implements Message<Job> {
       this.#markEnded(state);
       return result;
     } finally {
-      this.settling = undefined;
+      this.pendingSettlement = undefined;
     }
   }
 
@@ -238,8 +238,8 @@ export class Delivery<Job> implements Message<Job> {
   #onError(error: unknown): void {
     if (!(error instanceof ConcordError) || !error.definite) return;
     if (error.code === 'STALE_RECEIPT' || error.code === 'NOT_FOUND') this.#markEnded('lost');
-    else if (this.isDecided) {
-      this.isDecided = false;
+    else if (this.isSettleRequested) {
+      this.isSettleRequested = false;
       this.#context.inFlight.add(this.#deliveryKey, this.target);
     }
   }
@@ -269,18 +269,18 @@ export class Delivery<Job> implements Message<Job> {
       ({ value }: CallResponse) => decode(value),
       policy,
     );
-    if (policy.spansSessions) this.#markDecided();
+    if (policy.spansSessions) this.#markSettleRequested();
     return response;
   }
 
-  #markDecided(): void {
-    this.isDecided = true;
+  #markSettleRequested(): void {
+    this.isSettleRequested = true;
     this.#context.inFlight.delete(this.#deliveryKey);
   }
 }
 
 function encodeFollowUp(followUp: FollowUpMessage): [string, Buffer, number, number] {
-  const { queue, body, delay_ms, priority } = QUEUE_OPTIONS.followUp.check(followUp);
+  const { queue, body, delay_ms, priority } = QUEUE_OPTION_NAMES.followUp.check(followUp);
   return [
     checkName('the queue name', queue),
     encodeValue(body),

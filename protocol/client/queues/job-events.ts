@@ -9,13 +9,13 @@ import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
-import { checkFunction, checkOptions, checkWait, timeoutWithWait } from '../session/arguments.js';
+import { checkFunction, checkOptions, checkWaitMs, timeoutWithWait } from '../session/arguments.js';
 import { abandonedQueryError } from '../session/call-errors.js';
 import { callListener } from '../session/callbacks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
 import type { CallOptions } from '../session/types.js';
-import { withFallback } from './queue-admin.js';
+import { withLegacyFallback } from './queue-admin.js';
 import { decodeResult } from './results.js';
 import type { JobEvent, JobStatus } from './types.js';
 
@@ -44,7 +44,7 @@ const REASON_BY_EVENT_KIND = {
 const LONG_POLL_MS = 30_000;
 const BACKOFF_MS = { first: 100, last: 5000 };
 const EVENTS_PER_POLL_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
-const PERMANENT_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
+const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
 
 export class JobEventSubscription {
   readonly #connection: ClusterConnection;
@@ -93,7 +93,7 @@ export class JobEventSubscription {
     rawOptions: (CallOptions & { readonly wait_ms?: number }) | undefined,
   ): Promise<JobStatus | undefined> {
     const { wait_ms, ...options } = checkOptions(rawOptions);
-    const wait = checkWait(wait_ms, 0);
+    const wait = checkWaitMs(wait_ms, 0);
     const { signal } = this.#connection.checkCall(options);
     const initial = await this.#lookUpJob(id, options);
     if (wait === 0 || isFinalStatus(initial.status)) return initial.status;
@@ -135,7 +135,7 @@ export class JobEventSubscription {
       const [hasEnded, found] = value as ResultOf<'queue.report'>;
       return { hasEnded, status: found === null ? undefined : decodeJobStatus([id, ...found]) };
     });
-    return withFallback(current, () =>
+    return withLegacyFallback(current, () =>
       this.#connection.readAt(this.#target, 'queue.recall', [id], options, ({ value }) => {
         const found = value as ResultOf<'queue.recall'>;
         const status = found === null ? undefined : decodeJobStatus([id, ...found]);
@@ -183,7 +183,7 @@ export class JobEventSubscription {
         }
       } catch (error) {
         if (signal.aborted) return;
-        if (error instanceof ConcordError && PERMANENT_CODES.has(error.code)) {
+        if (error instanceof ConcordError && PERMANENT_ERROR_CODES.has(error.code)) {
           this.#emit({ kind: 'over', error });
           this.#close();
           return;
@@ -197,7 +197,7 @@ export class JobEventSubscription {
     const argument: ArgumentOf<'queue.listen'> = [after, EVENTS_PER_POLL_MAX, wait_ms];
     const run = (name: 'queue.events' | 'queue.listen') =>
       this.#connection.runAt(this.#target, name, argument, { timeout_ms, signal }, responseValue<EventsResponse>);
-    return withFallback(run('queue.events'), async () => {
+    return withLegacyFallback(run('queue.events'), async () => {
       const response = await run('queue.listen');
       const [last, missed, events] = response;
       // If a cluster upgrade completed during the wait, the `queue.listen` response can omit events of the newer kinds.

@@ -13,7 +13,7 @@ import type {
   WorkOptions,
 } from './types.js';
 
-const PRODUCE_ONLY = {
+const PRODUCE_ONLY_KEYS = {
   delay_ms: true,
   priority: true,
   expire_ms: true,
@@ -21,7 +21,7 @@ const PRODUCE_ONLY = {
   every_ms: true,
   dedup: true,
 } as const;
-const PRODUCE_KEYS: KeysOf<ProduceOptions & { dedup: unknown }> = { ...PRODUCE_ONLY, ...CALL_KEYS };
+const PRODUCE_KEYS: KeysOf<ProduceOptions & { dedup: unknown }> = { ...PRODUCE_ONLY_KEYS, ...CALL_KEYS };
 const PRODUCE_ALIASES = {
   jobId: 'dedup',
   deduplication: 'dedup',
@@ -38,10 +38,10 @@ const PRODUCE_ALIASES = {
 };
 /** `enqueue` accepts none of the options of `produce`, so each of them maps to a hint to call `produce`. */
 const ENQUEUE_ALIASES = Object.fromEntries([
-  ...Object.keys(PRODUCE_ONLY).map((key) => [key, `produce(value, { ${key} })`]),
+  ...Object.keys(PRODUCE_ONLY_KEYS).map((key) => [key, `produce(value, { ${key} })`]),
   ...Object.entries(PRODUCE_ALIASES).map(([alias, suggestion]) => [
     alias,
-    suggestion in PRODUCE_ONLY ? `produce(value, { ${suggestion} })` : suggestion,
+    suggestion in PRODUCE_ONLY_KEYS ? `produce(value, { ${suggestion} })` : suggestion,
   ]),
 ]);
 
@@ -99,8 +99,8 @@ const SETTINGS_ALIASES = {
 };
 
 const STATE_ALIASES = { status: 'state', type: 'state', types: 'state', kind: 'state' };
-const DEAD_KEYS: KeysOf<Omit<PeekOptions, 'state'>> = { n: true, after: true, ...CALL_KEYS };
-const PEEK_KEYS: KeysOf<PeekOptions> = { state: true, ...DEAD_KEYS };
+const DEAD_OPTION_KEYS: KeysOf<Omit<PeekOptions, 'state'>> = { n: true, after: true, ...CALL_KEYS };
+const PEEK_KEYS: KeysOf<PeekOptions> = { state: true, ...DEAD_OPTION_KEYS };
 /** Filters that `purge` must reject, because ignoring one would remove more messages than the caller intended. */
 const PURGE_ALIASES = {
   ...STATE_ALIASES,
@@ -120,7 +120,7 @@ const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS
 const NACK_KEYS: KeysOf<NackOptions> = { delay_ms: true, release: true, error: true, ...CALL_KEYS };
 const FOLLOW_UP_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, delay_ms: true, priority: true };
 
-export const QUEUE_OPTIONS = {
+export const QUEUE_OPTION_NAMES = {
   enqueue: callOptionNames('queue.enqueue', ENQUEUE_ALIASES),
   dequeue: new OptionNames('queue.dequeue', WAIT_KEYS),
   size: callOptionNames('queue.size'),
@@ -135,7 +135,7 @@ export const QUEUE_OPTIONS = {
   listen: new OptionNames('queue.listen', {}, { signal: 'the function that listen returns' }),
   counts: callOptionNames('queue.counts'),
   peek: new OptionNames('queue.peek', PEEK_KEYS, { ...STATE_ALIASES, ...COUNT_ALIASES }),
-  dead: new OptionNames('queue.dead', DEAD_KEYS, COUNT_ALIASES),
+  dead: new OptionNames('queue.dead', DEAD_OPTION_KEYS, COUNT_ALIASES),
   redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, REDRIVE_ALIASES),
   purge: new OptionNames('queue.purge', { state: true, ...CALL_KEYS }, PURGE_ALIASES),
   remove: callOptionNames('queue.remove'),

@@ -22,7 +22,7 @@ import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { checkInteger, checkMessageId } from './arguments.js';
-import { QUEUE_OPTIONS } from './options.js';
+import { QUEUE_OPTION_NAMES } from './options.js';
 import type { DeadLetter, PeekOptions, QueueAdmin, QueueCounts, QueuedMessage, QueueSettings } from './types.js';
 
 type QueueListRow = ResultOf<'queue.list'>[number];
@@ -39,32 +39,32 @@ const U32_MAX = 2 ** 32 - 1;
 
 export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
   readonly #connection: Pick<ClusterConnection, 'runAt' | 'readAt'>;
-  readonly #target: () => RequestDestination;
+  readonly #destination: () => RequestDestination;
 
   /** `target` returns the queue's shard and name, or throws INVALID if the name is invalid. */
   constructor(connection: Pick<ClusterConnection, 'runAt' | 'readAt'>, target: () => RequestDestination) {
     this.#connection = connection;
-    this.#target = target;
+    this.#destination = target;
   }
 
   readonly counts = async (options?: CallOptions): Promise<QueueCounts> =>
-    decodeSummary(await this.#fetchSummary(QUEUE_OPTIONS.counts.check(options))).counts;
+    decodeSummary(await this.#fetchSummary(QUEUE_OPTION_NAMES.counts.check(options))).counts;
 
   readonly peek = async (rawOptions?: PeekOptions): Promise<QueuedMessage<Job>[]> =>
-    (await this.#peekRows(QUEUE_OPTIONS.peek.check(rawOptions))).map(toQueuedMessage<Job>);
+    (await this.#peekRows(QUEUE_OPTION_NAMES.peek.check(rawOptions))).map(toQueuedMessage<Job>);
 
   readonly dead = async (rawOptions?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]> => {
-    const options = checkOptions(QUEUE_OPTIONS.dead.check(rawOptions));
+    const options = checkOptions(QUEUE_OPTION_NAMES.dead.check(rawOptions));
     const rows = await this.#peekRows({ ...options, state: 'dead' });
-    const stacks = await fetchStacks(
+    const stacks = await fetchStackTraces(
       rows.map(([id]) => id),
-      (ids) => this.#connection.readAt(this.#target(), 'queue.stacks', ids, options, responseValue<string[]>),
+      (ids) => this.#connection.readAt(this.#destination(), 'queue.stacks', ids, options, responseValue<string[]>),
     );
     return rows.map((row, i) => ({ ...toQueuedMessage<Job>(row), stack: stacks[i] ?? '' }));
   };
 
   readonly redrive = async (rawOptions?: CallOptions & { readonly n?: number }): Promise<number> => {
-    const { n, ...options } = checkOptions(QUEUE_OPTIONS.redrive.check(rawOptions));
+    const { n, ...options } = checkOptions(QUEUE_OPTION_NAMES.redrive.check(rawOptions));
     const limit = n === undefined || n === null ? Number.POSITIVE_INFINITY : checkInteger('`n`', n, 1, U32_MAX);
     for (let count = 0; ; ) {
       const batchLimit = limit === Number.POSITIVE_INFINITY ? 0 : limit - count;
@@ -84,42 +84,52 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     // Reject a state that is passed under any other option name, because ignoring it would purge live jobs.
     const [key] = Object.entries(options).find(([, value]) => MESSAGE_STATES.includes(value as MessageState)) ?? [];
     if (key !== undefined && !state) throwInvalid(`queue.purge has no option ${describeValue(key)}: use state`);
-    QUEUE_OPTIONS.purge.check(rawOptions);
+    QUEUE_OPTION_NAMES.purge.check(rawOptions);
     const checkedState = checkState(state);
-    return await withFallback(this.#purgeInBatches(checkedState, options), () =>
+    return await withLegacyFallback(this.#purgeInBatches(checkedState, options), () =>
       this.#purgeLegacy(checkedState, options),
     );
   };
 
   readonly remove = async (id: number, options?: CallOptions): Promise<MessageState> =>
-    await withFallback(
+    await withLegacyFallback(
       this.#runCommand(
         'queue.discard',
         [checkMessageId(id)],
-        QUEUE_OPTIONS.remove.check(options),
+        QUEUE_OPTION_NAMES.remove.check(options),
         responseValue<MessageState>,
       ),
       () => this.#runCommand('queue.remove', [id], options, responseValue<MessageState>),
     );
 
   readonly pause = async (options?: CallOptions): Promise<void> =>
-    await this.#runCommand('queue.set', toPositional({ paused: true }), QUEUE_OPTIONS.pause.check(options), () => {});
+    await this.#runCommand(
+      'queue.set',
+      toPositional({ paused: true }),
+      QUEUE_OPTION_NAMES.pause.check(options),
+      () => {},
+    );
 
   readonly resume = async (options?: CallOptions): Promise<void> =>
-    await this.#runCommand('queue.set', toPositional({ paused: false }), QUEUE_OPTIONS.resume.check(options), () => {});
+    await this.#runCommand(
+      'queue.set',
+      toPositional({ paused: false }),
+      QUEUE_OPTION_NAMES.resume.check(options),
+      () => {},
+    );
 
   readonly settings = async (rawOptions?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {
-    const requested = checkOptions(QUEUE_OPTIONS.settingsChange.check(rawOptions));
-    QUEUE_OPTIONS.settings.check(options);
+    const requested = checkOptions(QUEUE_OPTION_NAMES.settingsChange.check(rawOptions));
+    QUEUE_OPTION_NAMES.settings.check(options);
     const changes: ArgumentOf<'queue.configure'>[0] = SETTING_ENTRIES.flatMap(([name, setting]) => {
       const value = requested[name];
       return value === undefined || value === null ? [] : [[name, encodeSetting(name, setting, value)]];
     });
     const request =
       changes.length === 0
-        ? this.#connection.readAt(this.#target(), 'queue.settings', [], options, responseValue<NamedSettings>)
+        ? this.#connection.readAt(this.#destination(), 'queue.settings', [], options, responseValue<NamedSettings>)
         : this.#runCommand('queue.configure', [changes], options, responseValue<NamedSettings>);
-    const stored = await withFallback<QueueSettingsChange>(request.then(Object.fromEntries), () =>
+    const stored = await withLegacyFallback<QueueSettingsChange>(request.then(Object.fromEntries), () =>
       this.#applySettingsLegacy(Object.fromEntries(changes), options),
     );
     return mapSettings((setting, name) => {
@@ -178,12 +188,12 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     options: CallOptions | undefined,
     decode: (response: CallResponse) => T,
   ): Promise<T> {
-    return this.#connection.runAt(this.#target(), name, argument, options, decode);
+    return this.#connection.runAt(this.#destination(), name, argument, options, decode);
   }
 
   #fetchSummary(options: CallOptions | undefined): Promise<WireQueueSummary> {
-    const { group, name } = this.#target();
-    return withFallback(
+    const { group, name } = this.#destination();
+    return withLegacyFallback(
       this.#connection.readAt({ group, name }, 'queue.find', [], options, responseValue<WireQueueSummary>),
       async () => {
         const shard = { group, name: '' };
@@ -218,7 +228,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     for (;;) {
       const argument: ArgumentOf<'queue.peek'> = [checkState(state), priority, id, limit - rows.length];
       const page = await peekPage(argument, (name) =>
-        this.#connection.readAt(this.#target(), name, argument, options, responseValue<PeekedRow[]>),
+        this.#connection.readAt(this.#destination(), name, argument, options, responseValue<PeekedRow[]>),
       );
       rows.push(...page);
       const last = page.at(-1);
@@ -229,7 +239,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
 }
 
 /** The result of `request`, or that of `fallback` if the cluster runs a release that does not know the operation. */
-export async function withFallback<T>(request: Promise<T>, fallback: () => Promise<T>): Promise<T> {
+export async function withLegacyFallback<T>(request: Promise<T>, fallback: () => Promise<T>): Promise<T> {
   try {
     return await request;
   } catch (error) {
@@ -254,21 +264,21 @@ export function peekPage(
 ): Promise<PeekedRow[]> {
   if (state === 'ready' || state === 'taken' || state === 'dead') return read('queue.look');
   // Release 0.2.0 has no `blocked` state.
-  return withFallback(read('queue.peek'), async () => (state === 'blocked' ? [] : await read('queue.look')));
+  return withLegacyFallback(read('queue.peek'), async () => (state === 'blocked' ? [] : await read('queue.look')));
 }
 
 /** The number of maximum-length stack traces that fit in one response. */
-const STACKS_PER_PAGE = 170;
+const STACK_TRACES_PER_PAGE = 170;
 
 /** Returns the stack trace of each dead letter's last error, or '' if it has none. `read` fetches one page. */
-export async function fetchStacks(
+export async function fetchStackTraces(
   ids: readonly number[],
   read: (argument: ArgumentOf<'queue.stacks'>) => Promise<string[]>,
 ): Promise<string[]> {
   const stacks: string[] = [];
   try {
-    for (let offset = 0; offset < ids.length; offset += STACKS_PER_PAGE)
-      stacks.push(...(await read([ids.slice(offset, offset + STACKS_PER_PAGE)])));
+    for (let offset = 0; offset < ids.length; offset += STACK_TRACES_PER_PAGE)
+      stacks.push(...(await read([ids.slice(offset, offset + STACK_TRACES_PER_PAGE)])));
   } catch (error) {
     if (!isUnknownCommand(error)) throw error;
   }

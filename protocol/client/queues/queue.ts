@@ -10,7 +10,7 @@ import {
   checkFunction,
   checkName,
   checkOptions,
-  checkWait,
+  checkWaitMs,
   throwInvalid,
   timeoutWithWait,
   tryAsync,
@@ -24,7 +24,7 @@ import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js'
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { InFlightMessages } from './in-flight-messages.js';
 import { JobEventSubscription } from './job-events.js';
-import { QUEUE_OPTIONS } from './options.js';
+import { QUEUE_OPTION_NAMES } from './options.js';
 import { RemoteQueueAdmin } from './queue-admin.js';
 import { RetentionCheck } from './retention-check.js';
 import { listSchedules, setSchedule } from './schedules.js';
@@ -45,7 +45,7 @@ import type {
 import { QueueWorker } from './worker.js';
 
 /** If the cluster does not support `queue.take`, try again after this time, because it may have been upgraded. */
-const TAKE_RETRY_MS = 10_000;
+const LEGACY_DEQUEUE_PERIOD_MS = 10_000;
 
 /** The state that all queue handles of a client share. It must not be used until the number of shards is known. */
 export class QueueService {
@@ -54,7 +54,7 @@ export class QueueService {
   readonly enqueueBatcher: EnqueueBatcher;
   readonly #subscriptionByQueue = new Map<string, JobEventSubscription>();
   /** Until this monotonic time, `dequeue` avoids `queue.take`, because a node runs a release that lacks it. */
-  #avoidTakeUntil_ms = 0;
+  #legacyDequeueUntil_ms = 0;
   /** The handle of the default queue, cached because most applications request it repeatedly. */
   #defaultQueue: { readonly target: RequestDestination; readonly queue: Queue } | undefined;
 
@@ -97,13 +97,13 @@ export class QueueService {
   ): Promise<T> {
     const { timers, settings } = this.connection;
     const start_ms = timers.now();
-    if (start_ms < this.#avoidTakeUntil_ms)
+    if (start_ms < this.#legacyDequeueUntil_ms)
       return await this.connection.runAt(target, 'queue.dequeue', argument, options, decode);
     try {
       return await this.connection.runAt(target, 'queue.take', argument, options, decode);
     } catch (error) {
       if (!isUnknownCommand(error)) throw error;
-      this.#avoidTakeUntil_ms = timers.now() + TAKE_RETRY_MS;
+      this.#legacyDequeueUntil_ms = timers.now() + LEGACY_DEQUEUE_PERIOD_MS;
       const timeout_ms = Math.max(1, (options?.timeout_ms ?? settings.timeout_ms) - (timers.now() - start_ms));
       return await this.connection.runAt(target, 'queue.dequeue', argument, { ...options, timeout_ms }, decode);
     }
@@ -120,34 +120,44 @@ export class QueueService {
 
 /** A queue handle. Its methods are bound, so they can be destructured: `const { enqueue } = cluster.queue()`. */
 class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
-  readonly #target: () => RequestDestination;
+  readonly #destination: () => RequestDestination;
   readonly #queues: QueueService;
   readonly #connection: ClusterConnection;
   #cachedContext: QueueContext | undefined;
 
   constructor(target: () => RequestDestination, queues: QueueService) {
     super(queues.connection, target);
-    this.#target = target;
+    this.#destination = target;
     this.#queues = queues;
     this.#connection = queues.connection;
   }
 
   readonly enqueue = (value: Job, options?: CallOptions): Promise<number> =>
     tryAsync(() =>
-      this.#queues.enqueueBatcher.add(this.#target(), encodeValue(value), QUEUE_OPTIONS.enqueue.check(options)),
+      this.#queues.enqueueBatcher.add(
+        this.#destination(),
+        encodeValue(value),
+        QUEUE_OPTION_NAMES.enqueue.check(options),
+      ),
     );
 
   readonly dequeue = (
     rawOptions?: CallOptions & { readonly wait_ms?: number },
   ): Promise<{ id: number; body: Job } | undefined> =>
     tryAsync(() => {
-      const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTIONS.dequeue.check(rawOptions));
-      return this.#queues.dequeue(this.#target(), [wait_ms], options, decodeDequeued<Job>);
+      const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.dequeue.check(rawOptions));
+      return this.#queues.dequeue(this.#destination(), [wait_ms], options, decodeDequeued<Job>);
     });
 
   readonly size = (options?: CallOptions): Promise<number> =>
     tryAsync(() =>
-      this.#connection.readAt(this.#target(), 'queue.size', [], QUEUE_OPTIONS.size.check(options), responseNumber),
+      this.#connection.readAt(
+        this.#destination(),
+        'queue.size',
+        [],
+        QUEUE_OPTION_NAMES.size.check(options),
+        responseNumber,
+      ),
     );
 
   readonly produce = async (
@@ -159,7 +169,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       throwInvalid(
         'queue.produce() takes (body, options): jobs have no name argument, so put the job type in the body',
       );
-    const { dedup = '' } = checkOptions(QUEUE_OPTIONS.produce.check(options));
+    const { dedup = '' } = checkOptions(QUEUE_OPTION_NAMES.produce.check(options));
     const [produced] = await this.#produce([[body, dedup]], options);
     if (produced === undefined)
       throw new ConcordError('INTERNAL', 'the cluster accepted the message but returned no id');
@@ -170,7 +180,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     bodies: Iterable<Job>,
     options?: ProduceOptions & { readonly dedup?: (body: Job) => string },
   ): Promise<ProduceResult[]> => {
-    const { dedup = () => '' } = checkOptions(QUEUE_OPTIONS.produceMany.check(options));
+    const { dedup = () => '' } = checkOptions(QUEUE_OPTION_NAMES.produceMany.check(options));
     checkFunction('`dedup` of produceMany()', dedup);
     return await this.#produce(
       Array.from(bodies, (body) => [body, dedup(body)] as const),
@@ -179,7 +189,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   };
 
   readonly consume = async (rawOptions?: ConsumeOptions): Promise<Message<Job>[]> => {
-    const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTIONS.consume.check(rawOptions));
+    const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.consume.check(rawOptions));
     const argument: ArgumentOf<'queue.consume'> = [
       checkMessageCount('`n`', rawOptions?.n),
       wait_ms,
@@ -196,49 +206,57 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   readonly work = async (handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress> => {
     this.#connection.checkCall(undefined);
-    return await new QueueWorker(this.#context(), handler, checkOptions(QUEUE_OPTIONS.work.check(options))).run();
+    return await new QueueWorker(this.#context(), handler, checkOptions(QUEUE_OPTION_NAMES.work.check(options))).run();
   };
 
   readonly schedule = async (name: string, body: Job, options: ScheduleOptions): Promise<void> =>
-    await setSchedule(this.#connection, this.#target(), name, body, QUEUE_OPTIONS.schedule.check(options));
+    await setSchedule(this.#connection, this.#destination(), name, body, QUEUE_OPTION_NAMES.schedule.check(options));
 
   readonly schedules = async (options?: CallOptions): Promise<Schedule<Job>[]> =>
-    await listSchedules<Job>(this.#connection, this.#target(), QUEUE_OPTIONS.schedules.check(options));
+    await listSchedules<Job>(this.#connection, this.#destination(), QUEUE_OPTION_NAMES.schedules.check(options));
 
   readonly unschedule = async (name: string, options?: CallOptions): Promise<boolean> =>
     await this.#connection.runAt(
-      this.#target(),
+      this.#destination(),
       'queue.unschedule',
       [checkName('the schedule name', name)],
-      QUEUE_OPTIONS.unschedule.check(options),
+      QUEUE_OPTION_NAMES.unschedule.check(options),
       responseValue<boolean>,
     );
 
   readonly listen = async (listener: (event: JobEvent) => void, unused?: unknown): Promise<() => void> => {
-    QUEUE_OPTIONS.listen.checkUnused(unused);
-    return await this.#queues.subscriptionFor(this.#target()).listen(listener);
+    QUEUE_OPTION_NAMES.listen.checkSurplusArgument(unused);
+    return await this.#queues.subscriptionFor(this.#destination()).listen(listener);
   };
 
   readonly result = async (
     id: number,
     options?: CallOptions & { readonly wait_ms?: number },
   ): Promise<JobStatus | undefined> =>
-    await this.#queues.subscriptionFor(this.#target()).result(checkMessageId(id), QUEUE_OPTIONS.result.check(options));
+    await this.#queues
+      .subscriptionFor(this.#destination())
+      .result(checkMessageId(id), QUEUE_OPTION_NAMES.result.check(options));
 
   #context(): QueueContext {
     if (this.#cachedContext !== undefined) return this.#cachedContext;
-    const target = this.#target();
+    const target = this.#destination();
     const { inFlight } = this.#queues;
     const connection = this.#connection;
     const acks = new AckBatcher(inFlight, target, true);
-    this.#cachedContext = { connection, inFlight, target, acks, retention: new RetentionCheck(connection, target) };
+    this.#cachedContext = {
+      connection,
+      inFlight,
+      target,
+      acks,
+      retentionCheck: new RetentionCheck(connection, target),
+    };
     return this.#cachedContext;
   }
 
   /** Returns the call options, with a timeout that allows for `wait_ms`, and `wait_ms` itself. */
   #parseWaitOptions(rawOptions: (CallOptions & { readonly wait_ms?: number }) | undefined): [CallOptions, number] {
     const options = checkOptions(rawOptions);
-    const wait_ms = checkWait(options.wait_ms, 0);
+    const wait_ms = checkWaitMs(options.wait_ms, 0);
     return [
       { ...options, timeout_ms: timeoutWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms) },
       wait_ms,
@@ -268,13 +286,13 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     const decode = ({ value }: CallResponse) =>
       (value as [number, boolean][]).map(([id, duplicate]) => ({ id, duplicate }));
     if (group === undefined || group === null)
-      return await this.#connection.runAt(this.#target(), 'queue.produce', [encoded, every], options, decode);
+      return await this.#connection.runAt(this.#destination(), 'queue.produce', [encoded, every], options, decode);
     if (delay + every > 0)
       throwInvalid(
         '`group` cannot be combined with `delay_ms` or `every_ms`, because a message group is delivered in order',
       );
     const argument: ArgumentOf<'queue.line'> = [checkName('`group`', group), encoded];
-    return await this.#connection.runAt(this.#target(), 'queue.line', argument, options, decode);
+    return await this.#connection.runAt(this.#destination(), 'queue.line', argument, options, decode);
   }
 }
 

@@ -31,7 +31,7 @@ export class RemovalPoller<Job> {
   }
 
   /** Must be called after handlers have started. Polling then continues until no handler is running. */
-  watch(interval_ms = POLL_INTERVAL_MS): void {
+  ensurePolling(interval_ms = POLL_INTERVAL_MS): void {
     if (this.#timer.slot !== UNSET_SLOT || this.#isPolling || this.#isStopped || this.#running.size === 0) return;
     this.#tasksAtIntervalStart = [...this.#running];
     this.#context.connection.timers.set(this.#timer, interval_ms);
@@ -55,7 +55,7 @@ export class RemovalPoller<Job> {
       if (isUnknownCommand(error)) interval_ms = LEGACY_POLL_INTERVAL_MS;
     }
     this.#isPolling = false;
-    this.watch(interval_ms);
+    this.ensurePolling(interval_ms);
   }
 
   async #cancelRemoved(tasks: readonly WorkerTask<Job>[]): Promise<void> {
@@ -75,7 +75,10 @@ export class RemovalPoller<Job> {
   /** True if the handler is running and has not acked, nacked or rejected its job. An ack also removes the message. */
   #isActive(task: WorkerTask<Job>): boolean {
     const isSettled =
-      task.isDecided || task.settling !== undefined || task.finalState === 'done' || task.finalState === 'returned';
+      task.isSettleRequested ||
+      task.pendingSettlement !== undefined ||
+      task.finalState === 'done' ||
+      task.finalState === 'returned';
     return this.#running.has(task) && !task.isAborted && !isSettled;
   }
 }

@@ -7,7 +7,7 @@ import { responseValue } from '../session/results.js';
 import { decodeSummary } from './queue-admin.js';
 
 /** How long a queue's retention setting is cached, depending on whether retention is on or off. */
-const CACHE_TTL_MS = { on: 30_000, off: 1000 };
+const RETENTION_CACHE_TTL_MS = { on: 30_000, off: 1000 };
 
 export class RetentionCheck {
   readonly #connection: ClusterConnection;
@@ -23,7 +23,7 @@ export class RetentionCheck {
   isEnabled(): Promise<boolean> {
     const { timers } = this.#connection;
     if (timers.now() >= this.#cachedUntil_ms) {
-      this.#cachedUntil_ms = timers.now() + CACHE_TTL_MS.off;
+      this.#cachedUntil_ms = timers.now() + RETENTION_CACHE_TTL_MS.off;
       this.#cached = this.#fetchSetting();
     }
     return this.#cached;
@@ -39,7 +39,7 @@ export class RetentionCheck {
         responseValue<ResultOf<'queue.find'>>,
       );
       const isEnabled = decodeSummary(summary).settings.keep_ms > 0;
-      if (isEnabled) this.#cachedUntil_ms = this.#connection.timers.now() + CACHE_TTL_MS.on;
+      if (isEnabled) this.#cachedUntil_ms = this.#connection.timers.now() + RETENTION_CACHE_TTL_MS.on;
       return isEnabled;
     } catch (error) {
       // An earlier release retains nothing. Without permission a result would be rejected, but a plain ack is still

@@ -10,7 +10,7 @@ import type { CallOptions } from '../session/types.js';
 import type { AckBatcher } from './ack-batcher.js';
 import { checkVisibility } from './arguments.js';
 import { Delivery, type DeliveryFields, describeError, type QueueContext } from './delivery.js';
-import { QUEUE_OPTIONS } from './options.js';
+import { QUEUE_OPTION_NAMES } from './options.js';
 import { ProgressReporter } from './progress-reporter.js';
 import { checkJobValueSize, encodeResultError } from './results.js';
 import type { Task } from './types.js';
@@ -18,18 +18,18 @@ import type { Task } from './types.js';
 /** The visibility timeout of a job without `limit_ms`. The job is still released when its handler or session ends. */
 const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;
 /** The fraction of the visibility timeout after which the worker extends it. */
-const EXTEND_FRACTION = 1 / 3;
+const EXTEND_AFTER_FRACTION = 1 / 3;
 const EXTEND_RETRY_MS = 3000;
 /** If the session may have ended, the handler is aborted unless the cluster confirms the delivery within this time. */
-const RECONFIRM_TIMEOUT_MS = 30_000;
+const DELIVERY_CHECK_TIMEOUT_MS = 30_000;
 /** A worker reports a job timeout itself. If the worker is too busy, the cluster fails the job after this margin. */
-const TIMEOUT_MARGIN = { fraction: 0.05, ms: 1000 };
+const JOB_TIMEOUT_MARGIN = { fraction: 0.05, ms: 1000 };
 
 /** Returns the visibility timeout to request for a job timeout of `limit_ms` (0: no limit), in ms. */
-export function visibilityFor(limit_ms: number): number {
+export function visibilityForJobTimeout(limit_ms: number): number {
   return limit_ms === 0
     ? VISIBILITY_MS_MAX
-    : Math.min(Math.ceil(limit_ms * (1 + TIMEOUT_MARGIN.fraction) + TIMEOUT_MARGIN.ms), VISIBILITY_MS_MAX);
+    : Math.min(Math.ceil(limit_ms * (1 + JOB_TIMEOUT_MARGIN.fraction) + JOB_TIMEOUT_MARGIN.ms), VISIBILITY_MS_MAX);
 }
 
 export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
@@ -37,7 +37,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   isRemoved = false;
   readonly #context: QueueContext;
   readonly #acks: AckBatcher;
-  readonly #limit_ms: number;
+  readonly #jobTimeout_ms: number;
   /** Created lazily, because most handlers never access `task.signal`. */
   #abortController: AbortController | undefined;
   #abortReason: { readonly error: unknown } | undefined;
@@ -49,16 +49,16 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   #rejectOnTimeout: ((error: ConcordError) => void) | undefined;
   /** Created lazily, because most handlers report no progress. */
   #progressReporter: ProgressReporter | undefined;
-  #lastReport: { readonly sent: Promise<void>; readonly returned: Promise<void> } | undefined;
+  #lastProgressReport: { readonly sent: Promise<void>; readonly returned: Promise<void> } | undefined;
 
   /** `limit_ms` is the job timeout (0: none), and `now_ms` is the time at which the message arrived. */
   constructor(context: QueueContext, acks: AckBatcher, message: DeliveryFields, limit_ms: number, now_ms: number) {
     super(context, message);
     this.#context = context;
     this.#acks = acks;
-    this.#limit_ms = limit_ms;
+    this.#jobTimeout_ms = limit_ms;
     this.#jobDeadline_ms = limit_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + limit_ms;
-    this.#reservedUntil_ms = now_ms + visibilityFor(limit_ms);
+    this.#reservedUntil_ms = now_ms + visibilityForJobTimeout(limit_ms);
   }
 
   get signal(): AbortSignal {
@@ -80,7 +80,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
 
   /** Returns the handler's result, or rejects at the job timeout even if the handler is still running. */
   withTimeout(result: unknown): unknown {
-    if (this.#limit_ms === 0) return result;
+    if (this.#jobTimeout_ms === 0) return result;
     return Promise.race([
       result,
       new Promise((_, reject) => {
@@ -112,14 +112,15 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
 
   progress(value: unknown, options?: CallOptions): Promise<void> {
     if (this.#isSettled) return Promise.resolve();
-    this.#progressReporter ??= new ProgressReporter(this.#context.retention, (bytes, sendOptions) =>
+    this.#progressReporter ??= new ProgressReporter(this.#context.retentionCheck, (bytes, sendOptions) =>
       this.#sendProgress(bytes, sendOptions),
     );
     const reporter = this.#progressReporter;
-    const sent = tryAsync(() => reporter.report(encodeValue(value), QUEUE_OPTIONS.progress.check(options)));
+    const sent = tryAsync(() => reporter.report(encodeValue(value), QUEUE_OPTION_NAMES.progress.check(options)));
     // Coalesced reports share one promise, so that a handler cannot accumulate promises while the cluster is slow.
-    if (this.#lastReport?.sent !== sent) this.#lastReport = { sent, returned: this.warnIfIgnored('progress', sent) };
-    return this.#lastReport.returned;
+    if (this.#lastProgressReport?.sent !== sent)
+      this.#lastProgressReport = { sent, returned: this.warnIfIgnored('progress', sent) };
+    return this.#lastProgressReport.returned;
   }
 
   protected override beforeSettling(): void {
@@ -138,11 +139,11 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
 
   /** True once this worker has acked, nacked or rejected the job, so that its progress no longer matters. */
   get #isSettled(): boolean {
-    return this.isDecided || this.finalState === 'done' || this.finalState === 'returned';
+    return this.isSettleRequested || this.finalState === 'done' || this.finalState === 'returned';
   }
 
   get #isUndecided(): boolean {
-    return this.finalState === undefined && !this.isDecided;
+    return this.finalState === undefined && !this.isSettleRequested;
   }
 
   /** Like `Message.extend`, but never shortens the visibility timeout or the job timeout. */
@@ -151,15 +152,15 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     options: CallOptions | undefined,
   ): Promise<number> {
     const start_ms = this.#context.connection.timers.now();
-    const requested_ms = checkVisibility(visibility_ms) || this.#limit_ms || VISIBILITY_MS_MAX;
+    const requested_ms = checkVisibility(visibility_ms) || this.#jobTimeout_ms || VISIBILITY_MS_MAX;
     const limit_ms = Math.max(requested_ms, Math.min(this.#jobDeadline_ms, this.#reservedUntil_ms) - start_ms);
     const extension_ms = Math.min(
-      this.#limit_ms === 0 ? Math.ceil(limit_ms) : visibilityFor(limit_ms),
+      this.#jobTimeout_ms === 0 ? Math.ceil(limit_ms) : visibilityForJobTimeout(limit_ms),
       VISIBILITY_MS_MAX,
     );
     await super.extendVisibility(extension_ms, options);
     this.#reservedUntil_ms = Math.max(this.#reservedUntil_ms, start_ms + extension_ms);
-    if (this.#limit_ms > 0) this.#jobDeadline_ms = Math.max(this.#jobDeadline_ms, start_ms + limit_ms);
+    if (this.#jobTimeout_ms > 0) this.#jobDeadline_ms = Math.max(this.#jobDeadline_ms, start_ms + limit_ms);
     this.scheduleExtension();
     return Math.ceil(limit_ms);
   }
@@ -182,7 +183,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   scheduleExtension(): void {
     if (!this.#shouldExtend) return;
     const left_ms = this.#jobDeadline_ms - this.#context.connection.timers.now();
-    this.#setTimer(Math.min(left_ms, VISIBILITY_MS_MAX * EXTEND_FRACTION));
+    this.#setTimer(Math.min(left_ms, VISIBILITY_MS_MAX * EXTEND_AFTER_FRACTION));
   }
 
   /** Asks the cluster immediately if this worker still has the job, which is redelivered if the session has ended. */
@@ -190,7 +191,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     if (!this.#shouldExtend) return;
     this.#reservedUntil_ms = Math.min(
       this.#reservedUntil_ms,
-      this.#context.connection.timers.now() + RECONFIRM_TIMEOUT_MS,
+      this.#context.connection.timers.now() + DELIVERY_CHECK_TIMEOUT_MS,
     );
     this.#setTimer(0);
   }
@@ -201,7 +202,9 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   }
 
   get #shouldExtend(): boolean {
-    return this.finalState === undefined && !this.isDecided && this.#reservedUntil_ms !== Number.NEGATIVE_INFINITY;
+    return (
+      this.finalState === undefined && !this.isSettleRequested && this.#reservedUntil_ms !== Number.NEGATIVE_INFINITY
+    );
   }
 
   #setTimer(ms: number): void {
@@ -214,7 +217,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     if (now_ms >= this.#jobDeadline_ms) {
       const error = new ConcordError(
         'TIMEOUT',
-        `the handler of message ${this.id} did not finish within ${this.#limit_ms} ms (\`limit_ms\`)`,
+        `the handler of message ${this.id} did not finish within ${this.#jobTimeout_ms} ms (\`limit_ms\`)`,
       );
       this.abort(error);
       this.#rejectOnTimeout?.(error);
@@ -223,7 +226,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     try {
       // An extension succeeds even after the visibility timeout, unless the job was redelivered. `limit_ms` still
       // applies.
-      const left_ms = this.#limit_ms === 0 ? VISIBILITY_MS_MAX : Math.ceil(this.#jobDeadline_ms - now_ms);
+      const left_ms = this.#jobTimeout_ms === 0 ? VISIBILITY_MS_MAX : Math.ceil(this.#jobDeadline_ms - now_ms);
       await this.extendVisibility(left_ms, { timeout_ms: Math.max(this.#reservedUntil_ms - now_ms, EXTEND_RETRY_MS) });
     } catch (error) {
       if (this.finalState === 'lost') this.abort(error);

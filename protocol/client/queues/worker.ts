@@ -22,7 +22,7 @@ import type { DeliveryFields, QueueContext } from './delivery.js';
 import { RemovalPoller } from './removal-poller.js';
 import { shutdownSignals } from './shutdown-signals.js';
 import type { Handler, WorkFailure, WorkOptions, WorkProgress } from './types.js';
-import { visibilityFor, WorkerTask } from './worker-task.js';
+import { visibilityForJobTimeout, WorkerTask } from './worker-task.js';
 
 // Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
@@ -34,24 +34,24 @@ const JOB_TIMEOUT_MS_MIN = 1000;
 /** The longest delay that a timer supports, so that an ack effectively never times out. */
 const ACK_TIMEOUT_MS = 2 ** 31 - 1;
 /** Confirm receipt of messages before a handler gets them, because the handler may then block the event loop. */
-const CONFIRM_FIRST: CommandPolicy = { confirmsEagerly: true };
+const EAGER_CONFIRM_POLICY: CommandPolicy = { confirmsEagerly: true };
 /** Errors that a retry cannot fix. UNKNOWN_COMMAND is not included, because an upgrade may be in progress. */
-const PERMANENT_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
+const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
 
 export class QueueWorker<Job> {
   readonly #context: QueueContext;
   readonly #handler: Handler<Job>;
   readonly #concurrency: number;
   /** The job timeout, or 0 for none. */
-  readonly #limit_ms: number;
+  readonly #jobTimeout_ms: number;
   readonly #acks: AckBatcher;
   readonly #drain_ms: number;
   readonly #handlesSignals: boolean;
   readonly #onProgress: ((progress: WorkProgress) => void) | undefined;
   readonly #onFailure: (failure: WorkFailure<Job>) => void;
   /** All messages in flight, including those whose handler has returned but whose ack is pending. */
-  readonly #tasks = new Set<WorkerTask<Job>>();
-  readonly #running = new Set<WorkerTask<Job>>();
+  readonly #inFlightTasks = new Set<WorkerTask<Job>>();
+  readonly #runningTasks = new Set<WorkerTask<Job>>();
   readonly #fetchAbort = new AbortController();
   readonly #backoff: Backoff;
   readonly #removalPoller: RemovalPoller<Job>;
@@ -73,8 +73,8 @@ export class QueueWorker<Job> {
     this.#context = context;
     this.#handler = handler;
     this.#concurrency = checkMessageCount('`concurrency`', options.concurrency);
-    this.#limit_ms = checkDuration('limit_ms', options.limit_ms, QUEUE_SERVICE.limits.visibility_ms_max.value);
-    if (this.#limit_ms > 0 && this.#limit_ms < JOB_TIMEOUT_MS_MIN)
+    this.#jobTimeout_ms = checkDuration('limit_ms', options.limit_ms, QUEUE_SERVICE.limits.visibility_ms_max.value);
+    if (this.#jobTimeout_ms > 0 && this.#jobTimeout_ms < JOB_TIMEOUT_MS_MIN)
       throwInvalid(
         `\`limit_ms\` must be 0 (no limit) or at least ${JOB_TIMEOUT_MS_MIN}, got ${describeValue(options.limit_ms)}`,
       );
@@ -85,7 +85,7 @@ export class QueueWorker<Job> {
     this.#handlesSignals = options.signals ?? true;
     this.#onProgress = options.onProgress ?? undefined;
     this.#onFailure = options.onFailure ?? ((failure) => warnOfFailure(context.target.name, failure));
-    this.#removalPoller = new RemovalPoller(context, this.#running);
+    this.#removalPoller = new RemovalPoller(context, this.#runningTasks);
     this.#backoff = new Backoff(context.connection.random, FETCH_BACKOFF_MS.first, FETCH_BACKOFF_MS.last);
     const { signal } = resolveOptions(options.signal === undefined ? {} : { signal: options.signal }, 1);
     this.#cleanups.push(onAbort(signal, () => this.stop()));
@@ -116,20 +116,20 @@ export class QueueWorker<Job> {
   }
 
   abortHandlers(error: ConcordError): void {
-    for (const task of this.#running) task.abort(error);
+    for (const task of this.#runningTasks) task.abort(error);
   }
 
   onSessionLost(): void {
-    for (const task of this.#tasks) task.onSessionLost();
+    for (const task of this.#inFlightTasks) task.onSessionLost();
   }
 
   /** Called when the client closes and requeues the running jobs. The worker ends once its finished jobs are acked. */
   close(): void {
     this.#fetchAbort.abort();
-    const running = [...this.#running];
-    this.#running.clear();
+    const running = [...this.#runningTasks];
+    this.#runningTasks.clear();
     for (const task of running) {
-      this.#tasks.delete(task);
+      this.#inFlightTasks.delete(task);
       task.abort(new ConcordError('CLOSED'));
     }
     this.#removeListeners();
@@ -137,17 +137,20 @@ export class QueueWorker<Job> {
   }
 
   get #progress(): WorkProgress {
-    return { running: this.#running.size, done: this.#doneCount, failed: this.#failedCount };
+    return { running: this.#runningTasks.size, done: this.#doneCount, failed: this.#failedCount };
   }
 
   /** Fetches messages if the worker has free capacity, or ends a stopped worker once it is idle. */
   #fetchOrEnd(): void {
     if (this.#fetchAbort.signal.aborted) {
-      if (this.#tasks.size === 0 && !this.#isFetching) this.#end();
+      if (this.#inFlightTasks.size === 0 && !this.#isFetching) this.#end();
       return;
     }
     // New handlers can start while acks are pending, but at most twice `concurrency` messages can be in flight.
-    const capacity = Math.min(this.#concurrency - this.#running.size, 2 * this.#concurrency - this.#tasks.size);
+    const capacity = Math.min(
+      this.#concurrency - this.#runningTasks.size,
+      2 * this.#concurrency - this.#inFlightTasks.size,
+    );
     if (this.#isFetching || capacity < 1 || this.#backoffTimer.slot >= 0) return;
     this.#isFetching = true;
     void this.#fetchMessages(capacity);
@@ -171,14 +174,19 @@ export class QueueWorker<Job> {
         timeout_ms: timeoutWithWait(undefined, settings.timeout_ms, LONG_POLL_MS),
         signal: this.#fetchAbort.signal,
       };
-      const argument: [number, number, number, boolean] = [limit, LONG_POLL_MS, visibilityFor(this.#limit_ms), false];
+      const argument: [number, number, number, boolean] = [
+        limit,
+        LONG_POLL_MS,
+        visibilityForJobTimeout(this.#jobTimeout_ms),
+        false,
+      ];
       const decode = ({ value }: CallResponse) => {
         const now_ms = timers.now();
         const toTask = (message: DeliveryFields) =>
-          new WorkerTask<Job>(this.#context, this.#acks, message, this.#limit_ms, now_ms);
+          new WorkerTask<Job>(this.#context, this.#acks, message, this.#jobTimeout_ms, now_ms);
         return (value as DeliveryFields[]).map(toTask);
       };
-      const tasks = await connection.runAt(target, 'queue.consume', argument, options, decode, CONFIRM_FIRST);
+      const tasks = await connection.runAt(target, 'queue.consume', argument, options, decode, EAGER_CONFIRM_POLICY);
       this.#backoff.reset();
       if (this.#fetchAbort.signal.aborted) await Promise.all(tasks.map((task) => this.#requeue(task)));
       else {
@@ -186,7 +194,7 @@ export class QueueWorker<Job> {
         // Defer the timers, because many handlers finish immediately and their messages then need no extension.
         timers.defer(() => {
           for (const task of tasks) task.scheduleExtension();
-          this.#removalPoller.watch();
+          this.#removalPoller.ensurePolling();
         });
       }
     } catch (error) {
@@ -198,7 +206,7 @@ export class QueueWorker<Job> {
 
   #onFetchError(error: unknown): void {
     if (this.#fetchAbort.signal.aborted) return;
-    if (error instanceof ConcordError && PERMANENT_CODES.has(error.code)) {
+    if (error instanceof ConcordError && PERMANENT_ERROR_CODES.has(error.code)) {
       this.#fatalFetchError = error;
       this.stop();
       return;
@@ -208,30 +216,30 @@ export class QueueWorker<Job> {
   }
 
   async #runHandler(task: WorkerTask<Job>): Promise<void> {
-    this.#tasks.add(task);
-    this.#running.add(task);
+    this.#inFlightTasks.add(task);
+    this.#runningTasks.add(task);
     try {
       const result = await task.withTimeout(this.#handler(task.body, task));
       // The client has closed and requeued the message, which may be why the handler returned.
-      if (!this.#running.has(task)) return;
+      if (!this.#runningTasks.has(task)) return;
       // A handler that saw its signal aborted may have returned without finishing the job.
       if (task.finalState === undefined && task.mayHaveSeenAbort) throw task.signal.reason;
       // The handler may have called `nack()` or `reject()` without awaiting it. An ack now would remove the message.
-      if (task.settling !== undefined) await task.settling;
-      if (result !== undefined && task.finalState === undefined && !task.isDecided)
+      if (task.pendingSettlement !== undefined) await task.pendingSettlement;
+      if (result !== undefined && task.finalState === undefined && !task.isSettleRequested)
         await this.#ackWithResult(task, result);
       this.#ack(task);
     } catch (error) {
-      if (!this.#running.has(task)) return;
+      if (!this.#runningTasks.has(task)) return;
       void this.#fail(task, error).then(() => this.#removeTask(task));
     }
-    this.#running.delete(task);
+    this.#runningTasks.delete(task);
     this.#scheduleFetch();
   }
 
   /** Acks a message with its handler's result, if the queue retains results. */
   async #ackWithResult(task: WorkerTask<Job>, result: unknown): Promise<void> {
-    if (!(await this.#context.retention.isEnabled())) return;
+    if (!(await this.#context.retentionCheck.isEnabled())) return;
     try {
       await task.finishWithResult(result, { timeout_ms: ACK_TIMEOUT_MS });
     } catch (error) {
@@ -242,7 +250,7 @@ export class QueueWorker<Job> {
 
   /** Acks a message with no timeout, so that the job is not rerun. Uses no promise, because this is a hot path. */
   #ack(task: WorkerTask<Job>): void {
-    if (task.finalState !== undefined || task.isDecided) {
+    if (task.finalState !== undefined || task.isSettleRequested) {
       this.#onSettled(task);
       return;
     }
@@ -269,9 +277,9 @@ export class QueueWorker<Job> {
 
   #removeTask(task: WorkerTask<Job>): void {
     // If the job was removed, its message group waits until the cluster learns that the handler has ended.
-    if (task.finalState === 'lost' && !task.isDecided) task.nack({ release: true }).catch(() => undefined);
+    if (task.finalState === 'lost' && !task.isSettleRequested) task.nack({ release: true }).catch(() => undefined);
     task.stopExtending();
-    this.#tasks.delete(task);
+    this.#inFlightTasks.delete(task);
     if (this.#onProgress !== undefined) this.#notify('onProgress', this.#onProgress, this.#progress);
     this.#scheduleFetch();
   }
@@ -279,17 +287,18 @@ export class QueueWorker<Job> {
   /** Nacks a failed job, unless the handler has already settled it, and reports the failure. */
   async #fail(task: WorkerTask<Job>, error: unknown): Promise<void> {
     // A message that was requeued during a graceful shutdown does not count as a failure.
-    if (this.#fetchAbort.signal.aborted && task.isAborted && task.isDecided && task.finalState !== 'lost') return;
+    if (this.#fetchAbort.signal.aborted && task.isAborted && task.isSettleRequested && task.finalState !== 'lost')
+      return;
     this.#failedCount++;
-    if (task.finalState === undefined && !task.isDecided) await task.nack({ error }).catch(() => undefined);
-    const { outcome } = task;
-    this.#reportFailure(outcome === undefined ? { error, task } : { error, task, outcome });
+    if (task.finalState === undefined && !task.isSettleRequested) await task.nack({ error }).catch(() => undefined);
+    const { nackResult } = task;
+    this.#reportFailure(nackResult === undefined ? { error, task } : { error, task, outcome: nackResult });
   }
 
   /** Requeues the messages of handlers that are still running after `drain_ms`. Pending acks are not affected. */
   #onDrainTimeout(): void {
-    const running = [...this.#running];
-    for (const task of this.#tasks) task.abort(shutdownError());
+    const running = [...this.#runningTasks];
+    for (const task of this.#inFlightTasks) task.abort(shutdownError());
     void Promise.all(running.map((task) => this.#requeue(task))).then(() => this.#end());
   }
 

@@ -77,7 +77,7 @@ export function checkTimeout(value: number | null | undefined, default_ms: numbe
 }
 
 /** Validates `wait_ms` and rounds it up to an integer for the wire format. @throws ConcordError INVALID */
-export function checkWait(value: number | null | undefined, default_ms: number): number {
+export function checkWaitMs(value: number | null | undefined, default_ms: number): number {
   const ms = value ?? default_ms;
   if (typeof ms === 'number' && ms >= 0 && ms <= TIMEOUT_MS_MAX) return Math.ceil(ms);
   return throwInvalid(`\`wait_ms\` must be a number from 0 to ${TIMEOUT_MS_MAX}, got ${describeValue(value)}`);

@@ -32,7 +32,7 @@ export function formatCallError(
   { subject, isDefinite, releasesLateResult }: Pick<Call, 'subject' | 'isDefinite' | 'releasesLateResult'>,
   problem: string,
 ): string {
-  return `${withSubject(subject, problem)}; ${describeEffect(isDefinite, releasesLateResult)}`;
+  return `${withSubject(subject, problem)}; ${describeCallEffect(isDefinite, releasesLateResult)}`;
 }
 
 /** Returns error details with the queue message, if any, that the caller did not get and that will be redelivered. */
@@ -45,7 +45,7 @@ export function withSubject(subject: string, problem: string): string {
 }
 
 export function abandonedQueryError(reason: keyof typeof ABANDON_MESSAGES, definite: boolean): ConcordError {
-  return new ConcordError(reason, `${ABANDON_MESSAGES[reason]}; ${describeEffect(definite, false)}`, { definite });
+  return new ConcordError(reason, `${ABANDON_MESSAGES[reason]}; ${describeCallEffect(definite, false)}`, { definite });
 }
 
 const ABANDON_MESSAGES = {
@@ -53,7 +53,7 @@ const ABANDON_MESSAGES = {
   CLOSED: 'the client was closed before the response arrived',
 } as const;
 
-function describeEffect(definite: boolean, releasesLateResult: boolean): string {
+function describeCallEffect(definite: boolean, releasesLateResult: boolean): string {
   if (definite) return 'it did not take effect';
   return releasesLateResult ? 'any message, lock or permit that arrives later is released' : 'it may have taken effect';
 }

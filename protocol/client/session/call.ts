@@ -58,11 +58,11 @@ export interface CommandSpec extends CommandPolicy {
 }
 
 /** Time that the leader has to start a command that the library sends on its own behalf. */
-const INTERNAL_DEADLINE_MS = 5000;
+const INTERNAL_COMMAND_DEADLINE_MS = 5000;
 const VOID_OPERATION = OPERATIONS['lane.void'].number;
 const VOID_BODY = encode([]);
 const EMPTY_BODY = Buffer.alloc(0);
-const RESERVING_OPERATIONS: ReadonlySet<number> = new Set([
+const MESSAGE_RESERVING_OPERATIONS: ReadonlySet<number> = new Set([
   OPERATIONS['queue.take'].number,
   OPERATIONS['queue.consume'].number,
 ]);
@@ -132,7 +132,7 @@ export class Call implements HeapTimer, LinkRequest {
     this.mustRun = spec.mustRun === true;
     this.confirmsEagerly = spec.confirmsEagerly === true;
     this.spansSessions = spec.spansSessions === true;
-    this.reservesMessages = RESERVING_OPERATIONS.has(spec.operation);
+    this.reservesMessages = MESSAGE_RESERVING_OPERATIONS.has(spec.operation);
     this.releasesLateResult = this.reservesMessages || (spec.onLateResult !== undefined && !this.mustRun);
     this.started_ms = started_ms;
     this.node = options.node;
@@ -155,7 +155,7 @@ export class Call implements HeapTimer, LinkRequest {
   }
 
   /** True if the library now sends the command on its own behalf: to the leader, whichever node the caller chose. */
-  get isLibraryOwned(): boolean {
+  get isSentInternally(): boolean {
     return this.isVoided || this.isInternal || this.stage === 'pending';
   }
 
@@ -233,7 +233,7 @@ export class Call implements HeapTimer, LinkRequest {
       session,
       lane: this.sequence,
       confirmed,
-      deadline_ms: this.isLibraryOwned ? INTERNAL_DEADLINE_MS : Math.max(1, Math.floor(this.at_ms - now_ms)),
+      deadline_ms: this.isSentInternally ? INTERNAL_COMMAND_DEADLINE_MS : Math.max(1, Math.floor(this.at_ms - now_ms)),
       name: this.name,
       fence: this.fence,
       principal,
@@ -257,7 +257,7 @@ export class Call implements HeapTimer, LinkRequest {
   }
 
   /** Replaces the command with `lane.void`, which only consumes its sequence number and so needs no fence. */
-  convertToVoid(): void {
+  convertToNoop(): void {
     this.isVoided = true;
     this.operation = VOID_OPERATION;
     this.body = VOID_BODY;

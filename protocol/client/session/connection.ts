@@ -120,7 +120,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     }
   }
 
-  run<T, N extends OperationName>(
+  runAtCoordination<T, N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
     options: CallOptions | undefined,
@@ -271,7 +271,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
       this.session.markEnded(this.session.info.id);
       for (const service of this.#services) service.onUserRemoved?.(reason.error);
     }
-    const failureCodes = this.links.all.map((link) => link.failure?.error?.code);
+    const failureCodes = this.links.all.map((link) => link.lastFailure?.error?.code);
     if (failureCodes.every((code) => code !== undefined && FATAL_CONNECT_CODES.has(code)))
       this.#connecting?.reject(reason.error ?? new ConcordError('UNREACHABLE', reason.message));
   }

@@ -35,9 +35,9 @@ export class Lane implements CallOwner {
   /** The Raft group has received confirmation of the responses to all sequence numbers up to this one. */
   #confirmedUpTo = 0;
   #submitBatch: (() => void) | undefined;
-  #batchQueue = '';
+  #batchQueueName = '';
   /** The listeners of `beforeNextCommand`, by shard key: the part of a queue's name that selects the shard. */
-  readonly #nextCommandListeners = new Map<string, Set<() => void>>();
+  readonly #listenersByShardKey = new Map<string, Set<() => void>>();
   /** Calls whose message is held back, because the session may have expired and the message been redelivered. */
   readonly #withheldDeliveries = new Map<Call, () => void>();
 
@@ -70,7 +70,8 @@ export class Lane implements CallOwner {
       return Promise.reject(cancelledError('the call was cancelled before it was sent'));
     if (
       canReject &&
-      (this.#pipeline.sendQueue.isFull(spec.body.length) || this.#pipeline.pending.size >= PENDING_COMMANDS_MAX)
+      (this.#pipeline.sendQueue.isFull(spec.body.length) ||
+        this.#pipeline.pendingBySequence.size >= PENDING_COMMANDS_MAX)
     )
       return Promise.reject(
         new ConcordError('OVERLOADED', `this client has too many pending commands for Raft group ${this.group}`),
@@ -86,27 +87,27 @@ export class Lane implements CallOwner {
     this.#flushBatch();
     this.#notifyNextCommand(queue);
     this.#submitBatch = submit;
-    this.#batchQueue = queue;
+    this.#batchQueueName = queue;
     queueMicrotask(() => this.#flushBatch());
   }
 
   /** Calls `listener` once, before the next command to a queue with the same shard key. Returns a cancel function. */
   beforeNextCommand(queue: string, listener: () => void): () => void {
     const shardKey = hashedPart(queue);
-    if (this.#submitBatch !== undefined && hashedPart(this.#batchQueue) === shardKey) this.#flushBatch();
-    const listeners = this.#nextCommandListeners.get(shardKey) ?? new Set();
-    this.#nextCommandListeners.set(shardKey, listeners.add(listener));
+    if (this.#submitBatch !== undefined && hashedPart(this.#batchQueueName) === shardKey) this.#flushBatch();
+    const listeners = this.#listenersByShardKey.get(shardKey) ?? new Set();
+    this.#listenersByShardKey.set(shardKey, listeners.add(listener));
     return () => {
-      if (listeners.delete(listener) && listeners.size === 0) this.#nextCommandListeners.delete(shardKey);
+      if (listeners.delete(listener) && listeners.size === 0) this.#listenersByShardKey.delete(shardKey);
     };
   }
 
   #notifyNextCommand(queue: string): void {
-    if (this.#nextCommandListeners.size === 0) return;
+    if (this.#listenersByShardKey.size === 0) return;
     const shardKey = hashedPart(queue);
-    const listeners = this.#nextCommandListeners.get(shardKey);
+    const listeners = this.#listenersByShardKey.get(shardKey);
     if (listeners === undefined) return;
-    this.#nextCommandListeners.delete(shardKey);
+    this.#listenersByShardKey.delete(shardKey);
     const due = [...listeners];
     listeners.clear();
     for (const listener of due) listener();
@@ -166,7 +167,7 @@ export class Lane implements CallOwner {
   }
 
   #failAndReset(failed: readonly Call[], code: ErrorCode, message: string): void {
-    const calls = [...failed, ...this.#pipeline.pending.values()];
+    const calls = [...failed, ...this.#pipeline.pendingBySequence.values()];
     this.#pipeline.reset();
     this.#unconfirmedOutcomes.clear();
     this.#withheldDeliveries.clear();
@@ -197,9 +198,9 @@ export class Lane implements CallOwner {
   /** Abandons each call that is in a wait queue or would acquire a message, lock or permit. Other calls continue. */
   abandonAcquisitions(reason: AbandonReason): void {
     this.#flushBatch();
-    const { sendQueue, window, pending } = this.#pipeline;
+    const { sendQueue, window, pendingBySequence } = this.#pipeline;
     const numbered = Array.from({ length: window.next - window.first }, (_, i) => window.at(window.first + i));
-    for (const call of [...sendQueue.toArray(), ...numbered, ...pending.values()])
+    for (const call of [...sendQueue.toArray(), ...numbered, ...pendingBySequence.values()])
       if (call !== undefined && (call.releasesLateResult || call.stage === 'pending')) this.abandon(call, reason);
   }
 
@@ -219,7 +220,7 @@ export class Lane implements CallOwner {
   /** Handles the outcome of a pending command. The outcome can be a duplicate. */
   onOutcome(outcome: MessageOf<'outcome'>, link: Link): void {
     if (outcome.session !== this.#pipeline.sessionId) return;
-    const call = this.#pipeline.pending.get(outcome.lane) ?? this.#pipeline.window.at(outcome.lane);
+    const call = this.#pipeline.pendingBySequence.get(outcome.lane) ?? this.#pipeline.window.at(outcome.lane);
     if (call === undefined) {
       if (outcome.lane < this.#pipeline.window.next) this.#unconfirmedOutcomes.add(outcome.lane);
       return;
@@ -405,7 +406,7 @@ export class Lane implements CallOwner {
     if (call.stage === 'numbered') {
       this.#pipeline.window.remove(call);
       call.stage = 'pending';
-      this.#pipeline.pending.set(call.sequence, call);
+      this.#pipeline.pendingBySequence.set(call.sequence, call);
     } else if (call.isVoided) {
       this.#pipeline.route.backOff();
     }
@@ -429,7 +430,7 @@ export class Lane implements CallOwner {
       case 'elsewhere':
         this.#links.recordRedirect(this.group, link, error);
         call.node = '';
-        if (!this.#session.follow && !call.isLibraryOwned) {
+        if (!this.#session.followsRedirects && !call.isSentInternally) {
           this.#rejectCall(call, error);
           return;
         }
@@ -473,7 +474,7 @@ export class Lane implements CallOwner {
   }
 
   #complete(call: Call): void {
-    if (call.stage === 'pending') this.#pipeline.pending.delete(call.sequence);
+    if (call.stage === 'pending') this.#pipeline.pendingBySequence.delete(call.sequence);
     else this.#pipeline.window.remove(call);
     // If the call waited or lost a response, the Raft group may keep its outcome until the client confirms receipt.
     if ((call.stage === 'pending' || call.isInDoubt) && !call.confirmsEagerly)

@@ -21,18 +21,18 @@ export class LeaderRoute {
   #epoch = 0;
   #consecutiveRejections = 0;
   /** True if the next node can be probed for the leader, because a backoff has ended. */
-  #canProbe = false;
+  #canProbeForLeader = false;
   #probesLeft = 0;
   #lastProbed: Link | undefined;
 
-  constructor(group: string, { queries, follow }: Session, onBackoffEnd: () => void) {
+  constructor(group: string, { queries, followsRedirects }: Session, onBackoffEnd: () => void) {
     this.#group = group;
     this.#links = queries.links;
     this.#timers = queries.timers;
-    this.#follow = follow;
+    this.#follow = followsRedirects;
     this.#backoff = new Backoff(queries.random, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
     this.#backoffTimer = new CallbackTimer(() => {
-      this.#canProbe = true;
+      this.#canProbeForLeader = true;
       this.#probesLeft = this.#links.all.length;
       onBackoffEnd();
     });
@@ -59,7 +59,7 @@ export class LeaderRoute {
   }
 
   chooseLink(call: Call): Link | undefined {
-    if (!call.isLibraryOwned) {
+    if (!call.isSentInternally) {
       const chosen =
         call.node !== ''
           ? this.#links.connectedLink(call.node)
@@ -68,8 +68,8 @@ export class LeaderRoute {
             : this.#links.firstAvailable();
       if (chosen !== undefined || !this.#follow) return chosen;
     }
-    if (this.#leader !== undefined || !this.#canProbe) return this.#leader;
-    this.#canProbe = false;
+    if (this.#leader !== undefined || !this.#canProbeForLeader) return this.#leader;
+    this.#canProbeForLeader = false;
     this.#probesLeft--;
     this.#lastProbed = this.#links.nextAfter(this.#lastProbed);
     return this.#lastProbed;
@@ -92,7 +92,7 @@ export class LeaderRoute {
   /** Tries the next node, after one that has no replica and knows no leader. Backs off once all nodes were tried. */
   probeNextNode(): void {
     this.refreshLeader();
-    if (this.#probesLeft > 0) this.#canProbe = true;
+    if (this.#probesLeft > 0) this.#canProbeForLeader = true;
     else this.backOff();
   }
 

@@ -36,7 +36,7 @@ export class NodeObservers implements ClientService {
   readonly #listeners = new Set<NodeListener>();
   readonly #observedByNode = new Map<string, ObservedNode>();
   /** The update interval that was requested from the nodes, or 0 if there are no listeners. */
-  #interval_ms = 0;
+  #updateInterval_ms = 0;
 
   constructor(connection: ClusterConnection) {
     this.#connection = connection;
@@ -60,13 +60,13 @@ export class NodeObservers implements ClientService {
   onLinkUp(link: Link): void {
     const observed = this.#getOrAddNode(link);
     observed.downReason = '';
-    if (this.#interval_ms > 0) this.#subscribe(link, this.#interval_ms);
+    if (this.#updateInterval_ms > 0) this.#subscribe(link, this.#updateInterval_ms);
     this.#emit({ kind: 'up', node: link.node, address: link.address });
   }
 
   /** Emits one `down` event per outage of a node, however many connection attempts fail. */
   onLinkDown(link: Link, wasUp: boolean, reason: CloseReason): void {
-    if (link.node === '' || !(wasUp || link.failure !== undefined)) return;
+    if (link.node === '' || !(wasUp || link.lastFailure !== undefined)) return;
     const observed = this.#getOrAddNode(link);
     if (observed.downReason !== '') return;
     observed.downReason = reason.message || 'closed';
@@ -105,8 +105,8 @@ export class NodeObservers implements ClientService {
     let shortest_ms = Number.POSITIVE_INFINITY;
     for (const listener of this.#listeners) shortest_ms = Math.min(shortest_ms, listener.interval_ms);
     if (shortest_ms === Number.POSITIVE_INFINITY) shortest_ms = 0;
-    if (shortest_ms === this.#interval_ms) return;
-    this.#interval_ms = shortest_ms;
+    if (shortest_ms === this.#updateInterval_ms) return;
+    this.#updateInterval_ms = shortest_ms;
     for (const link of this.#connection.links.all) if (link.isUp) this.#subscribe(link, shortest_ms);
   }
 

@@ -26,7 +26,7 @@ const WARNED_KEYS_MAX = 100;
 /** An unknown key that is longer than this is not checked for being a misspelt option. */
 const KEY_LENGTH_MAX = 32;
 /** The keys that any call accepts. They never count as typos, because applications share options between calls. */
-const keysOfAllCalls = new Set<string>();
+const knownOptionKeys = new Set<string>();
 
 export class OptionNames {
   readonly #callName: string;
@@ -39,7 +39,7 @@ export class OptionNames {
   constructor(callName: string, keys: Readonly<Record<string, true>>, aliases: Readonly<Record<string, string>> = {}) {
     this.#callName = callName;
     this.#keys = new Set(Object.keys(keys));
-    for (const key of this.#keys) keysOfAllCalls.add(key);
+    for (const key of this.#keys) knownOptionKeys.add(key);
     const commonAliases = Object.entries(CALL_ALIASES).filter(([, key]) => this.#keys.has(key));
     for (const [alias, intended] of [...commonAliases, ...Object.entries(aliases)])
       this.#suggestionByAlias.set(normalizeKey(alias), intended);
@@ -66,7 +66,7 @@ export class OptionNames {
   }
 
   /** Checks a surplus argument of a call without options. Ignores primitives, because `Array.map` passes an index. */
-  checkUnused(input: unknown): void {
+  checkSurplusArgument(input: unknown): void {
     if (typeof input === 'object') this.check(input);
   }
 
@@ -74,7 +74,7 @@ export class OptionNames {
     if (key.length > KEY_LENGTH_MAX) return undefined;
     const typed = normalizeKey(key);
     const alias = this.#suggestionByAlias.get(typed);
-    if (alias !== undefined || keysOfAllCalls.has(key)) return alias;
+    if (alias !== undefined || knownOptionKeys.has(key)) return alias;
     const keys = [...this.#keys];
     return keys.find((name) => normalizeKey(name) === typed) ?? keys.find((name) => isTypo(typed, normalizeKey(name)));
   }

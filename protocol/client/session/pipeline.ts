@@ -12,14 +12,14 @@ import type { Session } from './session.js';
 /** Limit on a lane's command bodies in flight. It is far below the limit of a connection's send buffer. */
 const IN_FLIGHT_BYTES_MAX = 8 << 20;
 /** How long the whole lane waits for a response from a node that may not be the leader. */
-const BARRIER_TIMEOUT_MS = 250;
+const LEADER_PROBE_TIMEOUT_MS = 250;
 
 export class CommandPipeline {
   readonly route: LeaderRoute;
   readonly sendQueue = new SendQueue();
   readonly window = new SendWindow();
   /** Calls that wait in the cluster, for example for a lock, and get their outcome later, by sequence number. */
-  readonly pending = new Map<number, Call>();
+  readonly pendingBySequence = new Map<number, Call>();
   /** The current session id, or 0 if no session is open, in which case nothing is sent. */
   sessionId = 0;
   readonly #group: string;
@@ -30,7 +30,7 @@ export class CommandPipeline {
   readonly #resends = new Set<Call>();
   #nextSequenceToSend = 1;
   /** A call that was sent to a node that may not be the leader. Nothing else is sent until its response arrives. */
-  #barrier: Call | undefined;
+  #leaderProbe: Call | undefined;
   readonly #barrierTimer = new CallbackTimer(() => this.#onBarrierTimeout());
   readonly #onDrain = () => this.wake();
 
@@ -47,15 +47,15 @@ export class CommandPipeline {
   wake(): void {
     if (this.route.refreshLeader()) {
       this.#nextSequenceToSend = this.window.first;
-      for (const call of this.pending.values()) this.#resends.add(call);
-      this.#barrier = undefined;
+      for (const call of this.pendingBySequence.values()) this.#resends.add(call);
+      this.#leaderProbe = undefined;
     }
     this.sendReady();
   }
 
   /** Sends as many calls as the window, the link and the session allow. */
   sendReady(): void {
-    if (this.sessionId === 0 || this.#barrier !== undefined || this.route.isBackingOff) return;
+    if (this.sessionId === 0 || this.#leaderProbe !== undefined || this.route.isBackingOff) return;
     if (this.#nextCall() === undefined) return;
     const now_ms = this.#timers.now();
     if (!this.#clientSession.canSend(now_ms)) return;
@@ -65,11 +65,11 @@ export class CommandPipeline {
         if (!link.hasCapacity(this.#onDrain)) return;
         this.#send(call, link, now_ms);
         if (link === this.route.leader) continue;
-        this.#barrier = call;
-        this.#timers.set(this.#barrierTimer, BARRIER_TIMEOUT_MS);
+        this.#leaderProbe = call;
+        this.#timers.set(this.#barrierTimer, LEADER_PROBE_TIMEOUT_MS);
         return;
       }
-      if (this.#clientSession.follow || call.isLibraryOwned) {
+      if (this.#clientSession.followsRedirects || call.isSentInternally) {
         if (call.tracer !== undefined) call.tracer.leaderlessGroup = this.#group;
         this.route.backOff();
         return;
@@ -81,7 +81,7 @@ export class CommandPipeline {
 
   get canSendNow(): boolean {
     const { leader, isBackingOff } = this.route;
-    return this.#barrier === undefined && !isBackingOff && leader?.isUp === true && this.#clientSession.canSend();
+    return this.#leaderProbe === undefined && !isBackingOff && leader?.isUp === true && this.#clientSession.canSend();
   }
 
   /** Ignores the response to the call's attempt in flight, if there is one, and marks the call as in doubt. */
@@ -101,44 +101,44 @@ export class CommandPipeline {
   /** Replaces an abandoned call with the no-op command `lane.void`, which consumes its sequence number. */
   voidCall(call: Call): void {
     if (call.stage === 'pending') {
-      call.convertToVoid();
+      call.convertToNoop();
       this.#resends.add(call);
       return;
     }
     this.window.voidCall(call);
     // The whole lane is blocked until this call gets a response, so resend it now.
-    if (this.#barrier === call) {
+    if (this.#leaderProbe === call) {
       this.abandonAttempt(call);
       this.scheduleResend(call);
     } else if (call.reservesMessages) this.#resends.add(call); // Requeue the message without waiting for a response.
   }
 
   clearBarrier(call: Call): void {
-    if (this.#barrier === call) this.#barrier = undefined;
+    if (this.#leaderProbe === call) this.#leaderProbe = undefined;
   }
 
   /** Drops all pending calls and restarts the sequence numbers, after the session has ended. */
   reset(): void {
-    this.pending.clear();
+    this.pendingBySequence.clear();
     this.#resends.clear();
     this.route.cancelBackoff();
     this.sessionId = 0;
     this.#nextSequenceToSend = 1;
-    this.#barrier = undefined;
+    this.#leaderProbe = undefined;
   }
 
   /** Resends the call that blocks the lane to the leader, because the node that received it did not respond in time. */
   #onBarrierTimeout(): void {
-    const call = this.#barrier;
+    const call = this.#leaderProbe;
     if (call === undefined) return;
     const node = call.link?.node ?? '';
     this.abandonAttempt(call);
     call.node = '';
-    if (this.#clientSession.follow || call.isLibraryOwned) this.scheduleResend(call);
+    if (this.#clientSession.followsRedirects || call.isSentInternally) this.scheduleResend(call);
     else
       this.#rejectCall(
         call,
-        new ConcordError('UNREACHABLE', `no response from ${node} within ${BARRIER_TIMEOUT_MS} ms`),
+        new ConcordError('UNREACHABLE', `no response from ${node} within ${LEADER_PROBE_TIMEOUT_MS} ms`),
       );
     this.sendReady();
   }

@@ -23,7 +23,7 @@ const BACKOFF_MS_MAX = 1000;
  * How long an at-most-once query is retried, including time that the machine sleeps. The node that received the query
  * may drop its deduplication record 15 s later.
  */
-const AT_MOST_ONCE_RETRY_MS = 45_000;
+const AT_MOST_ONCE_RETRY_WINDOW_MS = 45_000;
 /** The wire format stores a deadline in 32 bits. */
 const DEADLINE_MS_MAX = 2 ** 32 - 1;
 
@@ -34,7 +34,7 @@ export interface QuerySpec {
   readonly group: string;
   readonly needsLeader: boolean;
   /** If false, the query fails on a redirect or a missing route instead of retrying on another node. */
-  readonly follow: boolean;
+  readonly followsRedirects: boolean;
   /** True if the query changes state, so that its outcome is unknown if the response is lost. */
   readonly hasEffect: boolean;
   /** If true, an attempt without a response is retried only on the same node process, which can deduplicate it. */
@@ -90,9 +90,9 @@ export class Query implements HeapTimer, LinkRequest {
   readonly #spec: QuerySpec;
   readonly #backoff: Backoff;
   readonly #backoffTimer = new CallbackTimer(() => {
-    this.#canProbe = true;
+    this.#canProbeForLeader = true;
     this.#trySend();
-    this.#canProbe = false;
+    this.#canProbeForLeader = false;
   });
   /** Runs when a link can accept requests again. By then the query may have been sent elsewhere, or may have ended. */
   readonly #onDrain = () => {
@@ -101,7 +101,7 @@ export class Query implements HeapTimer, LinkRequest {
   readonly #started_ms: number;
   readonly #triedLinks = new Set<Link>();
   /** True right after a backoff. If the leader is unknown, the query can then try any node to find it. */
-  #canProbe = false;
+  #canProbeForLeader = false;
   #leaderHint = '';
   #lastLink: Link | undefined;
   /** The instance ID of the node process that received the last attempt. */
@@ -225,7 +225,7 @@ export class Query implements HeapTimer, LinkRequest {
   #onRejected(error: ConcordError, link: Link): void {
     const action = retryActionFor(error.code);
     if (!error.definite) this.#isInDoubt = true;
-    const cannotRedirect = action === 'elsewhere' && (!this.#spec.follow || this.#isPinnedToWrongNode(error));
+    const cannotRedirect = action === 'elsewhere' && (!this.#spec.followsRedirects || this.#isPinnedToWrongNode(error));
     // After an indefinite error, a retry of an at-most-once query would only get the same error from the same node.
     const isFinal = this.#spec.atMostOnce === true && !error.definite;
     if (isFinal || cannotRedirect || (action !== 'elsewhere' && action !== 'again')) {
@@ -258,7 +258,7 @@ export class Query implements HeapTimer, LinkRequest {
     const link = this.#chooseLink();
     if (link === undefined) {
       this.#triedLinks.clear();
-      const blocker = this.#spec.follow ? undefined : this.#routingError();
+      const blocker = this.#spec.followsRedirects ? undefined : this.#routingError();
       if (blocker !== undefined) {
         this.#fail(blocker);
         return;
@@ -291,10 +291,10 @@ export class Query implements HeapTimer, LinkRequest {
     const node = this.#lastLink?.node ?? '';
     if (this.#lastLink?.isUp && this.#lastLink.instanceId !== this.#instanceId)
       return `node ${node} restarted before it responded`;
-    if (this.#lastLink?.failure?.isPortClosed)
+    if (this.#lastLink?.lastFailure?.isPortClosed)
       return `lost the connection to ${node}, which no longer accepts connections`;
-    const isExpired = this.#queries.timers.now() - this.#inDoubtSince_ms >= AT_MOST_ONCE_RETRY_MS;
-    return isExpired ? `no response from ${node} within ${AT_MOST_ONCE_RETRY_MS / 1000} s` : '';
+    const isExpired = this.#queries.timers.now() - this.#inDoubtSince_ms >= AT_MOST_ONCE_RETRY_WINDOW_MS;
+    return isExpired ? `no response from ${node} within ${AT_MOST_ONCE_RETRY_WINDOW_MS / 1000} s` : '';
   }
 
   #chooseLink(): Link | undefined {
@@ -309,7 +309,7 @@ export class Query implements HeapTimer, LinkRequest {
       return preferred ?? links.firstAvailable(this.#triedLinks);
     }
     const leader = links.leaderLink(group);
-    return leader === undefined && this.#canProbe ? links.nextAfter(this.#lastLink) : ifUntried(leader);
+    return leader === undefined && this.#canProbeForLeader ? links.nextAfter(this.#lastLink) : ifUntried(leader);
   }
 
   /** Returns the error that explains why no eligible node is reachable, or undefined if one is. */

@@ -1,7 +1,7 @@
 /** Validates the argument of a command or read, and encodes it as the request body. */
 import { asBuffer, encode } from '../../encoding/codec.js';
-import { type Field, requestCodeOf } from '../../encoding/fields.js';
-import { bytesSize, MsgpackWriter } from '../../encoding/writer.js';
+import { type Field, fieldErrorCodeOf } from '../../encoding/fields.js';
+import { encodedBinarySize, MsgpackWriter } from '../../encoding/writer.js';
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { OPERATIONS, type OperationName } from '../../schema/operations.js';
@@ -19,7 +19,7 @@ export function encodeRequestBody(name: OperationName, kind: 'command' | 'read',
   try {
     operation.argument.check(argument);
   } catch (error) {
-    const code = requestCodeOf(error) === 'TOO_BIG' ? 'TOO_BIG' : 'INVALID';
+    const code = fieldErrorCodeOf(error) === 'TOO_BIG' ? 'TOO_BIG' : 'INVALID';
     throw new ConcordError(code, `${name}: ${(error as Error).message}`);
   }
   const body = isSingleBuffer(argument) ? encodeSingleBufferFast(argument[0]) : encode(argument);
@@ -41,5 +41,5 @@ function isSingleBuffer(argument: unknown): argument is readonly [Buffer] {
 }
 
 function encodeSingleBufferFast(bytes: Buffer): Buffer {
-  return new MsgpackWriter(Buffer.allocUnsafe(1 + bytesSize(bytes))).array(1).bytes(bytes).view();
+  return new MsgpackWriter(Buffer.allocUnsafe(1 + encodedBinarySize(bytes))).array(1).bytes(bytes).view();
 }

@@ -26,21 +26,21 @@ const RETRY_ACTIONS: Partial<Record<ErrorCode, RetryAction>> = {
 };
 
 /** These errors leave the command's sequence number unused, even if they arrive in a reply from the state machine. */
-const NOT_RUN_CODES: ReadonlySet<string> = new Set(['RETRY', 'LANE_GAP', 'WINDOW_FULL', 'SESSION_EXPIRED']);
+const SEQUENCE_UNUSED_CODES: ReadonlySet<string> = new Set(['RETRY', 'LANE_GAP', 'WINDOW_FULL', 'SESSION_EXPIRED']);
 
 /** Errors that a retry of the same command would get again, possibly forever. */
-const PERMANENT_CODES: ReadonlySet<ErrorCode> = new Set(['FORBIDDEN', 'INVALID', 'TOO_BIG', 'NO_SPACE']);
+const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set(['FORBIDDEN', 'INVALID', 'TOO_BIG', 'NO_SPACE']);
 
 /**
  * The last entry format version whose `mustRun` operations only release what the cluster granted. The cluster supports
  * these operations, so UNKNOWN_COMMAND only means that the leader has not reached all members yet.
  */
-const HOLD_OPERATIONS_VERSION = 2;
+const RELEASE_OPERATIONS_VERSION = 2;
 
 /** True if even a `mustRun` command must fail with `code`, because retrying it would block its lane. */
 export function isPermanentError(code: ErrorCode, operation: number): boolean {
-  if (code === 'UNKNOWN_COMMAND') return (findOperation(operation)?.operation.since ?? 1) > HOLD_OPERATIONS_VERSION;
-  return PERMANENT_CODES.has(code);
+  if (code === 'UNKNOWN_COMMAND') return (findOperation(operation)?.operation.since ?? 1) > RELEASE_OPERATIONS_VERSION;
+  return PERMANENT_ERROR_CODES.has(code);
 }
 
 export function retryActionFor(code: ErrorCode): RetryAction {
@@ -48,7 +48,7 @@ export function retryActionFor(code: ErrorCode): RetryAction {
 }
 
 export function isSequenceUnused(code: string): boolean {
-  return NOT_RUN_CODES.has(code);
+  return SEQUENCE_UNUSED_CODES.has(code);
 }
 
 /** Converts a `failure` message to an error. An unknown code becomes INTERNAL and is included in the error's text. */

@@ -20,7 +20,7 @@ export function runQuery(
   queries: Queries,
   { node, signal, timeout_ms, tracer }: ResolvedOptions,
   kind: QueryKind,
-  follow: boolean,
+  followsRedirects: boolean,
   buildMessage: QuerySpec['buildMessage'],
 ): Promise<CallResponse> {
   if (signal?.aborted === true) return Promise.reject(cancelledError('the call was cancelled before it was sent'));
@@ -41,7 +41,7 @@ export function runQuery(
         node,
         group: kind.group,
         needsLeader: false,
-        follow,
+        followsRedirects,
         hasEffect: kind.hasEffect,
         atMostOnce: kind.atMostOnce === true,
         buildMessage,

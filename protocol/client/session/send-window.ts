@@ -4,30 +4,30 @@ import type { Call } from './call.js';
 
 export class SendWindow {
   readonly #ring: (Call | undefined)[] = new Array<Call | undefined>(LIMITS.window_max).fill(undefined);
-  #first = 1;
-  #next = 1;
+  #firstSequence = 1;
+  #nextSequence = 1;
   #bytes = 0;
 
   /** The lowest sequence number without a response, or `next` if the window is empty. */
   get first(): number {
-    return this.#first;
+    return this.#firstSequence;
   }
 
   get next(): number {
-    return this.#next;
+    return this.#nextSequence;
   }
 
   /** The highest sequence number up to which all commands have a response. */
   get confirmedUpTo(): number {
-    return this.#first - 1;
+    return this.#firstSequence - 1;
   }
 
   get isEmpty(): boolean {
-    return this.#first === this.#next;
+    return this.#firstSequence === this.#nextSequence;
   }
 
   get isFull(): boolean {
-    return this.#next - this.#first >= LIMITS.window_max;
+    return this.#nextSequence - this.#firstSequence >= LIMITS.window_max;
   }
 
   get bytes(): number {
@@ -35,12 +35,14 @@ export class SendWindow {
   }
 
   at(sequence: number): Call | undefined {
-    return sequence >= this.#first && sequence < this.#next ? this.#ring[sequence % LIMITS.window_max] : undefined;
+    return sequence >= this.#firstSequence && sequence < this.#nextSequence
+      ? this.#ring[sequence % LIMITS.window_max]
+      : undefined;
   }
 
   /** Assigns the next sequence number to `call`. The window must not be full. */
   add(call: Call): void {
-    call.sequence = this.#next++;
+    call.sequence = this.#nextSequence++;
     call.stage = 'numbered';
     this.#ring[call.sequence % LIMITS.window_max] = call;
     this.#bytes += call.body.length;
@@ -50,35 +52,39 @@ export class SendWindow {
     if (this.at(call.sequence) !== call) return;
     this.#ring[call.sequence % LIMITS.window_max] = undefined;
     this.#bytes -= call.body.length;
-    while (this.#first < this.#next && this.#ring[this.#first % LIMITS.window_max] === undefined) this.#first++;
+    while (
+      this.#firstSequence < this.#nextSequence &&
+      this.#ring[this.#firstSequence % LIMITS.window_max] === undefined
+    )
+      this.#firstSequence++;
   }
 
   /** Frees the sequence number of a call that definitely did not run. Returns false if a later one was assigned. */
   retract(call: Call): boolean {
-    if (call.sequence !== this.#next - 1) return false;
+    if (call.sequence !== this.#nextSequence - 1) return false;
     this.remove(call);
-    this.#next--;
-    if (this.#first > this.#next) this.#first = this.#next;
+    this.#nextSequence--;
+    if (this.#firstSequence > this.#nextSequence) this.#firstSequence = this.#nextSequence;
     return true;
   }
 
   /** Replaces `call` with a `lane.void` that has the same sequence number. */
   voidCall(call: Call): void {
     const previousBytes = call.body.length;
-    call.convertToVoid();
+    call.convertToNoop();
     if (this.at(call.sequence) === call) this.#bytes += call.body.length - previousBytes;
   }
 
   /** Removes all calls and returns them in order. Sequence numbers restart at 1. */
   clear(): Call[] {
     const calls: Call[] = [];
-    for (let sequence = this.#first; sequence < this.#next; sequence++) {
+    for (let sequence = this.#firstSequence; sequence < this.#nextSequence; sequence++) {
       const call = this.at(sequence);
       if (call !== undefined) calls.push(call);
     }
     this.#ring.fill(undefined);
-    this.#first = 1;
-    this.#next = 1;
+    this.#firstSequence = 1;
+    this.#nextSequence = 1;
     this.#bytes = 0;
     return calls;
   }

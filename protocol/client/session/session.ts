@@ -50,7 +50,7 @@ export interface SessionWatcher {
 /** A client's current session. After a session ends, the same object represents the next one. */
 export class Session {
   readonly queries: Queries;
-  readonly follow: boolean;
+  readonly followsRedirects: boolean;
   readonly keepaliveBridge: KeepaliveBridge;
   readonly #settings: SessionSettings;
   readonly #timers: TimerHeap;
@@ -65,7 +65,7 @@ export class Session {
 
   constructor(queries: Queries, settings: SessionSettings, keepaliveThread?: KeepaliveThread) {
     this.queries = queries;
-    this.follow = settings.follow;
+    this.followsRedirects = settings.follow;
     this.keepaliveBridge = new KeepaliveBridge(keepaliveThread, queries, settings.ttl_ms);
     this.#settings = settings;
     this.#timers = queries.timers;
@@ -160,7 +160,7 @@ export class Session {
 
   /** Opens a session. If a response is lost, the retry may open a second session, and the first expires unused. */
   #open(tracer?: HopTracer): void {
-    const { clientId, ttl_ms, follow, purpose: name = '' } = this.#settings;
+    const { clientId, ttl_ms, follow: followsRedirects, purpose: name = '' } = this.#settings;
     const body = encode([clientId, ttl_ms]);
     const operation = OPERATIONS['session.open'].number;
     const principal = this.queries.links.identity?.user ?? '';
@@ -171,7 +171,7 @@ export class Session {
         node: '',
         group: COORDINATION_GROUP,
         needsLeader: true,
-        follow,
+        followsRedirects,
         hasEffect: false,
         buildMessage: (correlation, deadline_ms) => ({
           kind: 'command',
@@ -207,7 +207,7 @@ export class Session {
   }
 
   #onOpenFailed(error: ConcordError): void {
-    if (!this.follow || !isTransient(error.code)) {
+    if (!this.followsRedirects || !isTransient(error.code)) {
       this.#onOpenRejected(error);
       return;
     }
@@ -236,7 +236,7 @@ export class Session {
         node: '',
         group: COORDINATION_GROUP,
         needsLeader: true,
-        follow: true,
+        followsRedirects: true,
         hasEffect: false,
         buildMessage: (correlation) => ({ kind: 'keepalive', correlation, session }),
         onResponse: (response, _link, sent_ms) => {

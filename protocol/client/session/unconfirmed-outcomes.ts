@@ -27,7 +27,7 @@ export class UnconfirmedOutcomes {
   readonly #deliverySequences = new Set<number>();
   readonly #confirmTimer = new CallbackTimer(() => this.#onConfirmTimer());
   /** The sequence numbers in the `lane.confirm` command in flight. At most one such command is in flight at a time. */
-  #inFlight: readonly number[] | undefined;
+  #sequencesInFlight: readonly number[] | undefined;
 
   constructor(timers: TimerHeap, lane: ConfirmingLane) {
     this.#timers = timers;
@@ -57,7 +57,7 @@ export class UnconfirmedOutcomes {
   clear(): void {
     this.#outcomeSequences.clear();
     this.#deliverySequences.clear();
-    this.#inFlight = undefined;
+    this.#sequencesInFlight = undefined;
     this.#timers.clear(this.#confirmTimer);
   }
 
@@ -66,7 +66,9 @@ export class UnconfirmedOutcomes {
    * `force` is true, sends a command even if there is nothing to confirm.
    */
   flush(force: boolean, done: () => void): void {
-    const sequences = [...new Set([...(this.#inFlight ?? []), ...this.#outcomeSequences, ...this.#deliverySequences])];
+    const sequences = [
+      ...new Set([...(this.#sequencesInFlight ?? []), ...this.#outcomeSequences, ...this.#deliverySequences]),
+    ];
     this.clear();
     const submitFrom = (offset: number): void => {
       const isDone = offset >= sequences.length && !(force && offset === 0);
@@ -78,7 +80,7 @@ export class UnconfirmedOutcomes {
   }
 
   #scheduleConfirm(): void {
-    if (this.#inFlight === undefined && this.#confirmTimer.slot === UNSET_SLOT)
+    if (this.#sequencesInFlight === undefined && this.#confirmTimer.slot === UNSET_SLOT)
       this.#timers.set(this.#confirmTimer, CONFIRM_DELAY_MS);
   }
 
@@ -95,10 +97,10 @@ export class UnconfirmedOutcomes {
   #confirmBatch(): void {
     const sequences = [...this.#outcomeSequences].slice(0, LIMITS.window_max);
     for (const sequence of sequences) this.#outcomeSequences.delete(sequence);
-    this.#inFlight = sequences;
+    this.#sequencesInFlight = sequences;
     this.#submit(sequences, (executed) => {
-      if (this.#inFlight !== sequences) return;
-      this.#inFlight = undefined;
+      if (this.#sequencesInFlight !== sequences) return;
+      this.#sequencesInFlight = undefined;
       if (!executed) for (const sequence of sequences) this.#outcomeSequences.add(sequence);
       if (this.#outcomeSequences.size + this.#deliverySequences.size > 0) this.#scheduleConfirm();
     });

@@ -17,7 +17,7 @@ import type { EntryTimings, TraceHop } from '../../schema/trace-data.js';
 export interface TracedEntry {
   readonly leader: string;
   readonly times: EntryTimings;
-  readonly memberDuration: DiskTimeLookup;
+  readonly diskTimeOf: DiskTimeLookup;
   /** If the entry ended another command's wait, describes the client and command that sent it. Otherwise ''. */
   readonly sender: string;
 }
@@ -121,10 +121,7 @@ class PathBuilder {
     answered: number,
   ): PathSegment[] {
     if (entry !== undefined)
-      return [
-        ...breakDownLatency(node, arrived, answered, entry.times, entry.memberDuration),
-        ...concurrentWrites(entry),
-      ];
+      return [...breakDownLatency(node, arrived, answered, entry.times, entry.diskTimeOf), ...concurrentWrites(entry)];
     const { by = '', stored = false, hops = [] } = told ?? {};
     const waits = this.callSegments(node, hops, arrived, answered);
     const last = waits.at(-1);
@@ -152,7 +149,7 @@ class PathBuilder {
       { what: 'line', where: group, who, from, to: granted_ms },
       ...clampSegments(
         shiftSegments(
-          breakDownLatency(entry.leader, appended, committed, entry.times, entry.memberDuration),
+          breakDownLatency(entry.leader, appended, committed, entry.times, entry.diskTimeOf),
           clockOffset_ms,
         ),
         granted_ms,
@@ -164,14 +161,14 @@ class PathBuilder {
 }
 
 /** Returns the disk writes of the entry that its commit did not wait for. */
-function concurrentWrites({ leader, times, memberDuration }: TracedEntry): PathSegment[] {
+function concurrentWrites({ leader, times, diskTimeOf }: TracedEntry): PathSegment[] {
   const { appended, saved, committed, members } = times;
   const leaderWrites =
     appended === null || saved === null || saved === committed ? [] : [{ from: appended, to: saved }];
   const followerWrites = members.flatMap(([member, sent, answered]) =>
     sent === null || answered === null || answered === committed
       ? []
-      : breakDownReplication(leader, member, sent, answered, memberDuration(member)),
+      : breakDownReplication(leader, member, sent, answered, diskTimeOf(member)),
   );
   return [
     ...leaderWrites.map((span) => ({ what: 'disk', where: leader, who: '', ...span }) as const),

@@ -80,8 +80,7 @@ export class CallTrace extends HopTracer implements Trace {
       if (times?.members.every(([, sent, answered]) => sent === null || answered !== null) !== false) break;
     }
     // A leader of an earlier release reports no timings, but can still identify the entry's sender.
-    if (times === undefined)
-      return { leader, times: UNKNOWN_TIMES, memberDuration: () => undefined, sender: await sender };
+    if (times === undefined) return { leader, times: UNKNOWN_TIMES, diskTimeOf: () => undefined, sender: await sender };
     const durations = new Map<string, number>();
     const acknowledged = times.members.filter(([, , answered]) => answered !== null);
     await Promise.all(
@@ -91,7 +90,7 @@ export class CallTrace extends HopTracer implements Trace {
         if (appended !== null && saved !== null) durations.set(member, saved - appended);
       }),
     );
-    return { leader, times, memberDuration: (member) => durations.get(member), sender: await sender };
+    return { leader, times, diskTimeOf: (member) => durations.get(member), sender: await sender };
   }
 
   /**

@@ -28,10 +28,10 @@ export const clamped = (name: string, field: Field<number>, max: number, min = 0
 export const quantity = (name: string, field: Field<number>): Field<number> => withFullRange(name, field);
 
 /** Declares bytes that nodes store and return without interpreting them. */
-export const opaque = (name: string, max: number): Field<Buffer> => encoded(name, max, 0);
+export const opaqueBytes = (name: string, max: number): Field<Buffer> => decodableBytes(name, max, 0);
 
 /** Declares bytes that nodes decode if their length is at most `decoded_max`. Such a value must be decodable. */
-export function encoded(name: string, max: number, decoded_max: number): Field<Buffer> {
+export function decodableBytes(name: string, max: number, decoded_max: number): Field<Buffer> {
   return { ...bytes(max), bound: { kind: 'value', name, decoded_max } };
 }
 

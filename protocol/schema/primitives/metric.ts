@@ -24,6 +24,6 @@ const metricFactory =
   });
 export const counter = metricFactory('counter');
 export const gauge = metricFactory('gauge');
-export const limited = metricFactory('limited');
+export const limitedGauge = metricFactory('limited');
 export const histogram = metricFactory('histogram');
 export const summary = metricFactory('summary');

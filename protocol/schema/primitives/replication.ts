@@ -30,7 +30,7 @@ export function domainSizes(nodes: readonly string[], zoneOf: ZoneLookup): numbe
 }
 
 /** Spreads replicas evenly over failure domains of `sizes` nodes. Returns the count per domain, largest first. */
-export function spreadEvenly(sizes: readonly number[], replicas: number): number[] {
+export function spreadReplicas(sizes: readonly number[], replicas: number): number[] {
   const counts = sizes.map(() => 0);
   let remaining = Math.min(replicas, sum(sizes));
   for (let level = 0; remaining > 0; level++)
@@ -76,7 +76,7 @@ export function fileMajoritySize(members: number): number {
  */
 export function fileQuorumOf(members: readonly string[], zoneOf: ZoneLookup, replicas: number): FileQuorum {
   const sizes = domainSizes(members, zoneOf);
-  const failures = domainFailureTolerance(spreadEvenly(sizes, replicas));
+  const failures = domainFailureTolerance(spreadReplicas(sizes, replicas));
   return { nodes: Math.min(fileMajoritySize(members.length), sum(sizes.slice(failures))), domains: failures + 1 };
 }
 

@@ -6,8 +6,8 @@
 import { between, either, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { isPrintable } from '../../util/printable.js';
-import { clamped, identifier, opaque, quantity, ranged } from '../primitives/bounds.js';
-import { counter, gauge, limited } from '../primitives/metric.js';
+import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
+import { counter, gauge, limitedGauge } from '../primitives/metric.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { formatMsFlag, formatMsgpack } from './command-format.js';
 import { scopedListing } from './scoped.js';
@@ -53,7 +53,7 @@ export const KEY_NAMING: NamingRule = {
 export const TAKE_MODE = { S: 1, E: 2, X: 3 } as const;
 
 /** The state in which a cache holds or keeps a cache line: not at all (I), shared (S) or exclusive (E). */
-export const HOLD_STATE = { I: 0, S: 1, E: 2 } as const;
+export const HELD_LINE_STATE = { I: 0, S: 1, E: 2 } as const;
 
 /**
  * The state of a cache line, which is a cache's copy of a key. `M` (modified): the only copy, and newer than the
@@ -105,7 +105,7 @@ export const KEEP_EXPIRY_MARKER = [0, 0, 0] as const;
 
 const session = identifier('session', u53);
 const key = text(LIMITS.name_length_max);
-const value = orNull(opaque('value', limits.value_bytes_max.value));
+const value = orNull(opaqueBytes('value', limits.value_bytes_max.value));
 const { lines_per_command_max, sharers_max } = limits;
 const version = identifier('version', u53);
 // Cache writes are acknowledged before they are flushed, so a flushed record must accept any TTL that a write does.
@@ -176,18 +176,22 @@ export const CACHE_SERVICE = {
       "State transitions of cache lines in this node's cache, by cause. States: M (modified), E (exclusive), S (shared), I (invalid).",
     ),
     cache_lines: gauge('lines', ['state'], "Cache lines (cached keys) in this node's cache, by state."),
-    cache_keys: limited('keys', ['group'], 'Keys in the shard that have a value or are held by a cache.'),
-    cache_holds: limited(
+    cache_keys: limitedGauge('keys', ['group'], 'Keys in the shard that have a value or are held by a cache.'),
+    cache_holds: limitedGauge(
       'holds',
       ['group'],
       'Cache lines of the shard that caches hold, counted once per cache. At the limit, readers get values but cannot cache them.',
     ),
-    cache_orphans: limited(
+    cache_orphans: limitedGauge(
       'lines',
       ['group'],
       "Cache lines of the shard whose owner's session has ended, and that wait for recovery from the backup replica.",
     ),
-    cache_waiting_bytes: limited('bytes', ['group'], 'Total size of the commands that wait for a key in the shard.'),
+    cache_waiting_bytes: limitedGauge(
+      'bytes',
+      ['group'],
+      'Total size of the commands that wait for a key in the shard.',
+    ),
     cache_waited_for: gauge(
       'requests',
       ['cache'],
@@ -216,17 +220,23 @@ export const CACHE_SERVICE = {
       result: tuple(u53, u32, record, session),
       description:
         "Acquires a cache line: the right of the sending cache to keep a copy of a key. Argument: `[mode, backup]`. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. `backup` is the session of the backup replica, the second cache that keeps the owner's unflushed writes. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
-      text: ([mode], name) => `take ${name} ${letterOf(TAKE_MODE, mode)}`,
+      text: ([mode], name) => `take ${name} ${stateLetterOf(TAKE_MODE, mode)}`,
     }),
     'line.give': command(81, {
       since: 2,
       // Relinquishing a cache line affects and reveals only a hold of the caller's own session.
       needs: (lines) =>
         lines.flatMap(([key, , keptState, , record]) =>
-          record === null && keptState !== HOLD_STATE.E ? NO_PERMISSION : writeAccess('key', key),
+          record === null && keptState !== HELD_LINE_STATE.E ? NO_PERMISSION : writeAccess('key', key),
         ),
       argument: list(
-        tuple(key, identifier('grant', u53), ranged('state', u32, HOLD_STATE.I, HOLD_STATE.E), session, orNull(record)),
+        tuple(
+          key,
+          identifier('grant', u53),
+          ranged('state', u32, HELD_LINE_STATE.I, HELD_LINE_STATE.E),
+          session,
+          orNull(record),
+        ),
         lines_per_command_max.value,
       ),
       malformedMessage: 'invalid argument for line.give: expected [[key, grant, state, backup, record]...]',
@@ -236,7 +246,7 @@ export const CACHE_SERVICE = {
       text: (lines) => {
         const [key, , keptState] = lines[0] ?? [];
         return lines.length === 1
-          ? `give ${key}, keep ${letterOf(HOLD_STATE, keptState)}`
+          ? `give ${key}, keep ${stateLetterOf(HELD_LINE_STATE, keptState)}`
           : `give ${lines.length} lines`;
       },
     }),
@@ -295,7 +305,7 @@ export const CACHE_SERVICE = {
       needs: { fromName: (name) => writeAccess('key', name) },
       grows: true,
       nameRule: KEY_NAMING,
-      argument: tuple(opaque('value', limits.value_bytes_max.value), version),
+      argument: tuple(opaqueBytes('value', limits.value_bytes_max.value), version),
       result: tuple(u53),
       description:
         'Replaces the value of a cache key if the key has the expected version, and keeps its expiry. Argument: `[value, expected version]`, where version 0 means that the key does not exist. Result: `[new version]`. For any other version, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.',
@@ -352,7 +362,7 @@ function writesValue(argument: Buffer): boolean {
   return argument[1] !== NIL_TAG;
 }
 
-function letterOf(letters: Readonly<Record<string, number>>, number: number | undefined): string {
+function stateLetterOf(letters: Readonly<Record<string, number>>, number: number | undefined): string {
   return Object.keys(letters).find((letter) => letters[letter] === number) ?? '?';
 }
 

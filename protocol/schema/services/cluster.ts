@@ -3,7 +3,7 @@
 import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { clamped, ranged } from '../primitives/bounds.js';
-import { limited } from '../primitives/metric.js';
+import { limitedGauge } from '../primitives/metric.js';
 import { OPERATE_ACCESS, READ_ALL_ACCESS } from '../primitives/permissions.js';
 import { REPLICAS_MAX, ZONE_LENGTH_MAX } from '../primitives/replication.js';
 import { command, read } from './service.js';
@@ -31,8 +31,8 @@ export const CLUSTER_SERVICE = {
   /** The limits on members and node IDs are in `LIMITS`. */
   limits: {},
   metrics: {
-    members: limited('nodes', ['group'], 'Members of the cluster, including those that are leaving.'),
-    member_names: limited(
+    members: limitedGauge('nodes', ['group'], 'Members of the cluster, including those that are leaving.'),
+    member_names: limitedGauge(
       'names',
       ['group'],
       'Node IDs that the cluster has ever used, including those of removed members. At the limit, no new node can join.',

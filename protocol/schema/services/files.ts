@@ -24,7 +24,7 @@ import {
 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier, ranged } from '../primitives/bounds.js';
-import { counter, gauge, limited } from '../primitives/metric.js';
+import { counter, gauge, limitedGauge } from '../primitives/metric.js';
 import { OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { scopedListing } from './scoped.js';
 import { command, limit, read, type StagedFileRef } from './service.js';
@@ -79,7 +79,7 @@ const age_ms = u53;
 const hashState = orNull(HASH_FIELD);
 const node = named('node', text(LIMITS.id_length_max));
 const nodes = list(node, LIMITS.members_max);
-const condition = named('condition', orNull(tuple(oneOf('version'), version)));
+const versionCondition = named('condition', orNull(tuple(oneOf('version'), version)));
 
 const METADATA_PAIR = tuple(text(limits.metadata_length_max.value), text(limits.metadata_length_max.value));
 const METADATA_PAIRS = list(METADATA_PAIR, LIMITS.items_max);
@@ -103,7 +103,16 @@ const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
 export const FILE_DESCRIPTION = tuple(text(limits.content_type_length_max.value), METADATA);
 const description = named('description', FILE_DESCRIPTION);
 
-const PUT_ARGUMENT = tuple(path, hash, size, orNull(hash), hashState, identifier('staged_at', u53), nodes, condition);
+const PUT_ARGUMENT = tuple(
+  path,
+  hash,
+  size,
+  orNull(hash),
+  hashState,
+  identifier('staged_at', u53),
+  nodes,
+  versionCondition,
+);
 const FIND_RESULT = tuple(version, hash, size, hash, hashState, age_ms, nodes, nodes);
 
 const toStagedFile = ([path, root, size, , , , nodes]: FieldValue<typeof PUT_ARGUMENT>): StagedFileRef => ({
@@ -142,7 +151,7 @@ export const FILE_SERVICE = {
   home: 'c',
   limits,
   metrics: {
-    files: limited('files', ['group'], 'Files in the cluster, including those removed within the last 24 hours.'),
+    files: limitedGauge('files', ['group'], 'Files in the cluster, including those removed within the last 24 hours.'),
     file_chunks: gauge('chunks', [], "File chunks on this node's disk."),
     file_chunk_bytes: gauge('bytes', [], "Total size of the file chunks on this node's disk."),
     file_versions_missing: gauge('versions', [], 'File versions for which this node does not yet have all chunks.'),
@@ -176,7 +185,7 @@ export const FILE_SERVICE = {
     'file.remove': command(113, {
       since: 2,
       needs: ([path]) => [writeAccess('file', path)],
-      argument: tuple(path, condition),
+      argument: tuple(path, versionCondition),
       malformedMessage: 'invalid argument for file.remove: expected [path, condition]',
       result: tuple(version),
       description:
@@ -187,7 +196,7 @@ export const FILE_SERVICE = {
       since: 2,
       needs: ([from, to]) => [writeAccess('file', from), writeAccess('file', to)],
       grows: true,
-      argument: tuple(path, path, condition),
+      argument: tuple(path, path, versionCondition),
       malformedMessage: 'invalid argument for file.move: expected [from, to, condition]',
       result: tuple(version),
       description:

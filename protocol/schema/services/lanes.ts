@@ -3,7 +3,7 @@
 import { any, list, named, tuple, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { identifier } from '../primitives/bounds.js';
-import { limited } from '../primitives/metric.js';
+import { limitedGauge } from '../primitives/metric.js';
 import { NO_PERMISSION } from '../primitives/permissions.js';
 import { command, limit } from './service.js';
 
@@ -26,8 +26,8 @@ export const LANE_SERVICE = {
     ),
   },
   metrics: {
-    lanes: limited('lanes', ['group'], 'Sessions that have run a command in the Raft group.'),
-    lane_bytes: limited(
+    lanes: limitedGauge('lanes', ['group'], 'Sessions that have run a command in the Raft group.'),
+    lane_bytes: limitedGauge(
       'bytes',
       ['group'],
       'Total size of the responses that the Raft group caches for deduplication until their sessions confirm them.',

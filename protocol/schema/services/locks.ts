@@ -6,7 +6,7 @@
 import { either, flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
-import { counter, gauge, histogram, limited } from '../primitives/metric.js';
+import { counter, gauge, histogram, limitedGauge } from '../primitives/metric.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { formatMsFlag, formatOwner } from './command-format.js';
 import { scopedListing } from './scoped.js';
@@ -61,16 +61,16 @@ const limits = {
 
 const name = text(LIMITS.name_length_max);
 const note = text(limits.note_length_max.value);
-const rows_max = limits.lock_rows_max.value;
+const LOCK_ROWS_MAX = limits.lock_rows_max.value;
 
 const ownerArg = identifier('owner', u53);
 const modeArg = ranged('mode', u32, LOCK_MODES.s, LOCK_MODES.x);
 const wait_ms = quantity('wait_ms', u32);
-const birth = identifier('birth', u53);
+const deadlockSeniority = identifier('birth', u53);
 const tokenArg = identifier('token', u53);
 const sessionArg = identifier('session', u53);
-const pageSize = clamped('limit', u32, rows_max);
-const skip = quantity('skip', u32);
+const pageSize = clamped('limit', u32, LOCK_ROWS_MAX);
+const rowsToSkip = quantity('skip', u32);
 
 const lock = named('lock', name);
 const session = named('session', u53);
@@ -78,27 +78,27 @@ const client = named('client', name);
 const owner = named('owner', u53);
 const mode = named('mode', u32);
 const token = named('token', u53);
-const duration = (label: string) => named(`${label}_ms`, u53);
-const count = (label: string) => named(label, u32);
+const durationField = (label: string) => named(`${label}_ms`, u53);
+const countField = (label: string) => named(label, u32);
 
 const grant = tuple(lock, mode, token);
-const holder = tuple(
+const holderRow = tuple(
   session,
   client,
   owner,
   mode,
-  count('times'),
-  duration('held'),
-  duration('hold_left'),
+  countField('times'),
+  durationField('held'),
+  durationField('hold_left'),
   named('note', note),
 );
-const waiter = tuple(
+const waiterRow = tuple(
   session,
   client,
   owner,
   mode,
-  duration('waited'),
-  duration('left'),
+  durationField('waited'),
+  durationField('left'),
   named('holds it in a weaker mode', flag),
 );
 
@@ -108,22 +108,29 @@ const LIST_LOCKS = read(38, {
   argument: either(tuple(name, sessionArg, pageSize), tuple(name, sessionArg, pageSize, name)),
   malformedMessage: 'invalid argument for lock.list: expected [glob, session, limit] or [glob, session, limit, after]',
   result: list(
-    tuple(lock, token, mode, count('holders'), count('waiters'), list(session, limits.lock_sessions_max.value)),
-    rows_max,
+    tuple(
+      lock,
+      token,
+      mode,
+      countField('holders'),
+      countField('waiters'),
+      list(session, limits.lock_sessions_max.value),
+    ),
+    LOCK_ROWS_MAX,
   ),
   description:
     'Lists the locks that are held or waited for, in name order. Argument: `[glob, session, limit]` or `[glob, session, limit, after]`, which selects up to `limit` locks whose names match `glob` and sort after the name `after`. A `session` other than 0 selects only the locks of that session.',
   text: ([glob, sessionId]) => (sessionId === 0 ? `locks ${glob}` : `locks ${glob} of ${sessionId}`),
 });
 
-const LIST_WAITS = read(39, {
+const LIST_WAIT_EDGES = read(39, {
   since: 1,
   needs: READ_ALL_ACCESS,
-  argument: either(tuple(pageSize), tuple(pageSize, skip)),
+  argument: either(tuple(pageSize), tuple(pageSize, rowsToSkip)),
   malformedMessage: 'invalid argument for lock.waits: expected [limit] or [limit, skip]',
   result: list(
     tuple(session, owner, named('mode requested', u32), session, owner, lock, named('mode held', u32)),
-    rows_max,
+    LOCK_ROWS_MAX,
   ),
   description:
     'Lists which lock requests are blocked by which owners: the edges of the wait-for graph. Argument: `[maximum rows]` or `[maximum rows, rows to skip]`. Each row of the result names a waiter and then the owner that blocks it. The mode held is 0 if that owner does not hold the lock, but is ahead in the wait queue.',
@@ -134,14 +141,14 @@ export const LOCK_SERVICE = {
   home: 'c',
   limits,
   metrics: {
-    locks: limited(
+    locks: limitedGauge(
       'locks',
       ['group'],
       'Locks that are held, waited for, or in their lock delay after the loss of a holder.',
     ),
-    lock_holds: limited('holds', ['group'], 'Current lock holds. A shared lock counts once per holder.'),
-    lock_waiters: limited('commands', ['group'], 'Commands that wait for locks.'),
-    lock_news: limited(
+    lock_holds: limitedGauge('holds', ['group'], 'Current lock holds. A shared lock counts once per holder.'),
+    lock_waiters: limitedGauge('commands', ['group'], 'Commands that wait for locks.'),
+    lock_news: limitedGauge(
       'events',
       ['group'],
       'Lock events, such as expiry or revocation, that their sessions have not yet confirmed.',
@@ -190,7 +197,7 @@ export const LOCK_SERVICE = {
         wait_ms,
         quantity('hold_ms', u32),
         quantity('delay_ms', u32),
-        birth,
+        deadlockSeniority,
         note,
       ),
       malformedMessage:
@@ -213,7 +220,7 @@ export const LOCK_SERVICE = {
       needs: NO_PERMISSION,
       argument: tuple(ownerArg, name, tokenArg, quantity('times', u32)),
       malformedMessage: 'invalid argument for lock.release: expected [owner, lock, token, times]',
-      result: tuple(mode, count('times still held'), token),
+      result: tuple(mode, countField('times still held'), token),
       description:
         "Releases a reentrant lock. Argument: `[owner, lock, fencing token or 0, times]`. The owner's hold count decreases by `times`; if `times` is 0, the lock is released completely. Fails with `STALE_TOKEN` if the token is neither 0 nor the lock's current token.",
       text: ([ownerId, lockName, lockToken, times]) =>
@@ -224,7 +231,7 @@ export const LOCK_SERVICE = {
       since: 1,
       // Converting to shared mode needs no permission, because it can only weaken the caller's own hold.
       needs: ([, lockName, newMode]) => (newMode === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', lockName)]),
-      argument: tuple(ownerArg, name, modeArg, wait_ms, birth),
+      argument: tuple(ownerArg, name, modeArg, wait_ms, deadlockSeniority),
       malformedMessage: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',
       result: grant,
       description:
@@ -237,7 +244,7 @@ export const LOCK_SERVICE = {
       needs: OPERATE_ACCESS,
       argument: tuple(name, quantity('after_ms', u32)),
       malformedMessage: 'invalid argument for lock.revoke: expected [lock, after_ms]',
-      result: tuple(named('token or 0', u53), count('holders')),
+      result: tuple(named('token or 0', u53), countField('holders')),
       description:
         'Takes a lock away from all its holders, and notifies them through `lock.news`. Argument: `[lock, after_ms]`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`.',
       text: ([lockName, after_ms]) => `revoke ${lockName}${formatMsFlag('after', after_ms)}`,
@@ -259,17 +266,17 @@ export const LOCK_SERVICE = {
     'lock.find': read(37, {
       since: 1,
       needs: ([lockName]) => [readAccess('lock', lockName)],
-      argument: either(tuple(name), tuple(name, skip, skip)),
+      argument: either(tuple(name), tuple(name, rowsToSkip, rowsToSkip)),
       malformedMessage: 'invalid argument for lock.find: expected [lock] or [lock, holders to skip, waiters to skip]',
       result: orNull(
         tuple(
           lock,
           token,
-          list(holder, rows_max),
-          list(waiter, rows_max),
-          count('holders'),
-          count('waiters'),
-          duration('delay_left'),
+          list(holderRow, LOCK_ROWS_MAX),
+          list(waiterRow, LOCK_ROWS_MAX),
+          countField('holders'),
+          countField('waiters'),
+          durationField('delay_left'),
         ),
       ),
       description:
@@ -278,8 +285,8 @@ export const LOCK_SERVICE = {
     }),
     'lock.list': LIST_LOCKS,
     'lock.list_scoped': scopedListing(162, 'lock', 'lock.list', LIST_LOCKS),
-    'lock.waits': LIST_WAITS,
-    'lock.waits_scoped': scopedListing(163, 'lock', 'lock.waits', LIST_WAITS),
+    'lock.waits': LIST_WAIT_EDGES,
+    'lock.waits_scoped': scopedListing(163, 'lock', 'lock.waits', LIST_WAIT_EDGES),
     'lock.fence': read(40, {
       since: 1,
       needs: ([lockName]) => [readAccess('lock', lockName)],

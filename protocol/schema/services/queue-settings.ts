@@ -124,10 +124,10 @@ export function formatSetting({ type }: QueueSettingDeclaration, value: QueueSet
 }
 
 /** The maximum length of a list of settings. It is fixed, so that all releases accept the same lists. */
-const SETTINGS_MAX = 64;
+const SETTINGS_PER_LIST_MAX = 64;
 
 /** `[[name, value]...]` in a response or a stored row, where a later release can add names. */
-export const NAMED_SETTINGS = list(tuple(text(64), either(u53, flag)), SETTINGS_MAX);
+export const NAMED_SETTINGS = list(tuple(text(64), either(u53, flag)), SETTINGS_PER_LIST_MAX);
 
 /** `[[name, value]...]` in a request: only declared settings, each with its type and bounds. */
 export const SETTING_CHANGES = list(
@@ -136,7 +136,7 @@ export const SETTING_CHANGES = list(
       tuple(oneOf(name), setting.type === 'flag' ? flag : ranged(name, u53, setting.min, setting.max)),
     ),
   ),
-  SETTINGS_MAX,
+  SETTINGS_PER_LIST_MAX,
 );
 
 function anyOf<T>(items: readonly Field<T>[]): Field<T> {

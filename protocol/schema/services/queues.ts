@@ -19,8 +19,8 @@ import {
 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { isPrintable } from '../../util/printable.js';
-import { clamped, encoded, identifier, opaque, quantity, ranged } from '../primitives/bounds.js';
-import { counter, gauge, histogram, limited } from '../primitives/metric.js';
+import { clamped, decodableBytes, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
+import { counter, gauge, histogram, limitedGauge } from '../primitives/metric.js';
 import { READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
 import {
@@ -137,13 +137,13 @@ export const ACK_STATUS = { done: 0, late: 1, stale: 2, unknown: 3 } as const;
 
 const { messages_per_command_max: batchLimit, reason_length_max, stack_length_max } = limits;
 const name = text(LIMITS.name_length_max);
-const body = opaque('body', LIMITS.body_bytes_max);
+const body = opaqueBytes('body', LIMITS.body_bytes_max);
 const reason = text(reason_length_max.value);
-const stack = text(stack_length_max.value);
-const jobValue = orNull(opaque('result', limits.job_value_bytes_max.value));
+const stackTrace = text(stack_length_max.value);
+const jobValue = orNull(opaqueBytes('result', limits.job_value_bytes_max.value));
 // A node decodes a progress value that is short enough to be a number, to report it as a percentage in its status.
-const progress = orNull(encoded('progress', limits.job_value_bytes_max.value, 9));
-const event = named('event', oneOf(...LEGACY_EVENTS));
+const progress = orNull(decodableBytes('progress', limits.job_value_bytes_max.value, 9));
+const legacyEvent = named('event', oneOf(...LEGACY_EVENTS));
 const anyEvent: Field<JobEventKind> = named('event', oneOf(...JOB_EVENTS));
 const id = named('id', identifier('id', u53));
 const delivery = named('delivery', identifier('delivery', u32));
@@ -155,20 +155,20 @@ const every_ms = quantity('every_ms', u53);
 const SCHEDULE_ROW = [name, body, u32, name, name, u53, flag, orNull(u53)] as const;
 /** A visibility timeout of 0 selects the queue's setting. */
 const visibility_ms = ranged('visibility_ms', u32, 0, limits.visibility_ms_max.value);
-const state: Field<LegacyMessageState> = named('state', oneOf(...LEGACY_STATES));
-const stateOrAll = named("state or ''", oneOf('', ...LEGACY_STATES));
-const anyState: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
-const anyStateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
+const legacyState: Field<LegacyMessageState> = named('state', oneOf(...LEGACY_STATES));
+const legacyStateOrAll = named("state or ''", oneOf('', ...LEGACY_STATES));
+const messageState: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
+const messageStateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
 const bulkResult = tuple(u53, u53);
 /** The messages to produce: [[body, delay_ms, priority, deduplication ID, expire_ms]...]. */
 const NEW_MESSAGES = list(tuple(body, delay_ms, priority, name, quantity('expire_ms', u53)), batchLimit.value);
 
 /** A queue's summary: [ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]. */
-const SUMMARY_FIELDS = [u32, u32, u32, u32, u53, u32, POSITIONAL_SETTINGS] as const;
+const QUEUE_SUMMARY_FIELDS = [u32, u32, u32, u32, u53, u32, POSITIONAL_SETTINGS] as const;
 const BLOCKED_COUNT_NOTE =
   'Once all members run 0.3.0, one more number follows: how many of the delayed messages are blocked by their message group.';
 
-const SETTINGS_REFERENCE = SETTING_ENTRIES.map(([name, setting]) => {
+const SETTINGS_HELP_TEXT = SETTING_ENTRIES.map(([name, setting]) => {
   const values = setting.type === 'flag' ? 'true or false' : `${setting.min} to ${setting.max}`;
   const off = setting.off ? `; ${setting.off.value}: ${setting.off.meaning}` : '';
   return `\`${name}\`: ${setting.help} (${values}${off}; default: ${setting.default}).`;
@@ -179,7 +179,10 @@ const LIST_QUEUES = read(31, {
   nameRule: QUEUE_NAMING,
   needs: READ_ALL_ACCESS,
   argument: tuple(name, name, maxCount),
-  result: list(either(tuple(name, ...SUMMARY_FIELDS), tuple(name, ...SUMMARY_FIELDS, u32)), batchLimit.value),
+  result: list(
+    either(tuple(name, ...QUEUE_SUMMARY_FIELDS), tuple(name, ...QUEUE_SUMMARY_FIELDS, u32)),
+    batchLimit.value,
+  ),
   description: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_COUNT_NOTE}`,
   text: ([glob]) => `queues ${glob}`,
 });
@@ -188,15 +191,15 @@ export const QUEUE_SERVICE = {
   home: 'shard',
   limits,
   metrics: {
-    queues: limited('queues', ['group'], 'Queues in the shard that have messages or waiting consumers.'),
-    queue_messages: limited(
+    queues: limitedGauge('queues', ['group'], 'Queues in the shard that have messages or waiting consumers.'),
+    queue_messages: limitedGauge(
       'messages',
       ['group'],
       'Messages in all queues of the shard, excluding dead letters. One queue can use a quarter of the limit.',
     ),
-    queue_bytes: limited('bytes', ['group'], 'Total size of message bodies in the shard, excluding dead letters.'),
-    queue_waiters: limited('commands', ['group'], 'Commands that wait for messages in the shard.'),
-    queue_dedup_ids: limited(
+    queue_bytes: limitedGauge('bytes', ['group'], 'Total size of message bodies in the shard, excluding dead letters.'),
+    queue_waiters: limitedGauge('commands', ['group'], 'Commands that wait for messages in the shard.'),
+    queue_dedup_ids: limitedGauge(
       'ids',
       ['group'],
       'Deduplication IDs that the shard retains. The limit is in bytes, and is reported as a count of IDs of the current average size.',
@@ -397,7 +400,7 @@ export const QUEUE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id, delivery, orNull(delay_ms), flag),
-      result: tuple(state, u53),
+      result: tuple(legacyState, u53),
       description:
         'Reports that a worker failed to process a message, so that the message is retried after a delay. Argument: `[id, delivery number, delay_ms or nil, release]`. Result: `[new state of the message, ms until it is ready]`. A nil delay selects exponential backoff: 1 s, doubling with each failure up to 5 minutes, reduced by a random jitter of up to 50 %. After `max_deliver` failures (a setting of the queue), the message becomes a dead letter. If `release` is true, no failure is counted, and a nil delay requeues the message immediately.',
       text: ([messageId, delivery, delay_ms, release], queue) =>
@@ -419,7 +422,7 @@ export const QUEUE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id, delivery, reason),
-      result: state,
+      result: legacyState,
       description:
         'Moves a delivered message to the dead-letter queue without a retry. Argument: `[id, delivery number, reason]`. Result: the new state, `dead`.',
       text: ([messageId, delivery, reason], queue) =>
@@ -439,7 +442,7 @@ export const QUEUE_SERVICE = {
       since: 2,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
-      argument: tuple(stateOrAll),
+      argument: tuple(legacyStateOrAll),
       result: bulkResult,
       description:
         'Removes the messages of a queue that are in a given state. Argument: `[state]`, where `""` selects all messages that are not in flight. Result: `[number removed, number left]`. One command removes at most 10,000 messages: repeat it for the rest.',
@@ -450,7 +453,7 @@ export const QUEUE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id),
-      result: state,
+      result: legacyState,
       description:
         'Removes one message from a queue. Argument: `[id]`. Result: the state that the message had. Fails with `NOT_FOUND` if the message does not exist.',
       text: ([messageId], queue) => `${queuePrefix(queue)}remove ${messageId}`,
@@ -478,7 +481,7 @@ export const QUEUE_SERVICE = {
       malformedMessage:
         'invalid argument for queue.configure: expected [[[name, value]...]], with known settings and their types',
       result: NAMED_SETTINGS,
-      description: `Changes any settings of a queue atomically: if one value is rejected, none changes. It replaces \`queue.set\`, \`queue.keep\` and \`queue.rate\`. Argument: \`[[[name, value]...]]\`. Result: all settings, as from \`queue.settings\`. ${SETTINGS_REFERENCE}`,
+      description: `Changes any settings of a queue atomically: if one value is rejected, none changes. It replaces \`queue.set\`, \`queue.keep\` and \`queue.rate\`. Argument: \`[[[name, value]...]]\`. Result: all settings, as from \`queue.settings\`. ${SETTINGS_HELP_TEXT}`,
       text: ([changes], queue) => formatSettings(Object.fromEntries(changes), queue),
     }),
     'queue.settings': read(184, {
@@ -495,8 +498,8 @@ export const QUEUE_SERVICE = {
       since: 2,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
-      argument: tuple(stateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
-      result: list(tuple(id, state, body, u32, u32, u53, reason, u32), batchLimit.value),
+      argument: tuple(legacyStateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
+      result: list(tuple(id, legacyState, body, u32, u32, u53, reason, u32), batchLimit.value),
       description:
         'Lists the messages of a queue in delivery order, one page at a time, without taking them. Argument: `[state, priority, id, page size]`. `state` selects `ready`, `delayed`, `taken` (in flight) or `dead` messages. `priority` and `id` are those of the last message of the previous page, or 9 and 0 for the first page. Result: one row per message, `[id, state, body, delivery count, failure count, ms until it is ready or its visibility timeout expires, failure reason, priority]`. A page can be short, so continue until a page is empty.',
       text: ([filter], queue) => `${queuePrefix(queue)}peek ${filter}`,
@@ -507,8 +510,8 @@ export const QUEUE_SERVICE = {
       since: 3,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
-      argument: tuple(id, delivery, orNull(delay_ms), reason, stack),
-      result: tuple(state, u53),
+      argument: tuple(id, delivery, orNull(delay_ms), reason, stackTrace),
+      result: tuple(legacyState, u53),
       description:
         'Reports that a worker failed to process a message, as `queue.nack` does, and adds a reason and a stack trace. Both are stored if the message becomes a dead letter. Argument: `[id, delivery number, retry delay in ms or nil, reason, stack trace]`. Result: `[new state of the message, ms until it is ready]`.',
       text: ([messageId, delivery, delay_ms, reason], queue) =>
@@ -519,7 +522,7 @@ export const QUEUE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(list(id, batchLimit.value)),
-      result: list(stack, batchLimit.value),
+      result: list(stackTrace, batchLimit.value),
       description:
         'Returns the stack traces that workers reported for dead letters. Argument: `[[message ID...]]`. Result: one stack trace per ID, or `""` where none is stored. Fails with `TOO_BIG` if the traces do not fit one response; those of 170 messages always fit.',
       text: (_, queue) => `${queuePrefix(queue)}queue.stacks`,
@@ -529,7 +532,7 @@ export const QUEUE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(),
-      result: either(tuple(...SUMMARY_FIELDS, u53, u32), tuple(...SUMMARY_FIELDS, u53, u32, u32)),
+      result: either(tuple(...QUEUE_SUMMARY_FIELDS, u53, u32), tuple(...QUEUE_SUMMARY_FIELDS, u53, u32, u32)),
       description: `Returns the statistics and settings of one queue. Argument: \`[]\`. Result: \`[ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings, keep_ms, rate]\`. The first four numbers count the messages in each state, and \`workers\` and \`settings\` are as in \`queue.list\`. \`keep_ms\` is the retention period of job events, and \`rate\` is the rate limit. ${BLOCKED_COUNT_NOTE}`,
       text: (_, queue) => `${queuePrefix(queue)}queue.find`,
     }),
@@ -573,7 +576,7 @@ export const QUEUE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(orNull(identifier('number', u53)), maxCount, wait_ms),
-      result: tuple(u53, u53, list(tuple(id, event, u53, jobValue), batchLimit.value)),
+      result: tuple(u53, u53, list(tuple(id, legacyEvent, u53, jobValue), batchLimit.value)),
       description:
         'Returns the job events of a queue in order, and can wait for the next one. Argument: `[number, most, wait_ms]`, which selects up to `most` events after the event with that number. Result: `[last event number, count of missed events, [[job ID, event, ms ago, value]...]]`. The events are `progress` with its value, `completed` with the job result, and `failed` and `dead` with the reason. Missed events are those that were discarded before the request. If there are no events, the leader can respond with `pending` and send the result later. A nil `number` returns only the current event number.',
       text: (_, queue) => `${queuePrefix(queue)}listen`,
@@ -650,7 +653,7 @@ export const QUEUE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(id),
-      result: orNull(tuple(event, u53, jobValue)),
+      result: orNull(tuple(legacyEvent, u53, jobValue)),
       description:
         'Returns the last retained `progress`, `completed`, `failed` or `dead` event of a job. Argument: `[job ID]`. Result: `[event, ms ago, value]` as in `queue.listen`, or nil if there is no such event.',
       text: ([messageId], queue) => `${queuePrefix(queue)}recall ${messageId}`,
@@ -680,8 +683,8 @@ export const QUEUE_SERVICE = {
       since: 4,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
-      argument: tuple(anyStateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
-      result: list(tuple(id, anyState, body, u32, u32, u53, reason, u32), batchLimit.value),
+      argument: tuple(messageStateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
+      result: list(tuple(id, messageState, body, u32, u32, u53, reason, u32), batchLimit.value),
       description:
         'Lists the messages of a queue without taking them. The argument and the result are those of `queue.look`, except for one state: a message that waits for an earlier message of its message group is `blocked` instead of `delayed`.',
       text: ([filter], queue) => `${queuePrefix(queue)}peek ${filter}`,
@@ -690,7 +693,7 @@ export const QUEUE_SERVICE = {
       since: 4,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
-      argument: tuple(anyStateOrAll, identifier('below', u53)),
+      argument: tuple(messageStateOrAll, identifier('below', u53)),
       result: bulkResult,
       description:
         'Removes the messages of a queue that are in a given state, up to 10,000 per command, highest ID first. Argument: `[state, cursor]`. The state is one that `queue.peek` reports, or `""` for all messages that are not in flight. Result: `[number removed, next cursor]`. Start with the cursor 0, and repeat with each returned cursor until it is 0. Messages that are added or unblocked between the commands have higher IDs, and stay.',
@@ -701,7 +704,7 @@ export const QUEUE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(id),
-      result: anyState,
+      result: messageState,
       description:
         'Removes one message from a queue. Argument: `[id]`. Result: the state that the message had. Unlike `queue.remove`, it returns `blocked` for a message that was waiting for an earlier message of its message group.',
       text: ([messageId], queue) => `${queuePrefix(queue)}remove ${messageId}`,

@@ -3,18 +3,18 @@
 import { list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { identifier, quantity, ranged } from '../primitives/bounds.js';
-import { limited } from '../primitives/metric.js';
+import { limitedGauge } from '../primitives/metric.js';
 import { readAccess, writeAccess } from '../primitives/permissions.js';
 import { formatMsFlag, formatOwner } from './command-format.js';
 import { LOCK_SERVICE } from './locks.js';
 import { command, limit, read } from './service.js';
 
 const name = text(LIMITS.name_length_max);
-const count = (label: string) => named(label, u32);
-const permitCounts = tuple(count('limit'), count('free'), count('held by the owner'));
+const countField = (label: string) => named(label, u32);
+const permitCounts = tuple(countField('limit'), countField('free'), countField('held by the owner'));
 const ownerArg = identifier('owner', u53);
 const permitsArg = ranged('permits', u32, 1, 0xffff_ffff);
-const holder = tuple(named('session', u53), named('client', name), named('owner', u53), count('permits'));
+const holder = tuple(named('session', u53), named('client', name), named('owner', u53), countField('permits'));
 
 export const SEMAPHORE_SERVICE = {
   home: 'c',
@@ -24,9 +24,9 @@ export const SEMAPHORE_SERVICE = {
     semaphore_waiters_max: limit(100_000, 'Commands that wait for semaphore permits, in total.'),
   },
   metrics: {
-    semaphores: limited('semaphores', ['group'], 'Semaphores that exist in the cluster.'),
-    semaphore_holders: limited('owners', ['group'], 'Owners that hold semaphore permits.'),
-    semaphore_waiters: limited('commands', ['group'], 'Commands that wait for semaphore permits.'),
+    semaphores: limitedGauge('semaphores', ['group'], 'Semaphores that exist in the cluster.'),
+    semaphore_holders: limitedGauge('owners', ['group'], 'Owners that hold semaphore permits.'),
+    semaphore_waiters: limitedGauge('commands', ['group'], 'Commands that wait for semaphore permits.'),
   },
   operations: {
     'sem.set': command(48, {
@@ -35,7 +35,7 @@ export const SEMAPHORE_SERVICE = {
       grows: true,
       argument: tuple(name, quantity('limit', u32)),
       malformedMessage: 'invalid argument for sem.set: expected [name, limit]',
-      result: tuple(count('limit'), count('free'), count('held in total')),
+      result: tuple(countField('limit'), countField('free'), countField('held in total')),
       description:
         'Creates a semaphore or changes its number of permits. Argument: `[name, number of permits]`. The number 0 deletes the semaphore as soon as it has no holders or waiters.',
       text: ([semaphore, total]) => `sem ${semaphore} set ${total}`,
@@ -69,7 +69,12 @@ export const SEMAPHORE_SERVICE = {
       argument: tuple(name),
       malformedMessage: 'invalid argument for sem.find: expected [name]',
       result: orNull(
-        tuple(count('limit'), count('free'), list(holder, LOCK_SERVICE.limits.lock_rows_max.value), count('waiters')),
+        tuple(
+          countField('limit'),
+          countField('free'),
+          list(holder, LOCK_SERVICE.limits.lock_rows_max.value),
+          countField('waiters'),
+        ),
       ),
       description:
         'Returns the limit, free permits, holders and number of waiting commands of a semaphore, or nil if it does not exist. Argument: `[name]`.',

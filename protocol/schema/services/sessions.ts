@@ -3,7 +3,7 @@
 import { flag, list, named, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { identifier, ranged } from '../primitives/bounds.js';
-import { counter, limited } from '../primitives/metric.js';
+import { counter, limitedGauge } from '../primitives/metric.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS } from '../primitives/permissions.js';
 import { nodeOfCache } from './cache.js';
 import { formatExactMs } from './command-format.js';
@@ -24,7 +24,7 @@ export const SESSION_SERVICE = {
   home: 'c',
   limits,
   metrics: {
-    sessions: limited('sessions', ['group'], 'Open sessions in the cluster.'),
+    sessions: limitedGauge('sessions', ['group'], 'Open sessions in the cluster.'),
     sessions_expired_total: counter(
       'sessions',
       [],

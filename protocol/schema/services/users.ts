@@ -2,8 +2,8 @@
 
 import { bytes, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { clamped, opaque, ranged } from '../primitives/bounds.js';
-import { limited } from '../primitives/metric.js';
+import { clamped, opaqueBytes, ranged } from '../primitives/bounds.js';
+import { limitedGauge } from '../primitives/metric.js';
 import {
   formatPermissions,
   OPERATE_ACCESS,
@@ -24,7 +24,7 @@ const limits = {
 
 export const SECRET_HASH_BYTES = 32;
 
-export const AUTHORITY_ID_BYTES = 16;
+export const CA_ID_BYTES = 16;
 
 const name = text(LIMITS.name_length_max);
 const permission = tuple(
@@ -42,7 +42,7 @@ const USER_ROWS = list(
 );
 
 /** The CA ID of each secret of a user, newest first; nil if the CA was not recorded. */
-export const SECRET_AUTHORITIES = list(orNull(bytes(AUTHORITY_ID_BYTES)), limits.secrets_max.value);
+export const SECRET_CA_IDS = list(orNull(bytes(CA_ID_BYTES)), limits.secrets_max.value);
 
 export type PackedPermission = readonly [level: Permission['level'], kind: Permission['kind'], names: string];
 
@@ -55,7 +55,7 @@ export const USER_SERVICE = {
   home: 'c',
   limits,
   metrics: {
-    users: limited('users', ['group'], 'Users of the cluster, including unexpired invitations.'),
+    users: limitedGauge('users', ['group'], 'Users of the cluster, including unexpired invitations.'),
   },
   operations: {
     'user.set': command(128, {
@@ -66,7 +66,7 @@ export const USER_SERVICE = {
         name,
         orNull(PERMISSION_LIST),
         clamped('secrets', u32, limits.secrets_max.value),
-        orNull(opaque('hash', SECRET_HASH_BYTES)),
+        orNull(opaqueBytes('hash', SECRET_HASH_BYTES)),
         ranged('ttl_ms', u53, 0, limits.user_ttl_ms_max.value),
       ),
       result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
@@ -110,8 +110,8 @@ export const USER_SERVICE = {
       grows: true,
       argument: tuple(
         name,
-        opaque('hash', SECRET_HASH_BYTES),
-        opaque('authority', AUTHORITY_ID_BYTES),
+        opaqueBytes('hash', SECRET_HASH_BYTES),
+        opaqueBytes('authority', CA_ID_BYTES),
         named('replaces', flag),
       ),
       result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
@@ -124,7 +124,7 @@ export const USER_SERVICE = {
       needs: OPERATE_ACCESS,
       argument: tuple(name, pageSize),
       result: tuple(
-        list(tuple(named('name', name), named('authorities', SECRET_AUTHORITIES)), limits.user_rows_max.value),
+        list(tuple(named('name', name), named('authorities', SECRET_CA_IDS)), limits.user_rows_max.value),
         named('more', flag),
       ),
       description:

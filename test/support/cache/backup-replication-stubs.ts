@@ -11,9 +11,9 @@ export const STUB_HOST: Omit<ReplicationHostArgument, 'timers' | 'session'> = {
   hasLease: () => true,
   areWritesSafe: true,
   trackPendingFlushes: () => () => true,
-  watchAll: () => {},
-  recover: () => {},
-  save: () => {},
+  watchAllShards: () => {},
+  recoverOrphanedLines: () => {},
+  saveBackedUpRecords: () => {},
   withController: () => {},
 };
 

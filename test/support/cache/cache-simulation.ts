@@ -127,7 +127,7 @@ export class CacheSimulation {
       this.#runAndExecute(cache, () => cache.controller.evictAll(this.#localTime(cache)));
     this.#runUntilIdle();
     for (const { id, controller } of this.caches)
-      expect([controller.heldCount, controller.bytes], `cache lines and bytes still held by ${id}`).to.deep.equal([
+      expect([controller.heldLineCount, controller.bytes], `cache lines and bytes still held by ${id}`).to.deep.equal([
         0, 0,
       ]);
     for (const key of this.#keys)
@@ -248,9 +248,9 @@ export class CacheSimulation {
     this.trace.push(`the shard applies ${command.kind} ${command.key} of session ${session}`);
     if (command.kind === 'take') this.shard.take(session, command.key, command.mode, command.backup);
     else {
-      const { key, grant, keep, backup, record } = command;
+      const { key, grant, keep, backupSession, record } = command;
       const sent = record && { value: record.value, version: record.version, expire_left_ms: left_ms };
-      this.shard.give(session, key, grant, keep, backup, sent);
+      this.shard.give(session, key, grant, keep, backupSession, sent);
     }
   }
 

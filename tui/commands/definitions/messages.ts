@@ -1,7 +1,7 @@
 /** Implements the CLI commands that consume, settle and inspect queue messages. */
 
 import { type AckResults, isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
-import { fetchStacks, peekPage } from '../../../protocol/client/queues/queue-admin.js';
+import { fetchStackTraces, peekPage } from '../../../protocol/client/queues/queue-admin.js';
 import type { CallOptions, Cluster, Queue, Receipt } from '../../../protocol/client/types.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
@@ -142,7 +142,7 @@ export async function peekDeadLetters(queue: string, n: number, call: CommandCal
   const response = await peekMessages(queue, 'dead', n, call);
   const cluster = await call.cluster();
   const deadLetters = response.result;
-  const stacks = await fetchStacks(
+  const stacks = await fetchStackTraces(
     deadLetters.map(({ id }) => id),
     async (ids) =>
       (await cluster.read('queue.stacks', ids, { ...call.callOptions(call.node), queue })).value as string[],

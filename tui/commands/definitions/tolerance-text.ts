@@ -3,7 +3,7 @@ import {
   domainFailureTolerance,
   domainSizes,
   REPLICAS_MAX,
-  spreadEvenly,
+  spreadReplicas,
 } from '../../../protocol/schema/primitives/replication.js';
 import { pluralize } from '../../format/format.js';
 import type { FailureTolerance } from '../../health/failure-tolerance.js';
@@ -65,7 +65,7 @@ function describeZoneTolerance({ replicas, zone_failures }: FailureTolerance, no
     nodes.map(({ id }) => id),
     (node) => nodes.find(({ id }) => id === node)?.zone ?? '',
   );
-  if (domainFailureTolerance(spreadEvenly(sizes, replicas)) > zone_failures)
+  if (domainFailureTolerance(spreadReplicas(sizes, replicas)) > zone_failures)
     return `${summary}; it will survive more once the replicas have moved: see \`groups\``;
   if (zone_failures > 0) return summary;
   if (sizes.length < 3) return `${summary}; to survive 1 zone failure, spread the nodes over 3 zones`;

@@ -39,11 +39,11 @@ describe('backup replication of cache writes', () => {
       timers: new TimerHeap(new SimulatedTime().createProcess('n2')),
       session: { id: OWN_SESSION, state: 'open' as const },
       hasLease: () => hasLease,
-      recover: (group: string, owner: number, _records: unknown, _written: unknown, done: () => void) => {
+      recoverOrphanedLines: (group: string, owner: number, _records: unknown, _written: unknown, done: () => void) => {
         recoveries.push([group, owner]);
         finishRecovery = done;
       },
-      save: (owner: number, _records: unknown, _written: unknown, done: () => void) => {
+      saveBackedUpRecords: (owner: number, _records: unknown, _written: unknown, done: () => void) => {
         savedOwners.push(owner);
         saveCallbacks.push(done);
       },

@@ -16,7 +16,7 @@ import {
   fileQuorumOf,
   isFileQuorum,
   NO_ZONES,
-  spreadEvenly,
+  spreadReplicas,
   type ZoneLookup,
 } from '../../../../protocol/schema/primitives/replication.js';
 import {
@@ -54,7 +54,9 @@ describe('shard placement with zones', () => {
         const { nodes, zoneOf } = parseZoneLayout(zones);
         const planned = planPlacements(state, nodes, replicas, [], zoneOf);
         for (const shard of planned) {
-          expect(domainSizes(shard.replicas, zoneOf)).to.deep.equal(spreadEvenly(domainSizes(nodes, zoneOf), replicas));
+          expect(domainSizes(shard.replicas, zoneOf)).to.deep.equal(
+            spreadReplicas(domainSizes(nodes, zoneOf), replicas),
+          );
           expect(shard.replicas).to.include(shard.leader);
         }
         const partlyApplied = [...planned.slice(0, done), ...state.slice(done)];
@@ -99,7 +101,7 @@ describe('shard placement with zones', () => {
             const load = (node: string) => assignment.slice(0, i).filter((other) => other.includes(node)).length;
             return chosen.reduce((subtotal, node) => subtotal + costOf(i, node) + 3 * load(node), sum);
           }, 0);
-        const even = spreadEvenly(domainSizes(nodes, zoneOf), replicas).join();
+        const even = spreadReplicas(domainSizes(nodes, zoneOf), replicas).join();
         const allowed = subsets(nodes, replicas).filter((chosen) => domainSizes(chosen, zoneOf).join() === even);
         const assignments = table.reduce<string[][][]>(
           (all) => all.flatMap((assignment) => allowed.map((choice) => [...assignment, choice])),
@@ -168,7 +170,7 @@ describe("choice of the coordination group's voters with zones", () => {
         const voters = chooseVoters(candidates(nodes), currentVoters, replicas, zoneOf);
         for (const zoning of [zoneOf, NO_ZONES])
           expect(domainFailureTolerance(domainSizes(voters, zoning))).to.be.at.least(
-            domainFailureTolerance(spreadEvenly(domainSizes(nodes, zoning), replicas)),
+            domainFailureTolerance(spreadReplicas(domainSizes(nodes, zoning), replicas)),
           );
         expect(chooseVoters(candidates(nodes), voters, replicas, zoneOf)).to.deep.equal(voters);
       }),
@@ -204,7 +206,7 @@ describe('file write quorum', () => {
         const { nodes, zoneOf } = parseZoneLayout(zones);
         const quorum = fileQuorumOf(nodes, zoneOf, replicas);
         for (const zoning of [zoneOf, NO_ZONES]) {
-          const survived = domainFailureTolerance(spreadEvenly(domainSizes(nodes, zoning), replicas));
+          const survived = domainFailureTolerance(spreadReplicas(domainSizes(nodes, zoning), replicas));
           for (const lost of subsets([...new Set(nodes.map((id) => failureDomainOf(id, zoning)))], survived)) {
             const isLost = (id: string) => lost.includes(failureDomainOf(id, zoning));
             expect(

@@ -18,7 +18,7 @@ import {
 import { explainEntry } from '../../../../node/state-machine/explain.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
-import { HOLD_STATE, TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
+import { HELD_LINE_STATE, TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
 import { testMember } from '../../../support/services/cluster-map-fixture.js';
 import { anyEntry } from '../../../support/services/entry-arbitraries.js';
 import { commandEnvelope, encodedValue } from '../../../support/services/test-replica.js';
@@ -91,7 +91,7 @@ describe('log entry descriptions', () => {
         encodeCommandEntry(commandEnvelope('s0', SESSION_A, 2, operation, argument, { name: 'city', fence })),
       )[2];
     expect(describeCommand('line.take', [TAKE_MODE.X, 0])).to.equal('take city X');
-    expect(describeCommand('line.give', [['city', 5, HOLD_STATE.S, 0, null]])).to.equal('give city, keep S');
+    expect(describeCommand('line.give', [['city', 5, HELD_LINE_STATE.S, 0, null]])).to.equal('give city, keep S');
     expect(describeCommand('line.write', [encode('Balikpapan'), 0, null], 'build:5')).to.equal(
       'write city "Balikpapan" --fence build:5',
     );

@@ -7,7 +7,7 @@ import { PAGE_BYTES_MAX, PAGE_ITEMS_MAX } from '../../../../node/engine/paging.j
 import { MemberTable } from '../../../../node/services/cluster/members.js';
 import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { listMembers, listUsers } from '../../../../protocol/client/admin/listings.js';
-import { fetchStacks } from '../../../../protocol/client/queues/queue-admin.js';
+import { fetchStackTraces } from '../../../../protocol/client/queues/queue-admin.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { Field } from '../../../../protocol/encoding/fields.js';
@@ -153,7 +153,7 @@ describe('size of list responses', () => {
     expect((await cluster.read('queue.look', ['dead', 9, 0, 1000])).value).to.have.length.within(500, 999);
     const ids = deliveries.slice(0, 400).map(([id]) => id);
     expect(group.query('queue.stacks', [ids])).to.equal('TOO_BIG');
-    const stacks = await fetchStacks(
+    const stacks = await fetchStackTraces(
       ids,
       async (batch) => (await cluster.read('queue.stacks', batch)).value as string[],
     );

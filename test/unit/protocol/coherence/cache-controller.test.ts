@@ -208,7 +208,7 @@ describe('the cache controller with a single cache line', () => {
     expect(actionKinds(controller.drainActions())).to.deep.equal(['invalidated']);
     controller.tick(controller.deadline());
     expect(actionKinds(controller.drainActions())).to.deep.equal(['give']);
-    expect([controller.heldCount, controller.deadline()]).to.deep.equal([0, Number.POSITIVE_INFINITY]);
+    expect([controller.heldLineCount, controller.deadline()]).to.deep.equal([0, Number.POSITIVE_INFINITY]);
   });
 
   it('does not serve a value past its expiry on the shard after a downgrade to shared, even if the grant arrived late', () => {
@@ -269,7 +269,7 @@ describe('the cache controller with a single cache line', () => {
     controller.evictAll(0, 2);
     expect(controller.pendingGives.map(({ key }) => key)).to.deep.equal(['k', 'l']);
     controller.evictAll(0, 2);
-    expect([controller.pendingGives.length, controller.heldCount]).to.deep.equal([4, 0]);
+    expect([controller.pendingGives.length, controller.heldLineCount]).to.deep.equal([4, 0]);
   });
 
   for (const [state, events] of Object.entries(TRANSITIONS) as [LineState, (typeof TRANSITIONS)[LineState]][])

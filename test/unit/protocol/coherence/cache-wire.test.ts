@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { decodeBackupRecord, decodeCacheWrite, decodeGrant } from '../../../../protocol/coherence/wire.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
-import { HOLD_STATE } from '../../../../protocol/schema/services/cache.js';
+import { HELD_LINE_STATE } from '../../../../protocol/schema/services/cache.js';
 
 describe('decoding of cache values', () => {
   const value = Buffer.from('Balikpapan');
@@ -16,7 +16,7 @@ describe('decoding of cache values', () => {
   };
 
   for (const [name, read] of Object.entries({
-    'with a grant': () => decodeGrant(decode(asSocketSlice([1, HOLD_STATE.E, [value, 1, 0, []], 0]))),
+    'with a grant': () => decodeGrant(decode(asSocketSlice([1, HELD_LINE_STATE.E, [value, 1, 0, []], 0]))),
     'with a write': () => decodeCacheWrite(asSocketSlice([value, 0, null])),
     'as a backup replica': () => decodeBackupRecord(asSocketSlice([value, 1, 0]), 0),
   }))

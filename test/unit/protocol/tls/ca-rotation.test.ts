@@ -60,7 +60,7 @@ describe('the `doctor` report on certificate authorities', () => {
     const { findings, notes } = buildAuthorityReport({
       nodes,
       users: createUserSecrets(secrets),
-      recordsCas: true,
+      hasCaIds: true,
       current,
       next,
     });

@@ -32,7 +32,7 @@ describe('connection', () => {
 
     it('buffers messages until flush() if the caller has an `onDirty` handler, and calls that handler once per batch', () => {
       let dirty = 0;
-      const owner = Object.assign(new RecordingHandlers(), { onDirty: () => dirty++ });
+      const owner = Object.assign(new RecordingHandlers(), { onFlushNeeded: () => dirty++ });
       const connection = dial(fixture.env, ADDRESS, hello(), owner);
       fixture.env.settle();
       expect(dirty).to.equal(1);
@@ -142,7 +142,7 @@ describe('connection', () => {
     });
 
     it('disconnects with TOO_SLOW if the caller keeps sending but never flushes', () => {
-      const owner = Object.assign(new RecordingHandlers(), { onDirty() {} });
+      const owner = Object.assign(new RecordingHandlers(), { onFlushNeeded() {} });
       const connection = dial(fixture.env, ADDRESS, hello(), owner);
       fixture.env.settle();
       connection.flush();

@@ -5,7 +5,7 @@
 import { expect } from 'chai';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
-import { HOLD_STATE, TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
+import { HELD_LINE_STATE, TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
 
 const [OWNER_SESSION, BACKUP_SESSION, OTHER_SESSION] = [1, 2, 3];
@@ -19,7 +19,7 @@ describe('cache line that its backup replica persists with `line.save`', () => {
     const [grant] = shard.execute(OWNER_SESSION, 1, 'line.take', [TAKE_MODE.X, BACKUP_SESSION], { name: 'city' }) as [
       number,
     ];
-    const flush = (lane: number, text: string, version: number, keep: number = HOLD_STATE.E) =>
+    const flush = (lane: number, text: string, version: number, keep: number = HELD_LINE_STATE.E) =>
       shard.execute(OWNER_SESSION, lane, 'line.give', [['city', grant, keep, BACKUP_SESSION, record(text, version)]]);
     const save = (lane: number, text: string, version: number, owner = OWNER_SESSION) =>
       shard.execute(BACKUP_SESSION, lane, 'line.save', [owner, [['city', record(text, version)]]]);
@@ -38,7 +38,7 @@ describe('cache line that its backup replica persists with `line.save`', () => {
     const { shard, flush, save } = setUpOwnedLine();
     save(1, 'second', 2);
     expect(flush(2, 'first', 1)).to.deep.equal([true]);
-    expect(flush(3, 'third', 3, HOLD_STATE.I)).to.deep.equal([true]);
+    expect(flush(3, 'third', 3, HELD_LINE_STATE.I)).to.deep.equal([true]);
     const [, , [value, version]] = shard.execute(OTHER_SESSION, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
       0,
       0,
@@ -50,7 +50,7 @@ describe('cache line that its backup replica persists with `line.save`', () => {
   it('keeps the saved value if the owner relinquishes the cache line with an older version', () => {
     const { shard, flush, save } = setUpOwnedLine();
     save(1, 'second', 2);
-    flush(2, 'first', 1, HOLD_STATE.I);
+    flush(2, 'first', 1, HELD_LINE_STATE.I);
     const [, , [value, version]] = shard.execute(OTHER_SESSION, 1, 'line.take', [TAKE_MODE.S, 0], { name: 'city' }) as [
       0,
       0,

@@ -7,7 +7,12 @@ import { ValueStore } from '../../../../../node/services/cache/key-store.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
-import { CACHE_SERVICE, HOLD_STATE, LINE_OWNERSHIP, TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
+import {
+  CACHE_SERVICE,
+  HELD_LINE_STATE,
+  LINE_OWNERSHIP,
+  TAKE_MODE,
+} from '../../../../../protocol/schema/services/cache.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 
@@ -34,10 +39,10 @@ describe('cache lines in a shard', () => {
   const give = (
     session: number,
     grant: number,
-    keep: keyof typeof HOLD_STATE,
+    keep: keyof typeof HELD_LINE_STATE,
     record: FlushedRecord | null = null,
     backup = 0,
-  ) => shard.run(session, nextSequence(session), 'line.give', [['city', grant, HOLD_STATE[keep], backup, record]]);
+  ) => shard.run(session, nextSequence(session), 'line.give', [['city', grant, HELD_LINE_STATE[keep], backup, record]]);
   const write = (content: unknown, condition: ArgumentOf<'line.write'>[2] = null, expire_ms = 0, name = 'city') => {
     const number = nextSequence(CLIENT);
     const body = content === null ? null : encode(content);
@@ -52,12 +57,17 @@ describe('cache lines in a shard', () => {
   const recordOf = (text: string, version: number): FlushedRecord => [encode(text), version, 0, []];
 
   it("grants the first reader exclusive access, then shares the owner's written value with later readers", () => {
-    expect(responseOf(take(N1, 'E').outcome)).to.deep.equal([1, HOLD_STATE.E, [null, 0, 0, []], 0]);
+    expect(responseOf(take(N1, 'E').outcome)).to.deep.equal([1, HELD_LINE_STATE.E, [null, 0, 0, []], 0]);
     const request = take(N2, 'E');
     expect(responseOf(request.outcome)).to.equal('PENDING');
-    expect(request.notices).to.deep.equal([{ session: N1, recall: ['city', 1, HOLD_STATE.S] }]);
+    expect(request.notices).to.deep.equal([{ session: N1, recall: ['city', 1, HELD_LINE_STATE.S] }]);
     const relinquished = give(N1, 1, 'S', recordOf('Balikpapan', 1));
-    expect(responseOf(relinquished.settled[0]?.outcome)).to.deep.equal([3, HOLD_STATE.S, recordOf('Balikpapan', 1), 0]);
+    expect(responseOf(relinquished.settled[0]?.outcome)).to.deep.equal([
+      3,
+      HELD_LINE_STATE.S,
+      recordOf('Balikpapan', 1),
+      0,
+    ]);
     expect(find()?.slice(0, 5)).to.deep.equal([1, LINE_OWNERSHIP.shared, 0, 0, [N1, N2]]);
   });
 
@@ -83,7 +93,7 @@ describe('cache lines in a shard', () => {
     const last = give(N2, 2, 'I');
     expect(last.settled.map(({ session }) => session)).to.deep.equal([N3]);
     expect(last.notices, 'the reader behind the writer triggers an immediate recall').to.deep.equal([
-      { session: N3, recall: ['city', 6, HOLD_STATE.S] },
+      { session: N3, recall: ['city', 6, HELD_LINE_STATE.S] },
     ]);
   });
 
@@ -104,7 +114,7 @@ describe('cache lines in a shard', () => {
     take(N1, 'X');
     take(N2, 'S');
     for (let i = 0; i < 2; i++)
-      expect(shard.query('line.watch', [N1])).to.deep.equal([[['city', 1, HOLD_STATE.S]], []]);
+      expect(shard.query('line.watch', [N1])).to.deep.equal([[['city', 1, HELD_LINE_STATE.S]], []]);
     give(N1, 1, 'S');
     expect(shard.query('line.watch', [N1])).to.deep.equal([[], []]);
   });
@@ -125,7 +135,12 @@ describe('cache lines in a shard', () => {
     expect(shard.query('line.watch', [N2])).to.deep.equal([[], [[N1, 'city']]]);
     const recovered = shard.run(N2, nextSequence(N2), 'line.recover', [N1, true, [['city', recordOf('Samarinda', 5)]]]);
     expect(responseOf(recovered.outcome)).to.equal(1);
-    expect(responseOf(recovered.settled[0]?.outcome)).to.deep.equal([4, HOLD_STATE.S, recordOf('Samarinda', 5), 0]);
+    expect(responseOf(recovered.settled[0]?.outcome)).to.deep.equal([
+      4,
+      HELD_LINE_STATE.S,
+      recordOf('Samarinda', 5),
+      0,
+    ]);
   });
 
   it('reverts to the last flushed value and raises its version by 2^32 if the owner and its backup replica both fail', () => {
@@ -194,7 +209,7 @@ describe('cache lines in a shard', () => {
     shard = new TestReplica(createShardMachine('s0', new Tables(), { lines: tightLimits }));
     write('a');
     take(N1, 'S');
-    expect(responseOf(take(N2, 'S').outcome)).to.deep.equal([0, HOLD_STATE.S, recordOf('a', 1), 0]);
+    expect(responseOf(take(N2, 'S').outcome)).to.deep.equal([0, HELD_LINE_STATE.S, recordOf('a', 1), 0]);
     take(N1, 'X', 0, 'other');
     expect(responseOf(write('c', null, 0, 'third').outcome)).to.equal('KEY_LIMIT');
     expect(responseOf(take(N2, 'X', 0, 'third').outcome)).to.equal('KEY_LIMIT');
@@ -206,7 +221,7 @@ describe('cache lines in a shard', () => {
     );
     take(N1, 'S');
     expect(responseOf(take(N2, 'X', 0, 'other').outcome)).to.equal('KEY_LIMIT');
-    expect(responseOf(take(N1, 'X').outcome)).to.deep.equal([3, HOLD_STATE.E, [null, 0, 0, []], 0]);
+    expect(responseOf(take(N1, 'X').outcome)).to.deep.equal([3, HELD_LINE_STATE.E, [null, 0, 0, []], 0]);
   });
 
   it('lists keys in pages', () => {

@@ -33,7 +33,7 @@ const entryTimings = (
 ): TracedEntry => ({
   leader: 'n1',
   times: { appended: null, saved: null, committed: null, members: [], ...times },
-  memberDuration: (member) => memberDurations[member],
+  diskTimeOf: (member) => memberDurations[member],
   sender,
 });
 
