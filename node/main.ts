@@ -11,9 +11,9 @@ import { compile } from './runtime/code-cache.js';
 // use. Node 20 already uses the pool to load this file, so the shell line above sets the variable too.
 process.env['UV_THREADPOOL_SIZE'] ??= '8';
 
-const bundle = fileURLToPath(new URL('./program.bundle.js', import.meta.url));
+const bundlePath = fileURLToPath(new URL('./program.bundle.js', import.meta.url));
 try {
-  if (existsSync(bundle)) compile(bundle).run();
+  if (existsSync(bundlePath)) compile(bundlePath).run();
   else await import('./program.js');
 } catch (error) {
   const explanation = (await import('./runtime/native-error.js')).explainNativeError(error);

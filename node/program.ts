@@ -40,8 +40,8 @@ async function main(args: readonly string[]): Promise<void> {
     resolved = resolveConfig(args, version, readHostEnvironment());
     credentials = await readCertificates(resolved.config);
     // Check the bootstrap before the log file creates the data directory. With `rejoin`, the check runs later.
-    if (!resolved.check && !resolved.config.rejoin) checkBootstrap(resolved);
-    if (resolved.check) validateLogDestination(resolved.config.log_file, resolved.config.data);
+    if (!resolved.isCheckOnly && !resolved.config.rejoin) checkBootstrap(resolved);
+    if (resolved.isCheckOnly) validateLogDestination(resolved.config.log_file, resolved.config.data);
     else checkSecondCluster(resolved.config);
   } catch (error) {
     process.stderr.write(`concord-node: ${(error as Error).message}\n`);
@@ -55,7 +55,7 @@ async function main(args: readonly string[]): Promise<void> {
       `concord-node: ignoring environment variables that match no setting: ${unknownVariables.join(', ')}\n`,
     );
   for (const warning of resolved.warnings) process.stderr.write(`concord-node: ${warning}\n`);
-  if (resolved.check) {
+  if (resolved.isCheckOnly) {
     process.stdout.write(formatConfig(resolved) + (credentials === null ? '' : describeCertificate(credentials)));
     return;
   }
@@ -115,7 +115,7 @@ async function main(args: readonly string[]): Promise<void> {
     memory_budget,
     log_budget,
     faults,
-    faults_hold_writes: holdWrites,
+    faults_hold_writes: buffersUnsyncedWrites,
     ...rest
   } = config;
   const { cache_flush_ms: flush_ms, cache_lines: lines_max, cache_bytes: bytes_max } = config;
@@ -129,7 +129,7 @@ async function main(args: readonly string[]): Promise<void> {
   };
   optimizeAfterStart();
   watchHeap(memory_budget);
-  const faultFields = faults ? { faults, faults_hold_writes: holdWrites } : {};
+  const faultFields = faults ? { faults, faults_hold_writes: buffersUnsyncedWrites } : {};
   log.event('starting', { version, pid: process.pid, listen: config.listen, data: config.data, ...faultFields });
   const setUpTls = async (credentials: Credentials) => {
     const network = new (await import('../protocol/tls/network.js')).TlsNetwork(credentials);
@@ -193,7 +193,7 @@ async function main(args: readonly string[]): Promise<void> {
     const start = () => {
       if (isStopping) return;
       if (faults) {
-        const faulty = createFaultyEnvironment(env, { ...nodeOptions, holdWrites });
+        const faulty = createFaultyEnvironment(env, { ...nodeOptions, buffersUnsyncedWrites });
         node = new NodeRunner(faulty.env, { ...nodeOptions, faults: faulty.faults }, handlers);
       } else node = new NodeRunner(env, nodeOptions, handlers);
       node.start();

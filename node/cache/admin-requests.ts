@@ -9,8 +9,8 @@ import type { LineState } from '../../protocol/schema/services/cache.js';
 const LISTED_LINES_MAX = 1000;
 
 const keyField = text(LIMITS.name_length_max);
-const state = oneOf('M', 'E', 'S', 'I');
-const policy = oneOf('lru', 'sieve');
+const lineStateField = oneOf('M', 'E', 'S', 'I');
+const policyField = oneOf('lru', 'sieve');
 
 export interface CacheStatsResponse extends Omit<CacheState, 'changes'> {
   readonly invalidations: number;
@@ -45,7 +45,7 @@ export function parseCacheAdminRequest<R>(
   if (command === 'lines') return createLinesRequest(argument);
   const { flush, capacity } = argument;
   const newPolicy =
-    argument['policy'] === undefined ? undefined : (policy.check(argument['policy']) as EvictionPolicyName);
+    argument['policy'] === undefined ? undefined : (policyField.check(argument['policy']) as EvictionPolicyName);
   const key = flush === undefined || flush === true ? undefined : keyField.check(flush);
   const newCapacity = capacity === undefined ? undefined : u53.check(capacity);
   if (newCapacity === 0) throw new FieldError('the cache capacity must be at least 1');
@@ -71,7 +71,8 @@ function createEvictRequest<R>(key: string): CacheAdminRequest<R> {
 }
 
 function createLinesRequest<R>(argument: Readonly<Record<string, unknown>>): CacheAdminRequest<R> {
-  const stateFilter = argument['state'] === undefined ? undefined : (state.check(argument['state']) as LineState);
+  const stateFilter =
+    argument['state'] === undefined ? undefined : (lineStateField.check(argument['state']) as LineState);
   const key = argument['key'] === undefined ? undefined : keyField.check(argument['key']);
   const limit = Math.min(
     LISTED_LINES_MAX,

@@ -7,7 +7,7 @@ export interface UnflushedRecord {
   readonly value: Buffer | null;
   readonly version: number;
   /** Expiry time of the value in monotonic ms; Infinity if it never expires. */
-  readonly until_ms: number;
+  readonly expiresAt_ms: number;
 }
 
 const RECORD_OVERHEAD_BYTES = 200;

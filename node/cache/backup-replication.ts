@@ -89,7 +89,7 @@ export class BackupReplication {
 
   /** Checks for newly opened sessions, because another node's cache may have become usable as backup replica. */
   checkSessions(): void {
-    if (this.#scanSessions() && this.#host.session.id > 0) this.chooseBackup();
+    if (this.#scanNewSessions() && this.#host.session.id > 0) this.chooseBackup();
   }
 
   /**
@@ -106,7 +106,7 @@ export class BackupReplication {
     if (ended.length > 0) {
       // Rescan all sessions, because a node's cache may have opened two and may be using the older one.
       this.#lastScannedSession = 0;
-      this.#scanSessions();
+      this.#scanNewSessions();
     }
     const available = this.#peers.connected().filter((id) => !this.#shutdown.isStopping(id));
     const hasQuorum = this.#hasQuorumWith(available);
@@ -141,7 +141,7 @@ export class BackupReplication {
   }
 
   /** True if this node and its responsive peers lack a majority in some Raft group. */
-  get isCutOff(): boolean {
+  get isCutOffFromQuorum(): boolean {
     return !this.#hasQuorumWith(this.#responsivePeers);
   }
 
@@ -245,7 +245,7 @@ export class BackupReplication {
   }
 
   /** Scans the sessions opened since the last call. Returns true if any of them belongs to a node's cache. */
-  #scanSessions(): boolean {
+  #scanNewSessions(): boolean {
     let hasNewCache = false;
     for (const { id, node } of this.#peers.sessions(this.#lastScannedSession + 1)) {
       this.#lastScannedSession = id;

@@ -19,7 +19,7 @@ import { BackupReplication, type CachePeerMessage, type CachePeers } from './bac
 import { type CacheWriteOutcome, WriteDeduplicator } from './write-deduplicator.js';
 
 /** How long this node tries to close a session of its previous process. After that, the session has expired anyway. */
-const CLOSE_OLD_SESSION_MS = 3000;
+const CLOSE_OLD_SESSION_TIMEOUT_MS = 3000;
 /** Maximum time that a stopping node waits for unflushed cache writes to reach the Raft log. */
 const SHUTDOWN_FLUSH_MS_MAX = 3500;
 const LEASE_CHECK_INTERVAL_MS = 100;
@@ -98,7 +98,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly #tracedRequests = new Set<PendingCacheRequest>();
   readonly #leaseTimer = new CallbackTimer(() => this.#checkLease());
   /** Index of the last entry of the coordination group that was checked for new sessions. */
-  #checkedIndex = 0;
+  #sessionsCheckedIndex = 0;
 
   constructor(
     id: string,
@@ -118,8 +118,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
    * use, because other caches need it as a backup replica, and its own first write needs a backup replica too.
    */
   onApplied(applied: number): void {
-    if (applied === this.#checkedIndex) return;
-    this.#checkedIndex = applied;
+    if (applied === this.#sessionsCheckedIndex) return;
+    this.#sessionsCheckedIndex = applied;
     this.host.ensureSession();
     this.#replication.checkSessions();
   }
@@ -234,7 +234,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     const replication = this.#replication;
     this.host.close(done, {
       isNeededByPeers: () => !replication.canStop(),
-      isLogUnwritable: () => replication.isCutOff,
+      isLogUnwritable: () => replication.isCutOffFromQuorum,
       timeout_ms: SHUTDOWN_FLUSH_MS_MAX,
     });
   }
@@ -245,7 +245,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   }
 
   onResult(request: PendingCacheRequest, { value, version }: LineRecord, state: LineState): void {
-    const result = request.writer === 0 ? [valueFor(request.flags, value), version, state, 'miss'] : [version, state];
+    const result =
+      request.writer === 0 ? [omitValueIfRequested(request.flags, value), version, state, 'miss'] : [version, state];
     this.#complete(request, createReply(request.correlation, encode(result)));
   }
 
@@ -271,7 +272,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   /** Closes the session of this node's previous process to free its cache lines. The directory lock proves its exit. */
   onSessionOpened(session: number): void {
     for (const { id, node } of [...this.#peers.sessions(0)])
-      if (node === this.#peers.self && id < session) this.host.closeSession(id, CLOSE_OLD_SESSION_MS, () => {});
+      if (node === this.#peers.self && id < session) this.host.closeSession(id, CLOSE_OLD_SESSION_TIMEOUT_MS, () => {});
     this.#replication.chooseBackup();
   }
 
@@ -367,12 +368,12 @@ function createReply(correlation: number, result: Buffer): MessageOf<'reply'> {
   return { kind: 'reply', correlation, group: '', term: 0, index: 0, ok: true, result };
 }
 
-function valueFor(flags: number, value: Buffer | null): Buffer | null {
+function omitValueIfRequested(flags: number, value: Buffer | null): Buffer | null {
   return value !== null && flags & READ_FLAGS.noValue ? NO_BYTES : value;
 }
 
 function encodeFlaggedHit({ safeRecord, state }: CacheLine, flags: number): Buffer {
-  return encode([valueFor(flags, safeRecord.value), safeRecord.version, state, 'hit']);
+  return encode([omitValueIfRequested(flags, safeRecord.value), safeRecord.version, state, 'hit']);
 }
 
 /** Encodes the response to a cache hit. A small response is encoded only once per value and cache line state. */

@@ -24,7 +24,7 @@ export class OrphanFlusher {
   readonly #peers: PeerLiveness;
   readonly #records: BackupRecords;
   /** For each node, the count of received messages and the time at which that count was last seen to change. */
-  readonly #lastActivity = new Map<string, { readonly messages: number; readonly at_ms: number }>();
+  readonly #lastActivityByNode = new Map<string, { readonly messages: number; readonly at_ms: number }>();
   /** The sessions of unresponsive caches whose records have been flushed or are being flushed. */
   readonly #handledOwners = new Set<number>();
   readonly #flushingOwners = new Set<number>();
@@ -65,8 +65,8 @@ export class OrphanFlusher {
   isResponsive(node: string): boolean {
     const messages = this.#peers.messagesReceivedFrom(node);
     const now_ms = this.#cacheHost.timers.now();
-    const last = this.#lastActivity.get(node);
-    if (last?.messages !== messages) this.#lastActivity.set(node, { messages, at_ms: now_ms });
+    const last = this.#lastActivityByNode.get(node);
+    if (last?.messages !== messages) this.#lastActivityByNode.set(node, { messages, at_ms: now_ms });
     const isTimedOut = last?.messages === messages && now_ms - last.at_ms >= PEER_IDLE_TIMEOUT_MS;
     return this.#peers.isUp(node) && !isTimedOut;
   }

@@ -15,7 +15,7 @@ import type { SessionsProvider } from '../services/sessions/sessions.js';
 /** A client is overdue this long after a recall. Adding its session TTL and the commits, a writer waits under 3 s. */
 const RECALL_GRACE_MS = 200;
 const RECLAIM_AFTER_MS = RECALL_GRACE_MS + CACHE_SESSION_TTL_MS;
-const CHECK_INTERVAL_MS = 50;
+const RECALL_CHECK_INTERVAL_MS = 50;
 
 const { lines_per_command_max } = CACHE_SERVICE.limits;
 
@@ -27,7 +27,7 @@ interface RecallLimitGroups extends SessionsProvider {
 export interface RecallLimitHost {
   /** Sends the overdue sessions of all shards that this node leads to the leader of the coordination group. */
   reportOverdue(sessions: number[]): void;
-  reclaim(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void;
+  reclaimLines(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void;
 }
 
 export class RecallLimit {
@@ -49,7 +49,7 @@ export class RecallLimit {
    */
   poll(now: number): number {
     if (now >= this.#nextCheckAt) {
-      this.#nextCheckAt = now + CHECK_INTERVAL_MS;
+      this.#nextCheckAt = now + RECALL_CHECK_INTERVAL_MS;
       this.#checkRecalls();
     }
     return this.#hasOpenRecalls ? this.#nextCheckAt : Number.POSITIVE_INFINITY;
@@ -95,10 +95,13 @@ export class RecallLimit {
 
   #reclaim(shard: Replica, session: number, asBackup: boolean): void {
     const id = `${shard.raft.id} ${session} ${asBackup}`;
-    if (this.#reclaimsInFlight.has(id) || shard.findOutdated(CACHE_SERVICE.operations['line.reclaim'].since) !== '')
+    if (
+      this.#reclaimsInFlight.has(id) ||
+      shard.findOutdatedMember(CACHE_SERVICE.operations['line.reclaim'].since) !== ''
+    )
       return;
     this.#reclaimsInFlight.add(id);
-    this.#host.reclaim(shard.raft.id, session, asBackup, (count) => {
+    this.#host.reclaimLines(shard.raft.id, session, asBackup, (count) => {
       this.#reclaimsInFlight.delete(id);
       if (count === lines_per_command_max.value) this.#reclaim(shard, session, asBackup);
     });

@@ -7,25 +7,25 @@ export type CacheWriteOutcome = MessageOf<'reply'> | MessageOf<'failure'>;
 export interface DeduplicatorLimits {
   /** Maximum number of clients, and of unconfirmed writes per client. Further writes must be retried later. */
   readonly writers_max: number;
-  readonly writes_max: number;
+  readonly writes_per_writer_max: number;
   /** Maximum total size of stored outcomes. If an outcome does not fit, only the write's completion is recorded. */
   readonly bytes_max: number;
   /** Maximum number of idle clients, for which only the last sequence number is stored. */
-  readonly idle_max: number;
+  readonly idle_writers_max: number;
 }
 
 const DEFAULT_LIMITS: DeduplicatorLimits = {
   writers_max: 16_384,
-  writes_max: 65_536,
+  writes_per_writer_max: 65_536,
   bytes_max: 64 << 20,
-  idle_max: 65_536,
+  idle_writers_max: 65_536,
 };
 /** A client's write outcomes are dropped after this much idle time. Clients stop resending a write before then. */
 const IDLE_TIMEOUT_MS = 60_000;
 
 interface WriterState<R> {
   /** By sequence number: the write's pending request, its outcome, or null if the outcome was dropped. */
-  readonly writes: Map<number, R | CacheWriteOutcome | null>;
+  readonly writesBySequence: Map<number, R | CacheWriteOutcome | null>;
   /** The client awaits no write up to this sequence number. Late duplicates of those writes are not executed. */
   confirmed: number;
   highestSequence: number;
@@ -66,22 +66,22 @@ export class WriteDeduplicator<R extends object> {
     if (writer === undefined) {
       const highestSequence = this.#idleWriters.get(session) ?? 0;
       this.#idleWriters.delete(session);
-      writer = { writes: new Map(), confirmed: highestSequence, highestSequence, lastActiveAt_ms: now_ms };
+      writer = { writesBySequence: new Map(), confirmed: highestSequence, highestSequence, lastActiveAt_ms: now_ms };
     }
     this.#writers.set(session, writer);
     writer.lastActiveAt_ms = now_ms;
     writer.highestSequence = Math.max(writer.highestSequence, number);
     this.#dropConfirmed(writer, confirmed);
     if (number <= writer.confirmed) return null;
-    const entry = writer.writes.get(number);
-    if (entry === undefined && writer.writes.size >= this.#limits.writes_max) return 'full';
-    if (entry === undefined || (entry !== null && !isOutcome(entry))) writer.writes.set(number, request);
+    const entry = writer.writesBySequence.get(number);
+    if (entry === undefined && writer.writesBySequence.size >= this.#limits.writes_per_writer_max) return 'full';
+    if (entry === undefined || (entry !== null && !isOutcome(entry))) writer.writesBySequence.set(number, request);
     return entry;
   }
 
   /** Records the outcome of a write, and returns the request that is waiting for it. */
   complete(session: number, number: number, outcome: CacheWriteOutcome): R | undefined {
-    const writes = this.#writers.get(session)?.writes;
+    const writes = this.#writers.get(session)?.writesBySequence;
     const waiting = writes?.get(number);
     if (writes === undefined || waiting == null || isOutcome(waiting)) return undefined;
     const bytes = outcomeBytes(outcome);
@@ -97,9 +97,9 @@ export class WriteDeduplicator<R extends object> {
 
   #dropConfirmed(writer: WriterState<R>, confirmed: number): void {
     writer.confirmed = Math.max(writer.confirmed, confirmed);
-    for (const [number, entry] of writer.writes) {
+    for (const [number, entry] of writer.writesBySequence) {
       if (number > writer.confirmed) return;
-      writer.writes.delete(number);
+      writer.writesBySequence.delete(number);
       if (entry !== null && isOutcome(entry)) this.#bytes -= outcomeBytes(entry);
     }
   }
@@ -107,11 +107,11 @@ export class WriteDeduplicator<R extends object> {
   #evictIdleWriters(now_ms: number): void {
     for (const [session, writer] of this.#writers) {
       if (now_ms - writer.lastActiveAt_ms < IDLE_TIMEOUT_MS) return;
-      if ([...writer.writes.values()].some((entry) => entry !== null && !isOutcome(entry))) return;
+      if ([...writer.writesBySequence.values()].some((entry) => entry !== null && !isOutcome(entry))) return;
       this.#dropConfirmed(writer, writer.highestSequence);
       this.#writers.delete(session);
       this.#idleWriters.set(session, writer.highestSequence);
-      if (this.#idleWriters.size > this.#limits.idle_max) deleteOldest(this.#idleWriters);
+      if (this.#idleWriters.size > this.#limits.idle_writers_max) deleteOldest(this.#idleWriters);
     }
   }
 }

@@ -6,7 +6,7 @@ import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
 import { stringKey } from '../engine/tables/table-keys.js';
 import type { RowReader, StateStore } from '../environment/state-store.js';
 import type { GroupId } from '../raft/types.js';
-import { isContainable } from '../replicas/stop.js';
+import { isConfinedToReplica } from '../replicas/stop.js';
 import { FILE_ROW, hashToBuffer } from '../services/files/rows.js';
 import { SnapshotChunker } from '../snapshots/chunks.js';
 import { encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
@@ -91,7 +91,7 @@ export class BackupExporter {
     try {
       return this.#readPart(id, groupExport);
     } catch (error) {
-      if (isContainable(error)) throw error;
+      if (isConfinedToReplica(error)) throw error;
       this.#host.fatal(error as Error);
       throw new ConcordError(
         'STOPPING',

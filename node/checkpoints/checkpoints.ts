@@ -23,16 +23,16 @@ export interface StorageBudgets {
 const SLICE_BYTES = 128 << 10;
 /** A checkpoint is due if a restart would replay more log bytes than this, or than `REPLAY_FRACTION` of the budget. */
 const REPLAY_BYTES_MAX = 64 << 20;
-const REPLAY_FRACTION = 1 / 8;
+const REPLAY_LOG_FRACTION = 1 / 8;
 /** A checkpoint is due if rows that are not yet in the state store exceed this fraction of the memory budget. */
-const DIRTY_FRACTION = 1 / 16;
+const DIRTY_MEMORY_FRACTION = 1 / 16;
 /**
  * So that a lightly loaded cluster restarts quickly, a checkpoint is also due above this replay size: once the group
  * has applied nothing for `IDLE_CHECKPOINT_MS`, or `BUSY_CHECKPOINT_MS` after its last checkpoint began.
  */
 const REPLAY_BYTES_MIN = 64 << 10;
-const IDLE_CHECKPOINT_MS = 5000;
-const BUSY_CHECKPOINT_MS = 10_000;
+const IDLE_CHECKPOINT_DELAY_MS = 5000;
+const BUSY_CHECKPOINT_INTERVAL_MS = 10_000;
 /** Above this fraction of the log budget, a checkpoint is due for the group that pins the oldest segment. */
 const RETAINED_LOG_FRACTION = 1 / 2;
 /**
@@ -40,8 +40,8 @@ const RETAINED_LOG_FRACTION = 1 / 2;
  * They may use only this fraction of the retained log, or it would fill up again. The limit is higher in a group that
  * this node has left, because no new entries arrive there.
  */
-const REWRITE_FRACTION = 1 / 4;
-const REWRITE_FRACTION_AFTER_LEAVING = 1 / 2;
+const LOG_REWRITE_FRACTION = 1 / 4;
+const NON_MEMBER_REWRITE_FRACTION = 1 / 2;
 /** The log may grow to this multiple of its budget while members that are catching up need its old entries. */
 const CATCH_UP_BUDGET_FACTOR = 2;
 /** Limit on entry batches in all Raft logs. Each batch's location is in memory, and even a short log can have many. */
@@ -55,7 +55,7 @@ export interface CheckpointsHost {
   replicas(): Iterable<Replica>;
   replica(group: GroupId): Replica | undefined;
   /** Returns the index after which other members still need the entries of the group's log. */
-  neededAfter(group: GroupId): number;
+  entriesNeededAfter(group: GroupId): number;
   /** Called after a checkpoint was requested or has ended, or the log was compacted. */
   onProgress(): void;
   /** Called if the state store can no longer be written. */
@@ -94,7 +94,7 @@ export class Checkpoints {
   /** For each group, its applied bytes and the monotonic time when its last checkpoint began. */
   readonly #lastBegun = new Map<GroupId, { readonly applied: number; readonly at: number }>();
   /** Replaces the `#lastBegun` value of a Raft group that has had no checkpoint since the node started. */
-  readonly #nodeStart: { readonly applied: number; readonly at: number };
+  readonly #startupBaseline: { readonly applied: number; readonly at: number };
   /** Cached byte counts per group, since few groups change per iteration. `at` is when the group last applied. */
   readonly #byteCountsByGroup = new Map<
     GroupId,
@@ -123,7 +123,7 @@ export class Checkpoints {
     this.#log = log;
     this.#budgets = budgets;
     this.#host = host;
-    this.#nodeStart = { applied: 0, at: host.now() };
+    this.#startupBaseline = { applied: 0, at: host.now() };
     this.#latestFlushedByGroup = new Map(metadata);
     this.#highestKeySpace = Math.max(0, ...store.spaces(), ...[...metadata.values()].map(({ space }) => space));
   }
@@ -143,7 +143,7 @@ export class Checkpoints {
     return count;
   }
 
-  allocateSpace(): number {
+  allocateKeySpace(): number {
     return ++this.#highestKeySpace;
   }
 
@@ -172,7 +172,7 @@ export class Checkpoints {
   }
 
   /** Begins a checkpoint at exactly the replica's applied index. Returns false if none can begin now. */
-  capture(replica: Replica, onFlushed: CheckpointCallback): boolean {
+  tryBeginNow(replica: Replica, onFlushed: CheckpointCallback): boolean {
     if (!this.#canBegin(replica)) return false;
     this.#begin(replica, onFlushed);
     this.#host.onProgress();
@@ -185,7 +185,7 @@ export class Checkpoints {
   }
 
   /** Calls `tryBegin` once the group has no running checkpoint. True blocks checkpoints for a snapshot install. */
-  lockWhenIdle(group: GroupId, tryBegin: () => boolean): void {
+  beginInstallWhenIdle(group: GroupId, tryBegin: () => boolean): void {
     const begin = () => {
       if (tryBegin()) this.#installingGroups.add(group);
     };
@@ -209,9 +209,9 @@ export class Checkpoints {
   #begin(replica: Replica, onFlushed?: CheckpointCallback): void {
     const { raft, machine } = replica;
     const index = replica.applied;
-    if (replica.findOutdated(ROW_COUNTS_VERSION) === '') machine.enableRowCounts();
+    if (replica.findOutdatedMember(ROW_COUNTS_VERSION) === '') machine.enableRowCounts();
     const metadata: CheckpointMetadata = {
-      space: this.#latestFlushedByGroup.get(raft.id)?.space ?? this.allocateSpace(),
+      space: this.#latestFlushedByGroup.get(raft.id)?.space ?? this.allocateKeySpace(),
       index,
       term: raft.log.termAt(index) ?? 0,
       time: machine.time,
@@ -264,7 +264,7 @@ export class Checkpoints {
         if (this.#canBegin(replica)) return replica;
         // The entries that pin the segment are uncommitted and may never commit, so rewrite them at the log's end.
         if (replica.applied === this.indexOf(pin.group)) {
-          const fraction = replica.raft.isMember ? REWRITE_FRACTION : REWRITE_FRACTION_AFTER_LEAVING;
+          const fraction = replica.raft.isMember ? LOG_REWRITE_FRACTION : NON_MEMBER_REWRITE_FRACTION;
           replica.raft.rewriteUnapplied(log_budget * RETAINED_LOG_FRACTION * fraction, this.#host.now());
         }
       }
@@ -276,18 +276,18 @@ export class Checkpoints {
     let mostDirty = 0;
     for (const replica of this.#host.replicas()) {
       const { id } = replica.raft;
-      const begun = this.#lastBegun.get(id) ?? this.#nodeStart;
+      const begun = this.#lastBegun.get(id) ?? this.#startupBaseline;
       const replayBytes = replica.appliedBytes - begun.applied;
       let observed = this.#byteCountsByGroup.get(id);
       if (observed?.applied === replica.appliedBytes) {
-        if (replayBytes > REPLAY_BYTES_MIN && now > observed.at + IDLE_CHECKPOINT_MS && this.#canBegin(replica)) {
+        if (replayBytes > REPLAY_BYTES_MIN && now > observed.at + IDLE_CHECKPOINT_DELAY_MS && this.#canBegin(replica)) {
           this.#byteCountsByGroup.delete(id);
           return replica;
         }
       } else {
         hasChanges = true;
-        const replay_max = now > begun.at + BUSY_CHECKPOINT_MS ? REPLAY_BYTES_MIN : REPLAY_BYTES_MAX;
-        const isReplayTooLong = replayBytes > Math.min(replay_max, log_budget * REPLAY_FRACTION);
+        const replay_max = now > begun.at + BUSY_CHECKPOINT_INTERVAL_MS ? REPLAY_BYTES_MIN : REPLAY_BYTES_MAX;
+        const isReplayTooLong = replayBytes > Math.min(replay_max, log_budget * REPLAY_LOG_FRACTION);
         if (isReplayTooLong && this.#canBegin(replica)) return replica;
         observed = { applied: replica.appliedBytes, dirty: replica.machine.dirtyBytes, at: now };
         this.#byteCountsByGroup.set(id, observed);
@@ -370,13 +370,13 @@ export class Checkpoints {
   /** Removes the oldest log segments, except those that are retained for briefly absent members. */
   #compactLog(): void {
     for (let pin = this.#findOldestPin(); pin !== null; pin = this.#findOldestPin()) {
-      const { group, index, bytes } = pin;
+      const { group, index, pinnedBytes } = pin;
       const replica = this.#host.replica(group);
       if (replica === undefined) return;
       const isOverHardLimit =
-        bytes > this.#budgets.log_budget * CATCH_UP_BUDGET_FACTOR ||
+        pinnedBytes > this.#budgets.log_budget * CATCH_UP_BUDGET_FACTOR ||
         this.entryBatchCount > ENTRY_BATCHES_MAX * CATCH_UP_BUDGET_FACTOR;
-      const compactableIndex = isOverHardLimit ? index : this.#host.neededAfter(group);
+      const compactableIndex = isOverHardLimit ? index : this.#host.entriesNeededAfter(group);
       if (this.indexOf(group) < index || compactableIndex < index) return;
       replica.raft.compact(index, this.indexOf(group));
       this.#log.release(group, index);
@@ -387,8 +387,8 @@ export class Checkpoints {
   // If the log is too long, returns what pins its oldest segment. The total size is checked first, because it is cheap.
   #findOldestPin(): SegmentPin | null {
     if (!this.#isLogTooLong(this.#log.usedBytes())) return null;
-    const pin = this.#log.findPin();
-    return pin !== null && this.#isLogTooLong(pin.bytes) ? pin : null;
+    const pin = this.#log.findSegmentPin();
+    return pin !== null && this.#isLogTooLong(pin.pinnedBytes) ? pin : null;
   }
 
   #isLogTooLong(bytes: number): boolean {
@@ -404,5 +404,5 @@ export class Checkpoints {
 
 /** Above this many unwritten row bytes in all groups together, the group that has the most gets a checkpoint. */
 export function dirtyBytesMax({ memory_budget }: StorageBudgets): number {
-  return memory_budget * DIRTY_FRACTION;
+  return memory_budget * DIRTY_MEMORY_FRACTION;
 }

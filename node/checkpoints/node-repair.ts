@@ -28,7 +28,7 @@ export class NodeRepair {
   readonly #peers: () => readonly NodeId[];
   /** Members that have reported their terms, or that were removed and need not report. */
   readonly #respondedMembers = new Set<NodeId>();
-  #hasAllTerms = false;
+  #hasAllPeerTerms = false;
   readonly #highestTermByGroup = new Map<GroupId, number>();
   readonly #unrepairedGroups: Map<GroupId, RaftGroup>;
   #nextQueryAt = Number.NEGATIVE_INFINITY;
@@ -41,7 +41,7 @@ export class NodeRepair {
   }
 
   get membersYetToReport(): readonly NodeId[] {
-    return this.#hasAllTerms
+    return this.#hasAllPeerTerms
       ? []
       : this.#peers()
           .filter((id) => !this.#respondedMembers.has(id))
@@ -50,7 +50,7 @@ export class NodeRepair {
 
   /** True if every replica that is still a member of its group has been repaired. */
   get isComplete(): boolean {
-    return this.#hasAllTerms && ![...this.#unrepairedGroups.keys()].some((group) => this.#host.isMemberOf(group));
+    return this.#hasAllPeerTerms && ![...this.#unrepairedGroups.keys()].some((group) => this.#host.isMemberOf(group));
   }
 
   /**
@@ -80,12 +80,12 @@ export class NodeRepair {
    * responds.
    */
   onTerms(peer: NodeId, terms: readonly (readonly [GroupId, number])[], removed: readonly NodeId[]): void {
-    if (this.#hasAllTerms) return;
+    if (this.#hasAllPeerTerms) return;
     for (const id of [peer, ...removed]) this.#respondedMembers.add(id);
     for (const [group, term] of terms)
       this.#highestTermByGroup.set(group, Math.max(term, this.#highestTermByGroup.get(group) ?? 0));
     if (this.membersYetToReport.length > 0) return;
-    this.#hasAllTerms = true;
+    this.#hasAllPeerTerms = true;
     for (const [id, group] of this.#unrepairedGroups)
       group.enterRepairTerm(this.#highestTermByGroup.get(id) ?? 0, this.#host.now());
   }

@@ -8,7 +8,7 @@ import type { RecoveredStorage } from '../groups/create-raft-group.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
-import { isContainable } from '../replicas/stop.js';
+import { isConfinedToReplica } from '../replicas/stop.js';
 import { SnapshotReceiver } from '../snapshots/receiver.js';
 import { REBUILD_TERM, SnapshotSender } from '../snapshots/sender.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
@@ -25,10 +25,10 @@ const URGENT_CHECK_INTERVAL_MS = 5;
 /** Interval between checks of memory and log size while no entry is applied and no checkpoint ends. */
 const IDLE_CHECK_INTERVAL_MS = 1000;
 const PREFETCH_BYTES = 256 << 10;
-export const BODY_MEMORY_FRACTION = 3 / 8;
+export const MESSAGE_BODY_MEMORY_FRACTION = 3 / 8;
 
 /** Log entries are retained for a lagging member that has responded within this time. */
-const CATCH_UP_WINDOW_MS = 5000;
+const LAGGING_MEMBER_TIMEOUT_MS = 5000;
 
 /** A member counts as under repair if it has queried this node's Raft terms within this time. */
 const REPAIR_QUERY_WINDOW_MS = 3000;
@@ -71,7 +71,7 @@ export class StateStorage {
   readonly #restoringReplicas = new Set<Replica>();
   #repair: NodeRepair | null = null;
   /** For each member under repair, the monotonic times of its first and its latest query for terms. */
-  readonly #repairingMembers = new Map<NodeId, { readonly since: number; at: number }>();
+  readonly #repairQueryTimesByMember = new Map<NodeId, { readonly since: number; at: number }>();
   #lastCheckAt = Number.NEGATIVE_INFINITY;
   /** True if an entry was applied or a checkpoint has ended since the last check. */
   #hasChanges = true;
@@ -97,10 +97,10 @@ export class StateStorage {
     this.checkpoints = new Checkpoints(store, checkpointMetadata, log, budgets, {
       replicas: () => groups.replicas(),
       replica: (group) => groups.replica(group),
-      neededAfter: (group) =>
+      entriesNeededAfter: (group) =>
         Math.min(
-          this.snapshotSender.retainedIndex(group),
-          raftOf(group)?.lowestActiveMatch(CATCH_UP_WINDOW_MS, now()) ?? Number.POSITIVE_INFINITY,
+          this.snapshotSender.logNeededAfter(group),
+          raftOf(group)?.lowestActiveMatchIndex(LAGGING_MEMBER_TIMEOUT_MS, now()) ?? Number.POSITIVE_INFINITY,
         ),
       now,
       onProgress: () => {
@@ -136,9 +136,9 @@ export class StateStorage {
         index >= (groups.replica(group)?.applied ?? 0) &&
         this.#isReplaceable(group),
       canInstall: (group, index, leaderTerm) => this.#canInstall(group, index, leaderTerm),
-      newSpace: () => this.checkpoints.allocateSpace(),
+      newSpace: () => this.checkpoints.allocateKeySpace(),
       whenCheckpointIdle: (group, begins) =>
-        this.checkpoints.lockWhenIdle(group, () => begins() && this.#suspendReplica(group)),
+        this.checkpoints.beginInstallWhenIdle(group, () => begins() && this.#suspendReplica(group)),
       onInstalled: (group, metadata, leaderTerm, bytes, since) =>
         this.#installSnapshot(group, metadata, leaderTerm, bytes, since),
       onUnreadable: (group, from, { message }) => event('snapshot unreadable', { group, from, error: message }),
@@ -172,7 +172,7 @@ export class StateStorage {
 
   /** Returns how long a member has been under repair, judging by its queries for terms; 0 if it is not. */
   repairDuration_ms(id: NodeId): number {
-    const { since, at } = this.#repairingMembers.get(id) ?? { since: 0, at: Number.NEGATIVE_INFINITY };
+    const { since, at } = this.#repairQueryTimesByMember.get(id) ?? { since: 0, at: Number.NEGATIVE_INFINITY };
     const now = this.#env.scheduler.now();
     return now - at < REPAIR_QUERY_WINDOW_MS ? now - since : 0;
   }
@@ -301,10 +301,10 @@ export class StateStorage {
     const stores = [...this.#groups.messageStores()];
     this.#isPrefetching = stores.reduce((sum, store) => sum + store.prefetch(PREFETCH_BYTES), 0) > 0;
     const usedBytes = stores.reduce((sum, { indexed, resident }) => sum + indexed + resident, 0);
-    if (usedBytes <= this.budgets.memory_budget * BODY_MEMORY_FRACTION) return;
+    if (usedBytes <= this.budgets.memory_budget * MESSAGE_BODY_MEMORY_FRACTION) return;
     // Message stores below their equal share keep their bodies. The other stores split the remaining budget.
     let remainingBytes =
-      this.budgets.memory_budget * BODY_MEMORY_FRACTION - stores.reduce((sum, { indexed }) => sum + indexed, 0);
+      this.budgets.memory_budget * MESSAGE_BODY_MEMORY_FRACTION - stores.reduce((sum, { indexed }) => sum + indexed, 0);
     stores.sort((a, b) => a.resident - b.resident);
     stores.forEach((store, i) => {
       const share = Math.max(0, remainingBytes) / (stores.length - i);
@@ -315,9 +315,9 @@ export class StateStorage {
 
   #recordRepairQuery(from: NodeId): void {
     const now = this.#env.scheduler.now();
-    const previous = this.#repairingMembers.get(from);
+    const previous = this.#repairQueryTimesByMember.get(from);
     if (previous !== undefined && now - previous.at < REPAIR_QUERY_WINDOW_MS) previous.at = now;
-    else this.#repairingMembers.set(from, { since: now, at: now });
+    else this.#repairQueryTimesByMember.set(from, { since: now, at: now });
   }
 
   #listTerms(): [GroupId, number][] {
@@ -389,7 +389,7 @@ export class StateStorage {
       metadata,
       (error) => {
         this.#restoringReplicas.delete(replica);
-        if (error !== null && !isContainable(error)) return this.#fatal(error);
+        if (error !== null && !isConfinedToReplica(error)) return this.#fatal(error);
         replica.resume(metadata.index);
         // A row with a valid checksum that cannot be decoded may be identical on every replica, so the store is kept.
         if (error !== null) replica.fail('rows', error);

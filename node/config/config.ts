@@ -50,7 +50,7 @@ export interface ResolvedConfig {
   readonly unknownVariables: readonly string[];
   readonly warnings: readonly string[];
   /** True for `--check`: print the configuration without starting the node. */
-  readonly check: boolean;
+  readonly isCheckOnly: boolean;
 }
 
 export interface HostEnvironment {
@@ -150,7 +150,7 @@ export function resolveConfig(
       (name) => name.startsWith(ENV_VAR_PREFIX) && !knownVariables.has(name),
     ),
     warnings,
-    check: flags.has('check'),
+    isCheckOnly: flags.has('check'),
   };
 }
 

@@ -13,12 +13,12 @@ import { type Effects, type Outcome, type Position, rejection } from './service.
 
 export interface Claim {
   readonly session: number;
-  readonly need: AccessRequirement;
+  readonly requirement: AccessRequirement;
 }
 
 /** A waiting command. A command that needs several permissions is listed once for each. */
 export interface WaitClaim extends Claim {
-  readonly lane: number;
+  readonly sequence: number;
 }
 
 /** Something that a session holds: a lock, semaphore permits, an in-flight message or a cache line. */
@@ -51,7 +51,7 @@ export class RevocationCheck {
     const found: C[] = [];
     for (const claim of claims)
       if (
-        findMissingPermission(this.#permissionsBySession.get(claim.session) ?? [], [claim.need], () => true) !==
+        findMissingPermission(this.#permissionsBySession.get(claim.session) ?? [], [claim.requirement], () => true) !==
         undefined
       )
         found.push(claim);
@@ -59,7 +59,7 @@ export class RevocationCheck {
   }
 }
 
-export function rejectRevokedWait({ need }: Claim): Outcome {
-  const needs = formatRequirement(need);
+export function rejectRevokedWait({ requirement }: Claim): Outcome {
+  const needs = formatRequirement(requirement);
   return rejection('FORBIDDEN', `the permission \`${needs}\` was revoked while the command waited`, { needs });
 }

@@ -19,7 +19,7 @@ import type { Tables } from './tables/tables.js';
 
 export interface FencedWait extends Fence {
   readonly session: number;
-  readonly lane: number;
+  readonly sequence: number;
 }
 
 type FencedWaitKey = readonly [lock: string, token: number, session: number, lane: number];
@@ -30,45 +30,45 @@ const FENCE = tuple(text(LIMITS.name_length_max), u53);
 /** A Raft group's waiting commands that carry a fencing token. The limit on pending commands bounds their number. */
 export class FencedWaits {
   /** The lock name and fencing token of each waiting command, keyed by session and sequence number. */
-  readonly #byCommand: Table<readonly [number, number], readonly [string, number]>;
+  readonly #fenceByCommand: Table<readonly [number, number], readonly [string, number]>;
   readonly #byFence: SortedIndex<FencedWaitKey, true> = createIndex(waitKey.compare);
 
   constructor(tables: Tables) {
-    this.#byCommand = tables.open('fences.waits', pairKey, plainRow(FENCE));
+    this.#fenceByCommand = tables.open('fences.waits', pairKey, plainRow(FENCE));
   }
 
   onRestored(): void {
-    for (const [command, fence] of this.#byCommand.scan()) this.#byFence.put([...fence, ...command], true);
+    for (const [command, fence] of this.#fenceByCommand.scan()) this.#byFence.put([...fence, ...command], true);
   }
 
-  add({ lock, token, session, lane }: FencedWait): void {
-    this.#byFence.put([lock, token, session, lane], true);
-    this.#byCommand.put([session, lane], [lock, token]);
+  add({ lock, token, session, sequence }: FencedWait): void {
+    this.#byFence.put([lock, token, session, sequence], true);
+    this.#fenceByCommand.put([session, sequence], [lock, token]);
   }
 
   /** Returns the waiting commands that carry a lower token of the same lock, in ascending token order. */
   findSuperseded(newer: Fence): FencedWait[] {
     if (this.#byFence.size === 0) return [];
     const rows = this.#byFence.scan([newer.lock, 0, 0, 0], [newer.lock, newer.token, 0, 0]);
-    return [...rows].map(([[lock, token, session, lane]]) => ({ lock, token, session, lane }));
+    return [...rows].map(([[lock, token, session, sequence]]) => ({ lock, token, session, sequence }));
   }
 
   /** A command with a fencing token needs write permission on the token's lock, in addition to its own permissions. */
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
-      for (const [[, lane], [lock]] of this.#byCommand.scan([session, 0], [session + 1, 0]))
-        yield { session, lane, need: writeAccess('lock', lock) };
+      for (const [[, sequence], [lock]] of this.#fenceByCommand.scan([session, 0], [session + 1, 0]))
+        yield { session, sequence, requirement: writeAccess('lock', lock) };
   }
 
   remove(session: number, lane: number): void {
-    if (this.#byCommand.size === 0) return;
-    const fence = this.#byCommand.get([session, lane]);
+    if (this.#fenceByCommand.size === 0) return;
+    const fence = this.#fenceByCommand.get([session, lane]);
     if (fence === undefined) return;
     this.#byFence.delete([...fence, session, lane]);
-    this.#byCommand.delete([session, lane]);
+    this.#fenceByCommand.delete([session, lane]);
   }
 
   removeSession(session: number): void {
-    for (const [[, lane]] of this.#byCommand.scan([session, 0], [session + 1, 0])) this.remove(session, lane);
+    for (const [[, lane]] of this.#fenceByCommand.scan([session, 0], [session + 1, 0])) this.remove(session, lane);
   }
 }

@@ -5,7 +5,7 @@
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';
 import { type GroupResourceUsage, type Outcome, rejection } from './service.js';
 import { numberRow } from './tables/stored-table.js';
-import { createIndex, earliest, type SortedIndex, type Table } from './tables/table.js';
+import { createIndex, lowestKeyElement, type SortedIndex, type Table } from './tables/table.js';
 import { stringKey, tupleKey } from './tables/table-keys.js';
 import type { Tables } from './tables/tables.js';
 
@@ -14,7 +14,7 @@ const TRACKED_LOCKS_MAX = 200_000;
 /** Maximum number of stored tokens deleted per increase of the minimum token. The next increase deletes more. */
 export const PRUNED_TOKENS_MAX = 10_000;
 /** Two stale tokens are deleted per new lock, so the table also shrinks in a group that never calls `raiseFloor`. */
-const PRUNED_PER_NEW_LOCK = 2;
+const TOKENS_PRUNED_PER_NEW_LOCK = 2;
 
 const FLOOR_KEY = 'floor';
 
@@ -26,68 +26,68 @@ const lockTokenKey = tupleKey('number', 'string');
 export type TokenFloorSource = (index: number) => number;
 
 export class FencingTokens {
-  readonly #highestTokens: Table<string, number>;
+  readonly #highestTokenByLock: Table<string, number>;
   readonly #byToken: SortedIndex<LockToken, true> = createIndex(lockTokenKey.compare);
-  readonly #floorTable: Table<string, number>;
+  readonly #tokenFloorTable: Table<string, number>;
   readonly #locks_max: number;
-  readonly #ownFloor: TokenFloorSource | undefined;
+  readonly #tokenFloorSource: TokenFloorSource | undefined;
 
   /** Only the Raft group that stores the locks passes `ownFloor`. Shards get their minimum from `raiseFloor`. */
   constructor(tables: Tables, locks_max: number = TRACKED_LOCKS_MAX, ownFloor?: TokenFloorSource) {
-    this.#highestTokens = tables.open('fences.seen', stringKey, numberRow);
-    this.#floorTable = tables.open('fences.numbers', stringKey, numberRow);
+    this.#highestTokenByLock = tables.open('fences.seen', stringKey, numberRow);
+    this.#tokenFloorTable = tables.open('fences.numbers', stringKey, numberRow);
     this.#locks_max = locks_max;
-    this.#ownFloor = ownFloor;
+    this.#tokenFloorSource = ownFloor;
   }
 
   onRestored(): void {
-    for (const [lock, token] of this.#highestTokens.scan()) this.#byToken.put([token, lock], true);
+    for (const [lock, token] of this.#highestTokenByLock.scan()) this.#byToken.put([token, lock], true);
   }
 
   get size(): number {
-    return this.#highestTokens.size;
+    return this.#highestTokenByLock.size;
   }
 
   /** The lowest stored fencing token, or Infinity. */
-  get lowest(): number {
-    return earliest(this.#byToken);
+  get lowestToken(): number {
+    return lowestKeyElement(this.#byToken);
   }
 
   /** Returns the minimum fencing token. Lower tokens are rejected for every lock. */
   floor(index: number): number {
-    return this.#ownFloor?.(index) ?? this.#floorTable.get(FLOOR_KEY) ?? 0;
+    return this.#tokenFloorSource?.(index) ?? this.#tokenFloorTable.get(FLOOR_KEY) ?? 0;
   }
 
   /** Checks a command's fencing token. Returns a rejection, or records the token and returns undefined. */
   checkAndRecord(fence: Fence, index: number): Outcome | undefined {
     const { lock, token } = fence;
-    const highest = this.#highestTokens.get(lock) ?? 0;
+    const highest = this.#highestTokenByLock.get(lock) ?? 0;
     const floor = this.floor(index);
     if (token < highest || token < floor) return rejectStaleToken(fence, highest, floor);
     if (token === highest) return undefined;
     if (highest > 0) {
       this.#byToken.delete([highest, lock]);
     } else {
-      this.#prune(floor, PRUNED_PER_NEW_LOCK);
-      if (this.#highestTokens.size >= this.#locks_max)
+      this.#prune(floor, TOKENS_PRUNED_PER_NEW_LOCK);
+      if (this.#highestTokenByLock.size >= this.#locks_max)
         return rejection(
           'LOCK_LIMIT',
           `fencing limit reached: this Raft group already tracks the tokens of ${this.#locks_max} locks`,
         );
     }
-    this.#highestTokens.put(lock, token);
+    this.#highestTokenByLock.put(lock, token);
     this.#byToken.put([token, lock], true);
     return undefined;
   }
 
   /** Raises the minimum token and deletes stored tokens below it. The minimum rejects all that they would reject. */
   raiseFloor(floor: number): void {
-    if (floor > this.floor(0)) this.#floorTable.put(FLOOR_KEY, floor);
+    if (floor > this.floor(0)) this.#tokenFloorTable.put(FLOOR_KEY, floor);
     this.#prune(this.floor(0), PRUNED_TOKENS_MAX);
   }
 
   resourceUsage(): GroupResourceUsage {
-    return { fence_marks: { held: this.#highestTokens.size, limit: this.#locks_max } };
+    return { fence_marks: { held: this.#highestTokenByLock.size, limit: this.#locks_max } };
   }
 
   #prune(floor: number, count_max: number): void {
@@ -97,7 +97,7 @@ export class FencingTokens {
       const [token, lock] = lowest;
       if (token >= floor) return;
       this.#byToken.delete(lowest);
-      this.#highestTokens.delete(lock);
+      this.#highestTokenByLock.delete(lock);
     }
   }
 }

@@ -46,11 +46,11 @@ export interface LaneState {
 /** The kinds of cached response: a result, a rejection, or a placeholder for a command that had to wait. */
 const RESPONSE_RESULT = 0;
 const RESPONSE_REJECTED = 1;
-const RESPONSE_WAITED = 2;
+const RESPONSE_DEFERRED = 2;
 
 const NO_BYTES = Buffer.alloc(0);
 /** The fixed number of bytes that a rejection counts for in the limits on cached responses. */
-const REJECTION_BYTES = 128;
+const REJECTION_CHARGE_BYTES = 128;
 
 /** MessagePack: a fixstr has its length in the type byte. The type bytes of `str 8`, 16 and 32 are consecutive. */
 const FIXSTR_LENGTH_MASK = 0x1f;
@@ -62,38 +62,38 @@ const STORED_REJECTION = tuple(text(32), text(Number.POSITIVE_INFINITY), any);
 const LANE_ROW: RowCodec<number, LaneState> = {
   pack: ({ responses }) => responses.pack(),
   unpack: (packed, session) => createLane(session, ResponseCache.unpack(packed)),
-  logical: ({ responses }) => [responses.last, responses.confirmed, logicalRecords(responses)],
+  packForDigest: ({ responses }) => [responses.last, responses.confirmed, responsesForDigest(responses)],
 };
 const OUTCOME_ROW: RowCodec<unknown, Outcome> = {
   pack: packOutcome,
   unpack: unpackOutcome,
-  logical: (outcome) => packOutcome(withoutMessage(outcome)),
+  packForDigest: (outcome) => packOutcome(withoutMessage(outcome)),
 };
 
 export const RESPONSE_FORGOTTEN = rejection('LANE_FORGOTTEN');
 /** A cancelled command's response, also cached per delivery. `RULES_V3` counts its size, so never change the text. */
-export const VOIDED = rejection('VOID', 'The command was closed before it ran.');
-const VOIDED_RECORD = encode([VOIDED.code, VOIDED.message, VOIDED.details]);
+export const CANCELLED = rejection('VOID', 'The command was closed before it ran.');
+const VOIDED_RECORD = encode([CANCELLED.code, CANCELLED.message, CANCELLED.details]);
 const WINDOW_FULL = rejection('WINDOW_FULL');
 
 export class Lanes {
   readonly #lanes: Table<number, LaneState>;
   /** (session, sequence number) -> the outcome of a command that had to wait; `PENDING` while it still waits. */
-  readonly #outcomes: Table<readonly [number, number], Outcome>;
+  readonly #deferredOutcomes: Table<readonly [number, number], Outcome>;
   readonly #limits: LaneLimits;
   #totalBytes = 0;
-  #excessBytes = 0;
+  #excessMessageBytes = 0;
   readonly #rulesVersion: () => number;
 
   constructor(tables: Tables, limits: LaneLimits = LANE_LIMITS, rules = () => RULES_V3) {
     this.#rulesVersion = rules;
     this.#lanes = tables.open('lanes', numberKey, LANE_ROW);
-    this.#outcomes = tables.open('outcomes', pairKey, OUTCOME_ROW);
+    this.#deferredOutcomes = tables.open('outcomes', pairKey, OUTCOME_ROW);
     this.#limits = limits;
   }
 
   onRestored(): void {
-    for (const [[session], outcome] of this.#outcomes.scan()) {
+    for (const [[session], outcome] of this.#deferredOutcomes.scan()) {
       const lane = this.#lanes.get(session);
       if (lane === undefined) continue;
       lane.pendingCount++;
@@ -123,7 +123,7 @@ export class Lanes {
     const { lanes_max, lane_bytes_max } = this.#limits;
     return {
       lanes: { held: this.#lanes.size, limit: lanes_max },
-      lane_bytes: { held: this.#chargedBytes(this.#totalBytes, this.#excessBytes), limit: lane_bytes_max },
+      lane_bytes: { held: this.#chargedBytes(this.#totalBytes, this.#excessMessageBytes), limit: lane_bytes_max },
     };
   }
 
@@ -160,9 +160,9 @@ export class Lanes {
         lane.responses.append(RESPONSE_REJECTED, encode([outcome.code, outcome.message, outcome.details]));
         break;
       case 'pending':
-        lane.responses.append(RESPONSE_WAITED, NO_BYTES);
+        lane.responses.append(RESPONSE_DEFERRED, NO_BYTES);
         lane.pendingCount++;
-        this.#outcomes.put([lane.session, lane.responses.last], PENDING);
+        this.#deferredOutcomes.put([lane.session, lane.responses.last], PENDING);
         break;
     }
     this.#totalBytes += laneBytes(lane) - before;
@@ -177,9 +177,9 @@ export class Lanes {
   /** Sets a waiting command's outcome; false if it is not waiting. A reserved result leaves the command pending. */
   settle(session: number, sequence: number, outcome: Outcome): boolean {
     const lane = this.#lanes.get(session);
-    if (lane === undefined || this.#outcomes.get([session, sequence])?.form !== 'pending') return false;
+    if (lane === undefined || this.#deferredOutcomes.get([session, sequence])?.form !== 'pending') return false;
     if (outcome.form === 'result' && outcome.isReserved) return true;
-    this.#outcomes.put([session, sequence], outcome);
+    this.#deferredOutcomes.put([session, sequence], outcome);
     this.#addOutcomeBytes(lane, outcomeBytes(outcome));
     return true;
   }
@@ -187,9 +187,9 @@ export class Lanes {
   /** Deletes the outcomes of commands that had to wait, once the client has confirmed that it received them. */
   confirm(lane: LaneState, sequences: readonly number[]): void {
     for (const sequence of sequences) {
-      const outcome = this.#outcomes.get([lane.session, sequence]);
+      const outcome = this.#deferredOutcomes.get([lane.session, sequence]);
       if (outcome === undefined || outcome.form === 'pending') continue;
-      this.#outcomes.delete([lane.session, sequence]);
+      this.#deferredOutcomes.delete([lane.session, sequence]);
       this.#addOutcomeBytes(lane, -outcomeBytes(outcome));
       lane.pendingCount--;
     }
@@ -197,7 +197,7 @@ export class Lanes {
 
   /** Deletes a pending command once the client has confirmed its reserved result. */
   confirmReserved(lane: LaneState, sequence: number): void {
-    if (this.#outcomes.delete([lane.session, sequence])) lane.pendingCount--;
+    if (this.#deferredOutcomes.delete([lane.session, sequence])) lane.pendingCount--;
   }
 
   canWait(session: number): boolean {
@@ -215,15 +215,15 @@ export class Lanes {
     const lane = this.#lanes.get(session);
     if (lane === undefined) return false;
     this.#totalBytes -= laneBytes(lane);
-    this.#excessBytes -= excessMessageBytes(lane);
+    this.#excessMessageBytes -= excessMessageBytes(lane);
     this.#lanes.delete(session);
-    for (const [key] of this.#outcomes.scan([session, 0], [session + 1, 0])) this.#outcomes.delete(key);
+    for (const [key] of this.#deferredOutcomes.scan([session, 0], [session + 1, 0])) this.#deferredOutcomes.delete(key);
     return true;
   }
 
   #readResponse(lane: LaneState, sequence: number): Outcome {
     const { responses } = lane;
-    const waited = lane.pendingCount > 0 ? this.#outcomes.get([lane.session, sequence]) : undefined;
+    const waited = lane.pendingCount > 0 ? this.#deferredOutcomes.get([lane.session, sequence]) : undefined;
     if (waited !== undefined) return waited;
     if (!responses.has(sequence)) return RESPONSE_FORGOTTEN;
     switch (responses.kindOf(sequence)) {
@@ -239,7 +239,7 @@ export class Lanes {
   #isWithinLimits(lane: LaneState): boolean {
     return (
       this.#chargedBytes(laneBytes(lane), excessMessageBytes(lane)) < this.#limits.session_bytes_max &&
-      this.#chargedBytes(this.#totalBytes, this.#excessBytes) < this.#limits.lane_bytes_max
+      this.#chargedBytes(this.#totalBytes, this.#excessMessageBytes) < this.#limits.lane_bytes_max
     );
   }
 
@@ -254,7 +254,7 @@ export class Lanes {
     const bytes = encodedMessageBytes(lane.responses, sequence);
     lane.rejectionCount += sign;
     lane.messageBytes += sign * bytes;
-    this.#excessBytes += sign * (bytes - REJECTION_BYTES);
+    this.#excessMessageBytes += sign * (bytes - REJECTION_CHARGE_BYTES);
   }
 
   #dropConfirmed(lane: LaneState, confirmed: number): void {
@@ -300,7 +300,7 @@ function laneBytes(lane: LaneState): number {
 
 /** How far a lane's error messages exceed `REJECTION_BYTES` each, in total. Negative if they are shorter. */
 function excessMessageBytes(lane: LaneState): number {
-  return lane.messageBytes - lane.rejectionCount * REJECTION_BYTES;
+  return lane.messageBytes - lane.rejectionCount * REJECTION_CHARGE_BYTES;
 }
 
 /** Measures `message` in a cached `[code, message, details]`. Reads only headers, as it runs for every delivery. */
@@ -323,7 +323,7 @@ function outcomeBytes(outcome: Outcome): number {
     case 'result':
       return outcome.bytes.length;
     case 'rejection':
-      return REJECTION_BYTES + valueBytes(outcome.details);
+      return REJECTION_CHARGE_BYTES + valueBytes(outcome.details);
     case 'pending':
       return 0;
   }
@@ -344,7 +344,7 @@ function withoutMessage(outcome: Outcome): Outcome {
   return outcome.form === 'rejection' ? { ...outcome, message: '' } : outcome;
 }
 
-function logicalRecords(responses: ResponseCache): unknown[] {
+function responsesForDigest(responses: ResponseCache): unknown[] {
   return Array.from({ length: responses.size }, (_, i) => {
     const kind = responses.kindOf(responses.confirmed + 1 + i);
     const bytes = responses.bytesOf(responses.confirmed + 1 + i);

@@ -52,7 +52,7 @@ export const ENTRY_SESSIONS_MAX = 10_000;
 const REVOCATIONS_MAX = 16;
 
 /** Maximum number of schedules in one `plan` entry. Further schedules wait for the next entry. */
-export const PLANS_MAX = 100;
+export const PLANS_PER_ENTRY_MAX = 100;
 
 /** A schedule's next run (Unix ms; 0: never). `made` is the index of the entry that last set its timing. */
 export type PlannedRun = readonly [queue: string, name: string, made: number, next: number];
@@ -60,7 +60,7 @@ export type PlannedRun = readonly [queue: string, name: string, made: number, ne
 export const WALL_PLANS_MAX = 1000;
 
 /** A cron schedule's next run. Ignored if the schedule's timing (`made`) or last run (`last`) has changed since. */
-export type WallPlannedRun = readonly [
+export type PlannedCronRun = readonly [
   queue: string,
   name: string,
   made: number,
@@ -97,7 +97,7 @@ export type DecodedEntry =
       readonly isDeferred?: true;
     }
   | { readonly kind: 'plan'; readonly wall: number; readonly plans: readonly PlannedRun[] }
-  | { readonly kind: 'wallPlan'; readonly plans: readonly WallPlannedRun[] }
+  | { readonly kind: 'wallPlan'; readonly plans: readonly PlannedCronRun[] }
   | {
       readonly kind: 'found';
       readonly cluster: string;
@@ -121,17 +121,23 @@ const TIMESTAMP = tuple(u53, flag);
 const TIMESTAMP_WITH_SPREAD = tuple(u53, flag, u53);
 const PLAN_PAYLOAD = tuple(
   u53,
-  list(tuple(text(LIMITS.name_length_max), text(LIMITS.name_length_max), u53, u53), PLANS_MAX),
+  list(tuple(text(LIMITS.name_length_max), text(LIMITS.name_length_max), u53, u53), PLANS_PER_ENTRY_MAX),
 );
-const name = text(LIMITS.name_length_max);
-const WALL_PLAN_PAYLOAD = list(tuple(name, name, u53, u53, u53, text(LIMITS.message_length_max)), WALL_PLANS_MAX);
-const id = text(LIMITS.id_length_max);
-const group = text(LIMITS.group_length_max);
-const JOINING_NODE = tuple(id, text(LIMITS.address_length_max), text(LIMITS.incarnation_length_max));
+const nameField = text(LIMITS.name_length_max);
+const WALL_PLAN_PAYLOAD = list(
+  tuple(nameField, nameField, u53, u53, u53, text(LIMITS.message_length_max)),
+  WALL_PLANS_MAX,
+);
+const nodeIdField = text(LIMITS.id_length_max);
+const groupIdField = text(LIMITS.group_length_max);
+const JOINING_NODE = tuple(nodeIdField, text(LIMITS.address_length_max), text(LIMITS.incarnation_length_max));
 const BOOTSTRAP_PAYLOAD = tuple(text(LIMITS.name_length_max), u32, u32, list(JOINING_NODE, LIMITS.members_max));
-const PLACE_PAYLOAD = list(tuple(group, u53, list(id, LIMITS.members_max), id), LIMITS.shards_max);
-const SETTLED_PAYLOAD = list(tuple(group, u53), LIMITS.shards_max);
-const REMOVAL_PAYLOAD = list(tuple(id, u53), LIMITS.members_max);
+const PLACEMENT_PAYLOAD = list(
+  tuple(groupIdField, u53, list(nodeIdField, LIMITS.members_max), nodeIdField),
+  LIMITS.shards_max,
+);
+const SETTLED_PAYLOAD = list(tuple(groupIdField, u53), LIMITS.shards_max);
+const REMOVAL_PAYLOAD = list(tuple(nodeIdField, u53), LIMITS.members_max);
 const TICK_ENTRY: DecodedEntry = { kind: 'tick' };
 const DIGEST_ENTRY: DecodedEntry = { kind: 'digest' };
 
@@ -182,7 +188,7 @@ export function encodeDigestEntry(): Buffer {
 }
 
 /** After this entry, a shard rejects fencing tokens below `floor` and deletes its records of them. */
-export function encodeFencesEntry(floor: number): Buffer {
+export function encodeTokenFloorEntry(floor: number): Buffer {
   return withHeader(ENTRY_KINDS.fences, 1, encode([floor]));
 }
 
@@ -196,7 +202,7 @@ export function encodePlanEntry(wall: number, plans: readonly PlannedRun[]): Buf
   return withHeader(ENTRY_KINDS.plan, 1, encode([wall, plans]));
 }
 
-export function encodeWallPlanEntry(plans: readonly WallPlannedRun[]): Buffer {
+export function encodeCronPlanEntry(plans: readonly PlannedCronRun[]): Buffer {
   return withHeader(ENTRY_KINDS.wallPlan, 1, encode(plans));
 }
 
@@ -218,7 +224,7 @@ export function encodePlaceEntry(moves: readonly ShardMove[]): Buffer {
   return withHeader(ENTRY_KINDS.place, 1, encode(moves));
 }
 
-export function encodeSettledEntry(shards: readonly (readonly [group: string, epoch: number])[]): Buffer {
+export function encodeShardsSettledEntry(shards: readonly (readonly [group: string, epoch: number])[]): Buffer {
   return withHeader(ENTRY_KINDS.settled, 1, encode(shards));
 }
 
@@ -285,7 +291,7 @@ export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
         return { kind: 'found', cluster, shards, copies, members };
       }
       case ENTRY_KINDS.place:
-        return { kind: 'place', moves: PLACE_PAYLOAD.check(decode(bytes.subarray(1))) };
+        return { kind: 'place', moves: PLACEMENT_PAYLOAD.check(decode(bytes.subarray(1))) };
       case ENTRY_KINDS.settled:
         return { kind: 'settled', shards: SETTLED_PAYLOAD.check(decode(bytes.subarray(1))) };
       case ENTRY_KINDS.gone:

@@ -7,7 +7,7 @@ import { bytes, FieldError, list, tuple, u32, u53 } from '../../protocol/encodin
 import { LIMITS } from '../../protocol/limits.js';
 
 const RING_LENGTH_MIN = 8;
-const BUFFER_BYTES_MIN = 64;
+const ARENA_BYTES_MIN = 64;
 /** Once all responses are confirmed, an offset ring or a byte buffer that is longer than these limits is freed. */
 const IDLE_RING_LENGTH_MAX = 64;
 const IDLE_BUFFER_BYTES_MAX = 4096;
@@ -28,7 +28,7 @@ export class ResponseCache {
   #endOffsets = new Float64Array(RING_LENGTH_MIN);
   /** Holds the response bytes from offset `base` on. Bytes before offset `start` are no longer used. */
   #arena: Buffer = EMPTY_BUFFER;
-  #base = 0;
+  #arenaBaseOffset = 0;
   #start = 0;
   #end = 0;
 
@@ -44,7 +44,7 @@ export class ResponseCache {
   append(kind: number, bytes: Buffer): void {
     if (this.size === this.#endOffsets.length) this.#growRing();
     this.#ensureCapacity(1 + bytes.length);
-    let position = this.#end - this.#base;
+    let position = this.#end - this.#arenaBaseOffset;
     this.#arena[position++] = kind;
     if (bytes.length > LOOP_COPY_BYTES_MAX) bytes.copy(this.#arena, position);
     else for (let i = 0; i < bytes.length; i++) this.#arena[position + i] = bytes[i] as number;
@@ -59,7 +59,7 @@ export class ResponseCache {
     this.#start = this.#endOffsets[this.#slotOf(upTo)] as number;
     this.confirmed = upTo;
     if (this.size > 0) return;
-    this.#base = this.#end;
+    this.#arenaBaseOffset = this.#end;
     if (this.#arena.length > IDLE_BUFFER_BYTES_MAX) this.#arena = EMPTY_BUFFER;
     if (this.#endOffsets.length > IDLE_RING_LENGTH_MAX) this.#endOffsets = new Float64Array(RING_LENGTH_MIN);
   }
@@ -69,24 +69,32 @@ export class ResponseCache {
   }
 
   kindOf(sequence: number): number {
-    return this.#arena[this.#startOf(sequence) - this.#base] as number;
+    return this.#arena[this.#startOf(sequence) - this.#arenaBaseOffset] as number;
   }
 
   byteAt(sequence: number, offset: number): number {
-    return this.#arena[this.#startOf(sequence) + 1 + offset - this.#base] as number;
+    return this.#arena[this.#startOf(sequence) + 1 + offset - this.#arenaBaseOffset] as number;
   }
 
   /** Returns a copy of the payload. */
   bytesOf(sequence: number): Buffer {
     return Buffer.from(
-      this.#arena.subarray(this.#startOf(sequence) + 1 - this.#base, this.#endOf(sequence) - this.#base),
+      this.#arena.subarray(
+        this.#startOf(sequence) + 1 - this.#arenaBaseOffset,
+        this.#endOf(sequence) - this.#arenaBaseOffset,
+      ),
     );
   }
 
   pack(): unknown[] {
     const lengths: number[] = [];
     for (let n = this.confirmed + 1; n <= this.last; n++) lengths.push(this.#endOf(n) - this.#startOf(n));
-    return [this.last, this.confirmed, lengths, this.#arena.subarray(this.#start - this.#base, this.#end - this.#base)];
+    return [
+      this.last,
+      this.confirmed,
+      lengths,
+      this.#arena.subarray(this.#start - this.#arenaBaseOffset, this.#end - this.#arenaBaseOffset),
+    ];
   }
 
   /** The inverse of `pack`. @throws FieldError if the value is invalid */
@@ -128,13 +136,13 @@ export class ResponseCache {
 
   /** Ensures space for `size` more bytes. Compacts the buffer if it stays at most half full, and otherwise grows it. */
   #ensureCapacity(size: number): void {
-    if (this.#end - this.#base + size <= this.#arena.length) return;
-    const live = this.#arena.subarray(this.#start - this.#base, this.#end - this.#base);
+    if (this.#end - this.#arenaBaseOffset + size <= this.#arena.length) return;
+    const live = this.#arena.subarray(this.#start - this.#arenaBaseOffset, this.#end - this.#arenaBaseOffset);
     const capacity = 2 * (live.length + size);
     const target =
-      capacity <= this.#arena.length ? this.#arena : Buffer.allocUnsafeSlow(Math.max(BUFFER_BYTES_MIN, capacity));
+      capacity <= this.#arena.length ? this.#arena : Buffer.allocUnsafeSlow(Math.max(ARENA_BYTES_MIN, capacity));
     live.copy(target);
     this.#arena = target;
-    this.#base = this.#start;
+    this.#arenaBaseOffset = this.#start;
   }
 }

@@ -17,7 +17,7 @@ export const RULES_V4 = 4;
 
 const RULES_ROW_KEY = 0;
 
-export class Rules {
+export class StateMachineRules {
   /** The log entry format version whose state machine behaviour is active. */
   version = RULES_V3;
   readonly #table: Table<number, number>;

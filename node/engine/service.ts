@@ -34,13 +34,13 @@ export interface Instant {
    * The entry format version whose behaviour is active in the Raft group (see `Rules`). Any change to the result of an
    * existing kind of entry must depend on this version, so that a replayed log keeps its meaning.
    */
-  readonly rules: number;
+  readonly rulesVersion: number;
 }
 
 /** The log position and time of the entry that is being applied. */
 export interface Position extends LogPosition, Instant {
   /** Index of the last entry that made wall-clock time jump forward, or 0. Caches expire earlier TTLs too late. */
-  readonly lastJump: number;
+  readonly lastJumpIndex: number;
 }
 
 /**
@@ -64,7 +64,7 @@ export type Rejection = Extract<Outcome, { form: 'rejection' }>;
 export interface Command {
   readonly session: number;
   /** The command's sequence number within its session and Raft group. */
-  readonly lane: number;
+  readonly sequence: number;
   readonly operation: number;
   readonly name: string;
   /** The user who sent the command; '' or undefined if no login was required. */
@@ -76,7 +76,7 @@ export interface Command {
 /** Identifies a command within its Raft group. `lane` is the command's sequence number. */
 export interface CommandId {
   readonly session: number;
-  readonly lane: number;
+  readonly sequence: number;
 }
 
 /** The side effects and session queries that are available to a service while an entry is applied. */
@@ -168,11 +168,11 @@ export interface UnplannedSchedule {
   readonly queue: string;
   readonly name: string;
   /** Index of the entry that created the schedule or last changed its timing. */
-  readonly made: number;
+  readonly timingIndex: number;
   readonly cron: string;
   readonly timezone: string;
   /** Unix time in ms of the schedule's last run, or 0 if it has not run yet. */
-  readonly last: number;
+  readonly lastRunAt: number;
 }
 
 /** A service of a Raft group, such as queues or locks. Lasting state must be in tables, or derivable from them. */

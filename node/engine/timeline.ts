@@ -12,7 +12,7 @@ import { numberKey } from './tables/table-keys.js';
 import type { Tables } from './tables/tables.js';
 
 /** If the timeline is further ahead of the nodes' clocks than this, it assumes a reset and follows cluster time. */
-const AHEAD_MS_MAX = 3_600_000;
+const AHEAD_OF_CLOCKS_MS_MAX = 3_600_000;
 
 /** The last timestamp entry. `wall` is 0 if unknown; `ahead` is the timeline's lead over the nodes' clocks in ms. */
 const TIMELINE_ROW_SCHEMA = tuple(u53, u53, u53, u53, u53);
@@ -23,9 +23,9 @@ export class WallClockTimeline {
   readonly #table: Table<number, TimelineRow>;
   #row: TimelineRow | undefined;
   /** How much later than the last logged clock reading the true time can be, in ms. */
-  spread = 0;
+  uncertainty_ms = 0;
   /** Stores `spread`, and has no row while that is 0. */
-  readonly #spreadTable: Table<number, number>;
+  readonly #uncertaintyTable: Table<number, number>;
   /** Estimated Unix time in ms of the last timestamp entry, if that entry had no clock reading; otherwise 0. */
   #wallEstimate = 0;
   /** Stores `#estimate`, and has no row while that is 0. */
@@ -33,13 +33,13 @@ export class WallClockTimeline {
 
   constructor(tables: Tables) {
     this.#table = tables.open('dates', numberKey, { ...plainRow(TIMELINE_ROW_SCHEMA), since: 4 });
-    this.#spreadTable = tables.open('dates.spread', numberKey, { ...numberRow, since: 5 });
+    this.#uncertaintyTable = tables.open('dates.spread', numberKey, { ...numberRow, since: 5 });
     this.#estimateTable = tables.open('dates.estimate', numberKey, { ...numberRow, since: 5 });
   }
 
   onRestored(): void {
     this.#row = this.#table.get(ROW_KEY);
-    this.spread = this.#spreadTable.get(ROW_KEY) ?? 0;
+    this.uncertainty_ms = this.#uncertaintyTable.get(ROW_KEY) ?? 0;
     this.#wallEstimate = this.#estimateTable.get(ROW_KEY) ?? 0;
   }
 
@@ -48,7 +48,7 @@ export class WallClockTimeline {
   }
 
   /** Index of the last entry that advanced the timeline by more than the elapsed cluster time, or 0. */
-  get lastJump(): number {
+  get lastJumpIndex(): number {
     const [, , , , lastJump = 0] = this.#row ?? [];
     return lastJump;
   }
@@ -103,12 +103,12 @@ export class WallClockTimeline {
     else if (this.#wallEstimate > 0) this.#estimateTable.delete(ROW_KEY);
     this.#wallEstimate = estimate;
     const [date, ahead] = this.#computeNextDate(wall, spread, isClockReset, time, lastEntryTime);
-    const lastJump = date > this.dateAt(time) ? index : this.lastJump;
+    const lastJump = date > this.dateAt(time) ? index : this.lastJumpIndex;
     this.#row = [time, date, wall, ahead, lastJump];
     this.#table.put(ROW_KEY, this.#row);
-    if (spread > 0) this.#spreadTable.put(ROW_KEY, spread);
-    else if (this.spread > 0) this.#spreadTable.delete(ROW_KEY);
-    this.spread = spread;
+    if (spread > 0) this.#uncertaintyTable.put(ROW_KEY, spread);
+    else if (this.uncertainty_ms > 0) this.#uncertaintyTable.delete(ROW_KEY);
+    this.uncertainty_ms = spread;
   }
 
   /**
@@ -124,9 +124,9 @@ export class WallClockTimeline {
   ): readonly [date: number, ahead: number] {
     const [clusterTime, date, previousWall, ahead] = this.#row ?? [0, 0, 0, 0];
     if (previousWall === 0 || wall === 0 || isClockReset) return [this.dateAt(time), 0];
-    const byClocks = date - ahead + provenElapsed(wall - previousWall, this.spread, spread, time - clusterTime);
+    const byClocks = date - ahead + provenElapsed(wall - previousWall, this.uncertainty_ms, spread, time - clusterTime);
     const minimum = this.dateAt(lastEntryTime) + minimumAdvance(time - lastEntryTime);
-    if (minimum - byClocks > AHEAD_MS_MAX) return [this.dateAt(time), 0];
+    if (minimum - byClocks > AHEAD_OF_CLOCKS_MS_MAX) return [this.dateAt(time), 0];
     return [Math.max(byClocks, minimum), Math.max(0, minimum - byClocks)];
   }
 }

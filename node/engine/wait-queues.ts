@@ -1,7 +1,7 @@
 /** FIFO wait queues of commands, one per queue or semaphore name. Each command has a deadline in cluster time. */
 import { addCount } from '../../protocol/util/maps.js';
 import type { RowCodec } from './tables/stored-table.js';
-import { createIndex, earliest, type SortedIndex, type Table } from './tables/table.js';
+import { createIndex, lowestKeyElement, type SortedIndex, type Table } from './tables/table.js';
 import { comparePairs, type TupleKey, tupleKey } from './tables/table-keys.js';
 import type { Tables } from './tables/tables.js';
 
@@ -11,7 +11,7 @@ export interface Waiter {
   /** Index of the command's log entry, which is unique across all wait queues. */
   readonly logIndex: number;
   readonly session: number;
-  readonly lane: number;
+  readonly sequence: number;
   /** When the wait times out, in ms of cluster time. */
   readonly deadline: number;
 }
@@ -62,10 +62,10 @@ export class WaitQueues<W extends Waiter = Waiter> {
     this.#addToIndexes(waiter);
   }
 
-  remove({ name, logIndex, session, lane, deadline }: W): void {
+  remove({ name, logIndex, session, sequence, deadline }: W): void {
     this.#table.delete([name, logIndex]);
     this.#byDeadline.delete([deadline, logIndex]);
-    this.#byCommand.delete([session, lane]);
+    this.#byCommand.delete([session, sequence]);
     addCount(this.#lengthByName, name, -1);
   }
 
@@ -89,7 +89,7 @@ export class WaitQueues<W extends Waiter = Waiter> {
 
   /** Returns the earliest deadline of any waiter, or Infinity. */
   deadline(): number {
-    return earliest(this.#byDeadline);
+    return lowestKeyElement(this.#byDeadline);
   }
 
   /** Yields the waiters for a name in arrival order. The wait queue can change during the loop. */
@@ -114,9 +114,9 @@ export class WaitQueues<W extends Waiter = Waiter> {
   }
 
   #addToIndexes(waiter: W): void {
-    const { name, logIndex, session, lane, deadline } = waiter;
+    const { name, logIndex, session, sequence, deadline } = waiter;
     this.#byDeadline.put([deadline, logIndex], waiter);
-    this.#byCommand.put([session, lane], waiter);
+    this.#byCommand.put([session, sequence], waiter);
     this.#lengthByName.set(name, this.lengthOf(name) + 1);
   }
 

@@ -11,7 +11,7 @@ import type { Callback, File } from './environment.js';
 /** Larger writes go through the page cache. */
 const DIRECT_WRITE_BYTES_MAX = 4 << 20;
 /** One aligned buffer per concurrent direct write: one appends to the log, and one zero-fills its next segment. */
-const BUFFER_COUNT = 2;
+const ALIGNED_BUFFER_COUNT = 2;
 const WASM_PAGE_BYTES = 64 << 10;
 
 /** The aligned buffers that are not in use. Allocated on first use. */
@@ -78,8 +78,10 @@ function getBufferPool(): Buffer[] {
   if (bufferPool !== undefined) return bufferPool;
   bufferPool = [];
   try {
-    const { buffer } = new WebAssembly.Memory({ initial: (BUFFER_COUNT * DIRECT_WRITE_BYTES_MAX) / WASM_PAGE_BYTES });
-    for (let i = 0; i < BUFFER_COUNT; i++)
+    const { buffer } = new WebAssembly.Memory({
+      initial: (ALIGNED_BUFFER_COUNT * DIRECT_WRITE_BYTES_MAX) / WASM_PAGE_BYTES,
+    });
+    for (let i = 0; i < ALIGNED_BUFFER_COUNT; i++)
       bufferPool.push(Buffer.from(buffer, i * DIRECT_WRITE_BYTES_MAX, DIRECT_WRITE_BYTES_MAX));
   } catch {
     // WebAssembly is unavailable, or the process cannot reserve that much address space.

@@ -9,7 +9,7 @@ export const ROW_KEY_BYTES_MAX = 1_900;
 const HEADER_BYTES = 8;
 
 /** Extra capacity for the last row, which can exceed `target_bytes`. A message page row is slightly over 64 KB. */
-const SLACK_BYTES = 72 << 10;
+const LAST_ROW_SLACK_BYTES = 72 << 10;
 const INITIAL_BYTES_MAX = 1 << 20;
 const DELETION_MARKER = 0xffffffff;
 const EMPTY = Buffer.alloc(0);
@@ -77,7 +77,7 @@ export class RowPacker {
   }
 
   #grow(used_bytes: number): void {
-    const initial_bytes = Math.min(this.#target_bytes + SLACK_BYTES, INITIAL_BYTES_MAX);
+    const initial_bytes = Math.min(this.#target_bytes + LAST_ROW_SLACK_BYTES, INITIAL_BYTES_MAX);
     const grown = Buffer.allocUnsafeSlow(Math.max(this.#length, 2 * this.#packed.length, initial_bytes));
     this.#packed.copy(grown, 0, 0, used_bytes);
     this.#packed = grown;

@@ -1,8 +1,8 @@
 /** The interface to the store (LMDB or simulated) that holds each Raft group's latest flushed checkpoint. */
 import type { Callback } from './callbacks.js';
 
-const READ_BYTES_MIN = 64;
-const READ_BYTES_MAX = 64 << 10;
+const SCAN_BATCH_BYTES_MIN = 64;
+const SCAN_BATCH_BYTES_MAX = 64 << 10;
 
 /** A stored row. Each generation of a Raft group's state has its rows in a new key space (0 to 2^48 - 1). */
 export interface StoredRow {
@@ -62,7 +62,7 @@ export function* rowsAfter(store: Pick<StateStore, 'read'>, space: number, after
   const reader = store.read(space, after);
   try {
     // Start with small reads, because most callers need only the next few rows.
-    for (let bytes_max = READ_BYTES_MIN; ; bytes_max = Math.min(2 * bytes_max, READ_BYTES_MAX)) {
+    for (let bytes_max = SCAN_BATCH_BYTES_MIN; ; bytes_max = Math.min(2 * bytes_max, SCAN_BATCH_BYTES_MAX)) {
       const rows = reader.next(bytes_max);
       if (rows.length === 0) return;
       yield* rows;

@@ -47,7 +47,7 @@ export interface FaultOptions {
   readonly data: string;
   readonly members: ReadonlyMap<string, string>;
   /** If true, writes stay in memory until they are synced. Works only with the real file system. */
-  readonly holdWrites: boolean;
+  readonly buffersUnsyncedWrites: boolean;
 }
 
 /** Wraps a node's environment, and returns it together with the controller that injects faults into it. */
@@ -55,7 +55,7 @@ export function createFaultyEnvironment(
   env: Environment,
   options: FaultOptions,
 ): { env: Environment; faults: FaultInjection } {
-  const files = options.holdWrites ? createVolatileFiles(join(options.data, STAGING_DIRECTORY)) : env.files;
+  const files = options.buffersUnsyncedWrites ? createVolatileFiles(join(options.data, STAGING_DIRECTORY)) : env.files;
   const disk = new FaultyFiles(files, env.scheduler);
   const peers = [...options.members.keys()].filter((id) => id !== options.id);
   const links = new LinkFaultInjector(env.scheduler, env.random, peers);

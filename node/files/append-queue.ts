@@ -7,7 +7,7 @@ const COMMIT_TIMEOUT_MS = 1000;
 interface FileWriters {
   readonly waiting: (() => void)[];
   /** The version that the current writer is about to replace; null while the writer is still preparing the new one. */
-  replaced: number | null;
+  versionBeingReplaced: number | null;
   readonly commitTimer: CallbackTimer;
 }
 
@@ -31,7 +31,7 @@ export class AppendQueue {
     }
     this.#writersByPath.set(path, {
       waiting: [],
-      replaced: null,
+      versionBeingReplaced: null,
       commitTimer: new CallbackTimer(() => this.#startNext(path)),
     });
     begin();
@@ -41,22 +41,22 @@ export class AppendQueue {
   release(path: string, replaced: number | null): void {
     const writers = this.#writersByPath.get(path);
     if (writers === undefined) return;
-    writers.replaced = replaced;
+    writers.versionBeingReplaced = replaced;
     if (replaced === null) this.#startNext(path);
     else this.#timers.set(writers.commitTimer, COMMIT_TIMEOUT_MS);
   }
 
   /** Starts the next writer of each file whose awaited commit has been applied. */
   checkCommits(): void {
-    for (const [path, { replaced }] of this.#writersByPath)
-      if (replaced !== null && this.#versionOf(path) !== replaced) this.#startNext(path);
+    for (const [path, { versionBeingReplaced }] of this.#writersByPath)
+      if (versionBeingReplaced !== null && this.#versionOf(path) !== versionBeingReplaced) this.#startNext(path);
   }
 
   #startNext(path: string): void {
     const writers = this.#writersByPath.get(path);
     if (writers === undefined) return;
     this.#timers.clear(writers.commitTimer);
-    writers.replaced = null;
+    writers.versionBeingReplaced = null;
     const begin = writers.waiting.shift();
     if (begin === undefined) this.#writersByPath.delete(path);
     else begin();

@@ -34,7 +34,7 @@ export class GarbageCollector {
   readonly #local: LocalChunks;
   readonly #gracePeriods: GracePeriods;
   /** Time limit of a collection in cluster time, after which a newly committed file's chunks could be deleted. */
-  readonly #duration_ms_max: number;
+  readonly #collection_ms_max: number;
   #runCount = 0;
 
   /** `keep_ms` is a chunk's grace period after its last use. A file must be committed within half of it. */
@@ -42,12 +42,12 @@ export class GarbageCollector {
     this.#host = host;
     this.#local = local;
     this.#gracePeriods = gracePeriods;
-    this.#duration_ms_max = keep_ms * (1 / 2 - DOWNTIME_FRACTION_MAX);
+    this.#collection_ms_max = keep_ms * (1 / 2 - DOWNTIME_FRACTION_MAX);
   }
 
   /** Runs a collection. `done` receives the number of unreferenced chunks, deleted or not; null if it was aborted. */
   collect(done: (garbageCount: number | null) => void): void {
-    const deadline = this.#host.clusterTime() + this.#duration_ms_max;
+    const deadline = this.#host.clusterTime() + this.#collection_ms_max;
     this.#mark((marked) => {
       if (marked === null) done(null);
       else this.#sweep(marked, deadline, done);

@@ -31,7 +31,7 @@ export class MaintenanceScheduler {
   #lastCollectedAt = Number.NEGATIVE_INFINITY;
   #startedAt_ms = 0;
   /** The range of cluster time for which the previous process saved all chunk uses; null if it saved none. */
-  #savedRange: { readonly since: number; readonly until: number } | null = null;
+  #savedUsesRange: { readonly since: number; readonly until: number } | null = null;
   /** True if the last garbage collection found no garbage, and no chunk can have become garbage since. */
   #hasNoGarbage = false;
   #isStarted = false;
@@ -68,17 +68,17 @@ export class MaintenanceScheduler {
 
   /** Records that the previous process saved all chunk uses between these two cluster times. */
   restoreSavedRange(since: number, until: number): void {
-    this.#savedRange = { since, until };
+    this.#savedUsesRange = { since, until };
   }
 
   /** The cluster time since which this node has recorded every read, write and query of a chunk. */
-  get usesKnownSince(): number {
+  get usesRecordedSince(): number {
     // At startup, this node's cluster time may have been hours old. The local clock bounds the time elapsed since then.
     const estimatedStart = this.#host.clusterTime() - (this.#timers.now() - this.#startedAt_ms);
     this.#startClusterTime = Math.max(this.#startClusterTime, Math.ceil(estimatedStart));
-    const { since = 0, until = 0 } = this.#savedRange ?? {};
+    const { since = 0, until = 0 } = this.#savedUsesRange ?? {};
     const isSavedRangeValid =
-      this.#savedRange !== null && this.#startClusterTime - until <= DOWNTIME_FRACTION_MAX * this.#keep_ms;
+      this.#savedUsesRange !== null && this.#startClusterTime - until <= DOWNTIME_FRACTION_MAX * this.#keep_ms;
     return isSavedRangeValid ? since : this.#startClusterTime;
   }
 
@@ -91,7 +91,7 @@ export class MaintenanceScheduler {
     const keep_ms = this.#keep_ms;
     const reschedule = () => this.#timers.set(this.#collectTimer, keep_ms / GC_CHECKS_PER_GRACE_PERIOD);
     const time = this.#host.clusterTime();
-    const due = Math.max(this.usesKnownSince + keep_ms, this.#lastCollectedAt + keep_ms * GC_INTERVAL_FRACTION);
+    const due = Math.max(this.usesRecordedSince + keep_ms, this.#lastCollectedAt + keep_ms * GC_INTERVAL_FRACTION);
     if (this.#host.metadata() === null || this.#hasNoGarbage || time < due) {
       reschedule();
       return;

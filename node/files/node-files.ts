@@ -31,7 +31,7 @@ import type { FileSettings } from './settings.js';
 import { VersionSync, type VersionSyncHost } from './version-sync.js';
 
 /** Maximum removed versions queued for a new grace period. The chunks of further versions are deleted sooner. */
-const REMOVED_VERSIONS_MAX = 10_000;
+const QUEUED_REMOVED_VERSIONS_MAX = 10_000;
 
 const INCOMING_BYTES_MAX = FILE_SERVICE.limits.taking_bytes_max.value;
 
@@ -115,7 +115,7 @@ export class NodeFiles {
     });
     this.#saveGracePeriods = (done) => {
       const saved = {
-        since: this.#maintenance.usesKnownSince,
+        since: this.#maintenance.usesRecordedSince,
         until: host.clusterTime(),
         buckets: gracePeriods.buckets,
       };
@@ -163,7 +163,7 @@ export class NodeFiles {
   /** Starts a grace period for a removed version's chunks, so that clients can finish reading it. */
   onVersionRemoved(version: VersionRow): void {
     this.#maintenance.markGarbagePossible();
-    if (this.#removedVersions.length === REMOVED_VERSIONS_MAX) return;
+    if (this.#removedVersions.length === QUEUED_REMOVED_VERSIONS_MAX) return;
     this.#removedVersions.push(version);
     if (this.#removedVersions.length === 1) this.#touchRemovedVersions();
   }
@@ -232,7 +232,7 @@ export class NodeFiles {
         this.#serveReplicate(message, respond, reject);
         return;
       case 'chunk_grow':
-        this.#serveGrow(message, respond, reject);
+        this.#serveExtendChunk(message, respond, reject);
         return;
       case 'chunk_piece':
         client.queueLargeResponse((finish) =>
@@ -260,21 +260,21 @@ export class NodeFiles {
     reject: RejectCallback,
   ): void {
     const chunk = hashToString(hash);
-    this.#admitData(data, spread ? 'spread' : 'here', respond, reject, (finish) => {
+    this.#admitIncomingData(data, spread ? 'spread' : 'here', respond, reject, (finish) => {
       if (!matchesChunkHash(chunk, data)) finish(hashMismatchError(chunk));
       else if (spread) this.#replicator.write(chunk, data, (error) => finish(error, this.#host.clusterTime()));
       else this.#local.write({ chunk, data, prefix: null }, finish);
     });
   }
 
-  #serveGrow(
+  #serveExtendChunk(
     { hash, before, kept: parentBytes, data }: MessageOf<'chunk_grow'>,
     respond: ChunkRespondCallback,
     reject: RejectCallback,
   ): void {
     const chunk = hashToString(hash);
     const prefix = { parent: hashToString(before), parentBytes };
-    this.#admitData(data, 'here', respond, reject, (finish) =>
+    this.#admitIncomingData(data, 'here', respond, reject, (finish) =>
       this.#hashes.hashAppended(prefix, data, (actualHash) => {
         if (actualHash === null) finish(noCopyError(prefix.parent));
         else if (actualHash !== chunk) finish(hashMismatchError(chunk));
@@ -284,7 +284,7 @@ export class NodeFiles {
   }
 
   /** Runs `task` for incoming data, or rejects the request if too many bytes are already being written. */
-  #admitData(
+  #admitIncomingData(
     data: Buffer,
     kind: 'here' | 'spread',
     respond: ChunkRespondCallback,
@@ -355,7 +355,7 @@ export class NodeFiles {
         finish(error, value);
       };
       if (isFinished()) finishAppend(null);
-      else if (metadata === null || metadata.lastChange < least)
+      else if (metadata === null || metadata.lastChangeNumber < least)
         finishAppend(
           new ConcordError('RETRY', 'this node has not yet applied the latest changes to the file: retry shortly'),
         );
@@ -377,7 +377,7 @@ export class NodeFiles {
           }
         });
     };
-    this.#admitData(data, 'here', respond, reject, (release) =>
+    this.#admitIncomingData(data, 'here', respond, reject, (release) =>
       this.#runWithDeadline(
         deadline_ms,
         (value) => release(null, value),

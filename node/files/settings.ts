@@ -19,5 +19,5 @@ export const DOWNTIME_FRACTION_MAX = 1 / 5;
 
 /** Derives the file limits of the coordination group's state machine. They must be the same on all nodes. */
 export function fileLimitsFor({ keep_ms }: FileSettings): MachineLimits {
-  return { files: { ...FILE_LIMITS, staged_ms: keep_ms / 2 } };
+  return { files: { ...FILE_LIMITS, uploadAge_ms_max: keep_ms / 2 } };
 }

@@ -15,11 +15,11 @@ import { CHUNK_BYTES, type ChunkHash, hasIndex, parseChunkIndex } from './chunks
 import type { PeerChunks } from './peer-chunks.js';
 
 /** Concurrency limits: chunks per version, and total bytes. Each version counts as at least `VERSION_BYTES_MIN`. */
-const CONCURRENT_CHUNKS_MAX = 2;
+const FETCHES_PER_VERSION_MAX = 2;
 const IN_FLIGHT_BYTES_MAX = 4 << 20;
-const VERSION_BYTES_MIN = 64 << 10;
+const VERSION_CHARGE_BYTES_MIN = 64 << 10;
 /** Maximum number of versions checked per loop iteration, if all their chunks are present. */
-const SCAN_BATCH_MAX = 500;
+const SCANNED_VERSIONS_MAX = 500;
 const FETCH_RETRY_MS = 5000;
 /** Delay before this node reports which file versions it has; the longer delay applies if only the scan advanced. */
 const REPORT_DELAY_MS = 1000;
@@ -40,7 +40,7 @@ export class VersionSync {
   readonly #peers: PeerChunks;
   readonly #fetcher: ChunkFetcher;
   /** All file versions up to this number have been checked for missing chunks; null before the first check. */
-  #checkedUpTo: number | null = null;
+  #lastCheckedVersion: number | null = null;
   /** Checked versions that lack chunks on this node. The value is true while a version is being fetched. */
   readonly #missingVersions = new Map<number, boolean>();
   #retryQueue: number[] = [];
@@ -55,7 +55,7 @@ export class VersionSync {
   readonly #reportTimer = new CallbackTimer(() => this.#sendReport());
   #isReporting = false;
   #hasUnreportedChanges = false;
-  #reportedUpTo = 0;
+  #lastReportedVersion = 0;
 
   constructor(host: VersionSyncHost, store: ChunkStore, peers: PeerChunks, fetcher: ChunkFetcher) {
     this.#host = host;
@@ -72,8 +72,8 @@ export class VersionSync {
   checkNewVersions(): void {
     const metadata = this.#host.metadata();
     if (metadata === null) return;
-    if (this.#checkedUpTo === null) this.#resumeFromReport(metadata);
-    if ((this.#checkedUpTo ?? 0) < metadata.lastChange) this.#syncVersions();
+    if (this.#lastCheckedVersion === null) this.#resumeFromReport(metadata);
+    if ((this.#lastCheckedVersion ?? 0) < metadata.lastChangeNumber) this.#syncVersions();
   }
 
   /** Retries the missing versions, because another node may have their chunks by now. */
@@ -84,7 +84,7 @@ export class VersionSync {
 
   /** Called when this node has lost a chunk of the version `number`. */
   onVersionLost(number: number): void {
-    if (this.#missingVersions.has(number) || number > (this.#checkedUpTo ?? 0)) return;
+    if (this.#missingVersions.has(number) || number > (this.#lastCheckedVersion ?? 0)) return;
     this.#missingVersions.set(number, false);
     this.#scheduleReport(REPORT_DELAY_MS);
     this.retryMissing();
@@ -92,9 +92,9 @@ export class VersionSync {
 
   /** Resumes from the progress that this node reported before it restarted. */
   #resumeFromReport(metadata: FileService): void {
-    const { upTo = 0, missing = [] } = metadata.reportOf(this.#host.self) ?? {};
-    this.#checkedUpTo = upTo;
-    this.#reportedUpTo = upTo;
+    const { upToVersion = 0, missing = [] } = metadata.reportOf(this.#host.self) ?? {};
+    this.#lastCheckedVersion = upToVersion;
+    this.#lastReportedVersion = upToVersion;
     for (const number of missing) this.#missingVersions.set(number, false);
     if (this.#missingVersions.size > 0) this.#peers.timers.set(this.#retryTimer, REPORT_DELAY_MS);
   }
@@ -103,7 +103,7 @@ export class VersionSync {
     // `#syncNext` can complete synchronously, and then re-enters this method.
     if (this.#isRunning) return;
     this.#isRunning = true;
-    let remaining = SCAN_BATCH_MAX;
+    let remaining = SCANNED_VERSIONS_MAX;
     while (remaining > 0 && this.#syncNext()) remaining--;
     this.#isRunning = false;
     if (remaining === 0) this.#peers.timers.defer(() => this.#syncVersions());
@@ -121,16 +121,16 @@ export class VersionSync {
       return true;
     }
     if (this.#missingVersions.size >= MISSING_VERSIONS_MAX) return false;
-    const [version] = metadata.versionsAfter(this.#checkedUpTo ?? 0);
-    this.#checkedUpTo = version?.number ?? metadata.lastChange;
+    const [version] = metadata.versionsAfter(this.#lastCheckedVersion ?? 0);
+    this.#lastCheckedVersion = version?.number ?? metadata.lastChangeNumber;
     if (version !== undefined) this.#syncVersion(version);
-    else if (this.#checkedUpTo > this.#reportedUpTo) this.#scheduleReport(PROGRESS_REPORT_DELAY_MS);
+    else if (this.#lastCheckedVersion > this.#lastReportedVersion) this.#scheduleReport(PROGRESS_REPORT_DELAY_MS);
     return version !== undefined;
   }
 
   #syncVersion({ number, root, size, nodes }: VersionRow): void {
     const shouldReport = this.#missingVersions.has(number) || !nodes.split(' ').includes(this.#host.self);
-    const bytes = Math.min(Math.max(size, VERSION_BYTES_MIN), CONCURRENT_CHUNKS_MAX * CHUNK_BYTES);
+    const bytes = Math.min(Math.max(size, VERSION_CHARGE_BYTES_MIN), FETCHES_PER_VERSION_MAX * CHUNK_BYTES);
     this.#in_flight_bytes += bytes;
     this.#missingVersions.set(number, true);
     const finish = (error: ConcordError | null) => {
@@ -166,7 +166,7 @@ export class VersionSync {
         if (isPresent) next(null);
         else this.#fetcher.fetchIncrementally(chunk, next);
       });
-    forEachLimited(chunks, CONCURRENT_CHUNKS_MAX, fetchIfMissing, done);
+    forEachLimited(chunks, FETCHES_PER_VERSION_MAX, fetchIfMissing, done);
   }
 
   #scheduleReport(within_ms: number): void {
@@ -186,14 +186,14 @@ export class VersionSync {
     const missing = all.slice(0, MISSING_VERSIONS_MAX);
     // A report holds at most `MISSING_VERSIONS_MAX` missing versions, so it covers only the versions before the next
     // one.
-    const upTo = (all[MISSING_VERSIONS_MAX] ?? (this.#checkedUpTo ?? 0) + 1) - 1;
+    const upTo = (all[MISSING_VERSIONS_MAX] ?? (this.#lastCheckedVersion ?? 0) + 1) - 1;
     this.#isReporting = true;
     this.#hasUnreportedChanges = false;
     this.#host.reportVersions(upTo, missing, (isReported) => {
       this.#isReporting = false;
-      if (isReported) this.#reportedUpTo = upTo;
+      if (isReported) this.#lastReportedVersion = upTo;
       if (!isReported || this.#hasUnreportedChanges) this.#scheduleReport(REPORT_DELAY_MS);
-      else if ((this.#checkedUpTo ?? 0) > upTo) this.#scheduleReport(PROGRESS_REPORT_DELAY_MS);
+      else if ((this.#lastCheckedVersion ?? 0) > upTo) this.#scheduleReport(PROGRESS_REPORT_DELAY_MS);
     });
   }
 }

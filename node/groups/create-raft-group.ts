@@ -43,7 +43,7 @@ export interface SharedRaftOptions {
   /** The metadata of the checkpoints that replace the compacted log. The state machines must still load their rows. */
   readonly checkpointMetadata: ReadonlyMap<GroupId, CheckpointMetadata>;
   /** The Raft groups for which this node has lost data. Its replicas of them cannot vote yet. */
-  readonly repairing: readonly GroupId[];
+  readonly groupsUnderRepair: readonly GroupId[];
 }
 
 /** Creates a replica's Raft core. `groupNumber` is the position among all Raft groups; `now` is monotonic time. */
@@ -54,7 +54,7 @@ export function createRaftGroup(
   host: Pick<RaftGroupOptions, 'bytesInFlightTo' | 'onDirty'>,
   now: number,
 ): RaftGroup {
-  const { self, initialMembers, settings, random, recoveredLog, checkpointMetadata, repairing } = options;
+  const { self, initialMembers, settings, random, recoveredLog, checkpointMetadata, groupsUnderRepair } = options;
   const { term = 0, vote = '', batches = [] } = recoveredLog.get(id) ?? {};
   const voters = [...initialMembers].sort();
   return new RaftGroup({
@@ -71,7 +71,7 @@ export function createRaftGroup(
       configuration === null ? [] : [{ index: first, configuration }],
     ),
     checkpoint: checkpointMetadata.get(id) ?? null,
-    repairing: repairing.includes(id),
+    repairing: groupsUnderRepair.includes(id),
     ...host,
     now,
   });

@@ -4,20 +4,20 @@ import type { Replica } from '../replicas/replica.js';
 /** The fraction of the memory budget for dirty rows, which no checkpoint has written yet. */
 const DIRTY_FRACTION_MAX = 1 / 2;
 /** Lower bound on the dirty byte limit of all groups together. A checkpoint writes one group; small ones are slow. */
-const TOTAL_BYTES_MIN = 16 << 20;
+const TOTAL_LIMIT_BYTES_MIN = 16 << 20;
 /**
  * Counting dirty bytes costs more than applying a small entry. So a replica recounts only after applying this fraction
  * of the limit, or `RECOUNT_ENTRIES` entries, since a small entry can change many rows.
  */
-const RECOUNT_FRACTION = 1 / 1024;
-const RECOUNT_ENTRIES = 16;
+const RECOUNT_AFTER_FRACTION = 1 / 1024;
+const RECOUNT_AFTER_ENTRIES = 16;
 
 class DirtyCount {
   /** Bytes of dirty rows as of the applied index `index`. */
   bytes = 0;
-  index = 0;
+  countedAtIndex = 0;
   /** The replica counts as within the limit until its `applied` or `appliedBytes` reaches these values. */
-  recountIndex = RECOUNT_ENTRIES;
+  recountAtIndex = RECOUNT_AFTER_ENTRIES;
   recountBytes = 0;
 }
 
@@ -33,19 +33,19 @@ export class DirtyLimit {
   isExceededBy(replica: Replica): boolean {
     const { applied, appliedBytes, machine } = replica;
     const count = this.#counts.get(replica) as DirtyCount;
-    if (appliedBytes < count.recountBytes && applied < count.recountIndex) return false;
+    if (appliedBytes < count.recountBytes && applied < count.recountAtIndex) return false;
     const { dirtyBytes } = machine;
     if (dirtyBytes > this.#bytes_max) return true;
-    const total_max = Math.max(this.#bytes_max, TOTAL_BYTES_MIN);
+    const total_max = Math.max(this.#bytes_max, TOTAL_LIMIT_BYTES_MIN);
     // A group within its equal share never waits, so busy shards cannot stall the coordination group or idle shards.
     const isAboveEqualShare = dirtyBytes > total_max / this.#counts.size;
     count.bytes = dirtyBytes;
-    count.index = applied;
+    count.countedAtIndex = applied;
     // A cached count is too high if its group has written a checkpoint since, so confirm with an exact count.
     if (isAboveEqualShare && this.#totalDirtyBytes(false) > total_max && this.#totalDirtyBytes(true) > total_max)
       return true;
-    count.recountIndex = applied + RECOUNT_ENTRIES;
-    count.recountBytes = appliedBytes + this.#bytes_max * RECOUNT_FRACTION;
+    count.recountAtIndex = applied + RECOUNT_AFTER_ENTRIES;
+    count.recountBytes = appliedBytes + this.#bytes_max * RECOUNT_AFTER_FRACTION;
     return false;
   }
 
@@ -53,8 +53,8 @@ export class DirtyLimit {
   #totalDirtyBytes(isExact: boolean): number {
     let total = 0;
     for (const [{ applied, machine }, count] of this.#counts) {
-      if (isExact || count.index !== applied) count.bytes = machine.dirtyBytes;
-      count.index = applied;
+      if (isExact || count.countedAtIndex !== applied) count.bytes = machine.dirtyBytes;
+      count.countedAtIndex = applied;
       total += count.bytes;
     }
     return total;

@@ -11,7 +11,7 @@ import type { Groups } from './groups.js';
 
 const SPACE_POLL_MS = 100;
 /** Election timeouts between attempts to transfer a leadership. Each attempt can block commands for one timeout. */
-const TRANSFER_BACKOFF_TIMEOUTS = 3;
+const TRANSFER_BACKOFF_ELECTION_TIMEOUTS = 3;
 /** Peer messages that are ignored while the disk is full, because following and voting require writes. */
 const KINDS_REQUIRING_WRITES: ReadonlySet<string> = new Set(['append', 'vote_request', 'timeout_now']);
 
@@ -83,7 +83,10 @@ export class DiskSpaceGuard {
     for (const { raft } of this.#groups.replicas()) {
       if (!raft.isLeader) continue;
       const lastTransfer = this.#lastTransfers.get(raft.id);
-      if (lastTransfer?.term === raft.term && now < lastTransfer.at + TRANSFER_BACKOFF_TIMEOUTS * this.#election_ms)
+      if (
+        lastTransfer?.term === raft.term &&
+        now < lastTransfer.at + TRANSFER_BACKOFF_ELECTION_TIMEOUTS * this.#election_ms
+      )
         continue;
       if (peersWithSpace.some((id) => raft.transferLeadership(id, now)))
         this.#lastTransfers.set(raft.id, { term: raft.term, at: now });

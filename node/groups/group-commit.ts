@@ -58,11 +58,11 @@ export class GroupCommit {
     };
     this.#log.append({ hardStates, starts, entryBatches: entryBatches.map(toLogBatch) }, (locations) => {
       this.#deferredReport = () => onDurable(locations);
-      this.release();
+      this.releaseDeferredReport();
     });
   }
 
-  release(): void {
+  releaseDeferredReport(): void {
     const report = this.#deferredReport;
     if (report === null || !this.#canAcknowledge()) return;
     this.#deferredReport = null;

@@ -45,7 +45,10 @@ export interface GroupsOptions extends SharedRaftOptions {
 }
 
 export interface GroupsHost
-  extends Pick<ReplicaHost, 'now' | 'wake' | 'readBatch' | 'wall' | 'spread' | 'findOutdated' | 'integrity'>,
+  extends Pick<
+      ReplicaHost,
+      'now' | 'wake' | 'readBatch' | 'majorityWallTime' | 'uncertainty_ms' | 'findOutdatedMember' | 'integrity'
+    >,
     StateMachinesHost,
     LeaderTasksHost {}
 
@@ -79,7 +82,7 @@ export interface GroupsOutput {
 export class Groups {
   readonly multiRaft: MultiRaft;
   readonly requiresLogin: boolean;
-  readonly counts = new ServiceCounts();
+  readonly serviceCounts = new ServiceCounts();
   readonly commandCounts = new RequestCounts();
   readonly readCounts = new RequestCounts();
   readonly #slowestCommands = new SlowestItems<SlowCommandRecord>();
@@ -91,14 +94,14 @@ export class Groups {
   readonly coordination: Replica;
   readonly #leaderTasks: LeaderTasks;
   /** For each group, the term in which this stopping node transferred its leadership. */
-  readonly #transferredInTerm = new Map<GroupId, number>();
+  readonly #transferTermByGroup = new Map<GroupId, number>();
   readonly #hostedReplicas: HostedReplica[] = [];
   /** The replicas with pending work. A loop iteration visits only these, because most groups are idle at any time. */
   readonly #busyReplicas = new Set<HostedReplica>();
   /** The monotonic time of the next timed work in any group. It can be too early, because deadlines move. */
-  #dueAt = 0;
+  #earliestDueAt = 0;
   #hasSentHeartbeats = false;
-  #isAllDue = false;
+  #areAllGroupsDue = false;
   /** Each replica's current role, and the monotonic time at which it took that role. */
   readonly #roleSince = new Map<GroupId, { role: Role; at: number }>();
   #lastReadContext = 0;
@@ -109,8 +112,10 @@ export class Groups {
     this.requiresLogin = options.hasLogins ?? false;
     this.multiRaft = new MultiRaft(options.self, options.settings);
     this.#logCache = new LogCache(options.settings.log_cache_bytes_max);
-    this.#machines = new StateMachines(options, this.counts, host, (change) => this.#leaderTasks.onUserChanged(change));
-    this.coordination = this.#addReplica(COORDINATION_GROUP, this.#machines.services.machine, options);
+    this.#machines = new StateMachines(options, this.serviceCounts, host, (change) =>
+      this.#leaderTasks.onUserChanged(change),
+    );
+    this.coordination = this.#addReplica(COORDINATION_GROUP, this.#machines.coordinationMachine.machine, options);
     this.#leaderTasks = new LeaderTasks(this, options.settings.election_ms, host);
     for (const id of shardGroupNames(options.shards))
       this.#leaderTasks.addShard(this.#addReplica(id, this.#machines.reset(id), options));
@@ -118,26 +123,26 @@ export class Groups {
   }
 
   get sessions(): SessionService {
-    return this.#machines.services.sessions;
+    return this.#machines.coordinationMachine.sessions;
   }
 
   get locks(): ClusterLockService {
-    return this.#machines.services.locks;
+    return this.#machines.coordinationMachine.locks;
   }
 
   /** The cluster map, as of this node's applied index. */
   get clusterMap(): ClusterMap {
-    return this.#machines.services.cluster;
+    return this.#machines.coordinationMachine.cluster;
   }
 
   /** The users and their permissions, as of this node's applied index. */
   get users(): UserService {
-    return this.#machines.services.users;
+    return this.#machines.coordinationMachine.users;
   }
 
   /** The file names and versions, as of this node's applied index. */
   get files(): FileService {
-    return this.#machines.services.files;
+    return this.#machines.coordinationMachine.files;
   }
 
   messageStores(): MessageStore[] {
@@ -215,8 +220,8 @@ export class Groups {
       const transferTarget = raft.isLeader
         ? raft.bestTransferTarget(now, isStaying) || raft.bestTransferTarget(now)
         : '';
-      if (transferTarget === '' || (this.#transferredInTerm.get(raft.id) ?? raft.term) !== raft.term) continue;
-      this.#transferredInTerm.set(raft.id, raft.term);
+      if (transferTarget === '' || (this.#transferTermByGroup.get(raft.id) ?? raft.term) !== raft.term) continue;
+      this.#transferTermByGroup.set(raft.id, raft.term);
       raft.transferLeadership(transferTarget, now);
       isTransferring = true;
     }
@@ -259,10 +264,10 @@ export class Groups {
   /** Proposes the queued commands, and the entries of leader tasks that are due. */
   propose(now: number): void {
     this.#leaderTasks.runNodeTasks(now);
-    if (this.#isAllDue || now >= this.#dueAt)
+    if (this.#areAllGroupsDue || now >= this.#earliestDueAt)
       for (const hosted of this.#hostedReplicas)
-        if (this.#isAllDue || now >= hosted.dueAt) this.#busyReplicas.add(hosted);
-    this.#isAllDue = false;
+        if (this.#areAllGroupsDue || now >= hosted.dueAt) this.#busyReplicas.add(hosted);
+    this.#areAllGroupsDue = false;
     for (const { replica } of this.#busyReplicas) {
       this.#leaderTasks.run(replica, now);
       replica.reads.expire(now);
@@ -283,11 +288,11 @@ export class Groups {
       const { raft } = replica;
       const output = raft.takeOutbox();
       messages.push(...output.messages);
-      for (const to of output.snapshots) snapshots.push({ group: raft.id, to });
-      if (output.repaired) repaired.push(raft.id);
-      for (const batch of output.loads) this.#loadEntryBatch(replica, batch);
-      if (output.reads.length > 0) replica.reads.onReadIndexResults(output.reads);
-      if (!output.changed) continue;
+      for (const to of output.snapshotTargets) snapshots.push({ group: raft.id, to });
+      if (output.isRepairComplete) repaired.push(raft.id);
+      for (const batch of output.batchesToLoad) this.#loadEntryBatch(replica, batch);
+      if (output.readResults.length > 0) replica.reads.onReadIndexResults(output.readResults);
+      if (!output.hasStateChanged) continue;
       replica.onRaftStateChange();
       replica.counts.elections.observe(raft);
       changes.push(this.#recordRoleChange(raft, output.stepDownReason));
@@ -312,18 +317,21 @@ export class Groups {
     for (const hosted of this.#busyReplicas) {
       const { replica } = hosted;
       hosted.dueAt = Math.min(replica.deadline(), this.#leaderTasks.deadline(replica));
-      this.#dueAt = Math.min(this.#dueAt, hosted.dueAt, replica.raft.deadline());
+      this.#earliestDueAt = Math.min(this.#earliestDueAt, hosted.dueAt, replica.raft.deadline());
       if (!replica.hasWork) this.#busyReplicas.delete(hosted);
     }
     // A heartbeat round moves the deadlines of all groups led here. Recompute, or an idle node would wake early.
-    if (now >= this.#dueAt || (this.#hasSentHeartbeats && this.#dueAt <= this.multiRaft.nextHeartbeatAt))
-      this.#dueAt = this.#hostedReplicas.reduce(
+    if (
+      now >= this.#earliestDueAt ||
+      (this.#hasSentHeartbeats && this.#earliestDueAt <= this.multiRaft.nextHeartbeatAt)
+    )
+      this.#earliestDueAt = this.#hostedReplicas.reduce(
         (earliest, { dueAt }) => Math.min(earliest, dueAt),
         this.multiRaft.nextTickAt,
       );
-    return this.#isAllDue
+    return this.#areAllGroupsDue
       ? now
-      : Math.min(this.#dueAt, this.multiRaft.nextHeartbeatAt, now + this.sessionExpirer.timeUntilCheck());
+      : Math.min(this.#earliestDueAt, this.multiRaft.nextHeartbeatAt, now + this.sessionExpirer.timeUntilCheck());
   }
 
   #addReplica(id: GroupId, machine: GroupMachine, options: GroupsOptions): Replica {
@@ -347,7 +355,7 @@ export class Groups {
       nextHeartbeatRound: () => this.multiRaft.nextRound,
       self: options.self,
       roundTripTime: (member) => this.multiRaft.roundTripTo(member),
-      slowest: this.#slowestCommands,
+      slowestCommands: this.#slowestCommands,
       onApplied: (source, { ended }) => this.#leaderTasks.onApplied(source, ended),
     });
     this.#replicas.set(id, replica);
@@ -376,7 +384,7 @@ export class Groups {
 
   /** Makes the next loop iteration visit every Raft group, including idle ones. */
   markAllDue(): void {
-    this.#isAllDue = true;
+    this.#areAllGroupsDue = true;
   }
 
   #loadEntryBatch(replica: Replica, batch: EntryBatch): void {

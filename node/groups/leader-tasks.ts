@@ -57,7 +57,7 @@ export class LeaderTasks {
     const revoker = this.#addRevoker(shard);
     const sweeper = new SessionSweeper(shard, this.#groups.coordination, this.#groups);
     this.#sweepers.push(sweeper);
-    const fencePruner = new FencePruner(shard, () => this.#lowestFence());
+    const fencePruner = new FencePruner(shard, () => this.#lowestHeldToken());
     const planner = new CronPlanner(shard, this.#host.onScheduleProblem);
     this.#tasksByReplica.set(shard, { tasks: [revoker, sweeper, fencePruner, planner], notBefore: 0 });
   }
@@ -130,7 +130,7 @@ export class LeaderTasks {
   }
 
   /** Returns the lowest fencing token that any client can hold, according to this node's state. */
-  #lowestFence(): number {
+  #lowestHeldToken(): number {
     const { suspended, applied, machine } = this.#groups.coordination;
     return suspended ? 0 : machine.fences.floor(applied + 1);
   }

@@ -27,7 +27,7 @@ export interface StateMachinesHost extends GroupRowSource {
 
 export class StateMachines {
   /** The services of the coordination group. `reset` replaces them. */
-  services: CoordinationMachine;
+  coordinationMachine: CoordinationMachine;
   /** For each shard, the stores of its queue messages and of its key values. */
   readonly messageStores = new Map<GroupId, readonly MessageStore[]>();
   readonly #limits: MachineLimits;
@@ -48,14 +48,14 @@ export class StateMachines {
     this.#readBudget = new ReadBudget(memory_budget * READ_CACHE_FRACTION);
     this.#createServices = () =>
       createCoordinationMachine(new Tables(), limits, counts, host.onFileVersionRemoved, onUserChanged);
-    this.services = this.#createServices();
+    this.coordinationMachine = this.#createServices();
   }
 
   /** Returns an empty state machine, which replaces any earlier one of the Raft group. */
   reset(id: GroupId): GroupMachine {
     if (id !== COORDINATION_GROUP) return this.#createShard(id);
-    this.services = this.#createServices();
-    return this.services.machine;
+    this.coordinationMachine = this.#createServices();
+    return this.coordinationMachine.machine;
   }
 
   #createShard(id: GroupId): GroupMachine {

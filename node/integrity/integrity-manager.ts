@@ -4,7 +4,7 @@ import type { GroupState } from '../../protocol/schema/node-state.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
-import { errorText, isContainable } from '../replicas/stop.js';
+import { errorText, isConfinedToReplica } from '../replicas/stop.js';
 import type { SkippedEntry } from '../storage/identity.js';
 import type { IntegrityHost } from './host.js';
 import { ReplicaComparer } from './replica-comparer.js';
@@ -22,7 +22,7 @@ export class IntegrityManager {
   internalErrors = 0;
   readonly #host: IntegrityHost;
   readonly #skippedEntries: SkippedEntries;
-  #lastLoggedAt = Number.NEGATIVE_INFINITY;
+  #lastErrorLoggedAt = Number.NEGATIVE_INFINITY;
 
   constructor(host: IntegrityHost, skipped: SkippedEntries, copyState: StateCopier, compareInterval_ms: number) {
     this.#host = host;
@@ -34,13 +34,13 @@ export class IntegrityManager {
   /** Reports an exception that changed no replicated state, and returns the error for the request that caused it. */
   reportException(action: string, error: unknown): ConcordError {
     const { self } = this.#host;
-    if (!isContainable(error)) {
+    if (!isConfinedToReplica(error)) {
       this.#host.fatal(error as Error);
       return new ConcordError('STOPPING', `${self} is stopping: ${errorText(error)}`, { definite: false });
     }
     this.internalErrors++;
-    if (this.#host.now() >= this.#lastLoggedAt + ERROR_LOG_INTERVAL_MS) {
-      this.#lastLoggedAt = this.#host.now();
+    if (this.#host.now() >= this.#lastErrorLoggedAt + ERROR_LOG_INTERVAL_MS) {
+      this.#lastErrorLoggedAt = this.#host.now();
       this.#host.logEvent('internal error', { what: action, err: error });
     }
     return new ConcordError('INTERNAL', `${action} failed on ${self} because of a bug in Concord: ${errorText(error)}`);

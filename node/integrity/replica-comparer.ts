@@ -21,10 +21,10 @@ const DIGEST_ENTRY_AGE_MS_MAX = 30_000;
 /** After computing its digest, a replica waits for its peers' digests this long, plus twice its computing time. */
 const PEER_DIGEST_WAIT_MS = 5000;
 /** Delay before a digest entry is proposed again, and initial backoff for rechecking replicas that differ. */
-const RETRY_MS = 1000;
+const COMPARISON_RETRY_MS = 1000;
 const RECHECK_BACKOFF_MS_MAX = 900_000;
 /** The interval between comparisons of a Raft group is at least this multiple of the digest's computing time. */
-const INTERVAL_FACTOR_MIN = 50;
+const INTERVAL_TO_DIGEST_TIME_MIN = 50;
 const VERSION_NO_DIGEST = 0;
 
 type ComparisonCallback = (error: ConcordError | null, result: ComparisonResult | null) => void;
@@ -47,7 +47,7 @@ interface ComparisonState {
   /** On the leader: the previous comparison result, which counts only within the same term. */
   previous: { readonly term: number; readonly result: ComparisonResult } | undefined;
   nextComparisonAt: number;
-  recheck_ms: number;
+  recheck_backoff_ms: number;
   /** Operator requests, each waiting for a comparison at a log index above `afterIndex`. */
   requests: { readonly afterIndex: number; readonly deadline: number; readonly respond: ComparisonCallback }[];
 }
@@ -80,7 +80,7 @@ export class ReplicaComparer {
         ...initial,
         lastClosedIndex: 0,
         nextComparisonAt,
-        recheck_ms: RETRY_MS,
+        recheck_backoff_ms: COMPARISON_RETRY_MS,
         requests: [],
       });
     }
@@ -93,7 +93,7 @@ export class ReplicaComparer {
   /** Compares the replicas of a Raft group that this node leads. `deadline` is monotonic ms. @throws ConcordError */
   requestComparison(replica: Replica, deadline: number, respond: ComparisonCallback): void {
     const { id, log, configuration } = replica.raft;
-    const outdated = replica.findOutdated(RULES_V4);
+    const outdated = replica.findOutdatedMember(RULES_V4);
     if (outdated !== '')
       throw new ConcordError('UNKNOWN_COMMAND', `cannot compare replicas until ${outdated} runs 0.3.0 or later`);
     if (replica.stopped !== null) {
@@ -124,8 +124,8 @@ export class ReplicaComparer {
     const group = this.#stateByGroup.get(id);
     this.#nextCheckAt = 0;
     if (group?.difference === undefined) return;
-    group.recheck_ms = RETRY_MS;
-    this.#scheduleComparison(id, RETRY_MS);
+    group.recheck_backoff_ms = COMPARISON_RETRY_MS;
+    this.#scheduleComparison(id, COMPARISON_RETRY_MS);
   }
 
   /** Returns the monotonic time at which the next call is due. */
@@ -170,13 +170,13 @@ export class ReplicaComparer {
     this.#failRequests(group, now);
     const isRunning = group.round?.startedAt !== undefined;
     if (replica.raft.isLeader && !isRunning && now >= group.nextComparisonAt) {
-      group.nextComparisonAt = now + RETRY_MS;
+      group.nextComparisonAt = now + COMPARISON_RETRY_MS;
       // Periodic comparisons run one at a time, to limit their load.
       const isUrgent = group.requests.length > 0 || group.difference !== undefined;
       const canCompare = replica.raft.isEstablishedLeader && !replica.suspended;
       const hasPeers = otherMembers(replica, this.#host.self).length > 0;
       if (!isUrgent && !hasPeers) group.nextComparisonAt = now + this.#interval_ms;
-      else if (canCompare && (isUrgent || this.#digester.isIdle) && replica.findOutdated(RULES_V4) === '') {
+      else if (canCompare && (isUrgent || this.#digester.isIdle) && replica.findOutdatedMember(RULES_V4) === '') {
         replica.propose(toProposal(encodeDigestEntry(), RULES_V4), null);
         group.nextComparisonAt = now + PEER_DIGEST_WAIT_MS;
       }
@@ -221,9 +221,11 @@ export class ReplicaComparer {
     if (raft.isLeader) this.#requestRebuildIfNeeded(group, result);
     // If a replica was too busy to compute a digest, retry soon. Otherwise a busy group might never be checked.
     const needsRecheck = group.difference !== undefined || digests.size > usable.size;
-    const delay_ms = needsRecheck ? Math.min(group.recheck_ms, this.#interval_ms) : this.#interval_ms;
-    const idle_ms = group.difference === undefined ? INTERVAL_FACTOR_MIN * computing_ms : 0;
-    group.recheck_ms = needsRecheck ? Math.min(2 * group.recheck_ms, RECHECK_BACKOFF_MS_MAX) : RETRY_MS;
+    const delay_ms = needsRecheck ? Math.min(group.recheck_backoff_ms, this.#interval_ms) : this.#interval_ms;
+    const idle_ms = group.difference === undefined ? INTERVAL_TO_DIGEST_TIME_MIN * computing_ms : 0;
+    group.recheck_backoff_ms = needsRecheck
+      ? Math.min(2 * group.recheck_backoff_ms, RECHECK_BACKOFF_MS_MAX)
+      : COMPARISON_RETRY_MS;
     const satisfied = group.requests.filter(({ afterIndex }) => afterIndex < index);
     group.requests = group.requests.filter(({ afterIndex }) => afterIndex >= index);
     group.nextComparisonAt = group.requests.length > 0 ? now : now + Math.max(delay_ms, idle_ms);
@@ -243,7 +245,7 @@ export class ReplicaComparer {
     this.#host.send(node, { kind: 'rebuild', group: id, term, sources });
     // Require two new comparisons before the next rebuild. By then the rebuilt node will have reported itself stopped.
     group.previous = undefined;
-    group.recheck_ms = RETRY_MS;
+    group.recheck_backoff_ms = COMPARISON_RETRY_MS;
   }
 
   #scheduleComparison(id: GroupId, delay_ms: number): void {

@@ -7,12 +7,12 @@
 import type { RowReader } from '../environment/state-store.js';
 import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
-import { isContainable } from '../replicas/stop.js';
+import { isConfinedToReplica } from '../replicas/stop.js';
 import type { StateDigest, TableHashes } from '../state-machine/digest.js';
 import type { IntegrityHost } from './host.js';
 
 /** Maximum time that a replica pauses at a digest entry while its previous checkpoint is being flushed. */
-const PAUSE_MS_MAX = 250;
+const REPLICA_PAUSE_MS_MAX = 250;
 /** The node hashes one slice of this size every `SLICE_INTERVAL_MS`, which limits hashing to 16 MB/s. */
 const SLICE_BYTES = 32 << 10;
 const SLICE_INTERVAL_MS = 2;
@@ -50,7 +50,7 @@ export class ReplicaDigester {
   start(replica: Replica, index: number): void {
     const { id: group } = replica.raft;
     this.#jobs.get(group)?.reader?.close();
-    const pausedUntil = this.#host.now() + PAUSE_MS_MAX;
+    const pausedUntil = this.#host.now() + REPLICA_PAUSE_MS_MAX;
     const job: DigestJob = { replica, index, digest: replica.machine.createDigest(), pausedUntil, reader: undefined };
     this.#jobs.set(group, job);
     if (this.#jobs.size > CONCURRENT_DIGESTS_MAX) this.#finishJob(job, null);
@@ -84,7 +84,7 @@ export class ReplicaDigester {
     const { checkpoints, store } = this.#host.storage;
     const hasStarted =
       replica.applied === index &&
-      checkpoints.capture(replica, (metadata) => {
+      checkpoints.tryBeginNow(replica, (metadata) => {
         if (this.#jobs.get(replica.raft.id) !== job) return;
         if (metadata === null) this.#finishJob(job, null);
         else job.reader = store.read(metadata.space, null);
@@ -107,7 +107,7 @@ export class ReplicaDigester {
       else if (this.#jobs.delete(job.replica.raft.id)) this.#jobs.set(job.replica.raft.id, job);
     } catch (error) {
       this.#finishJob(job, null);
-      if (!isContainable(error)) this.#host.fatal(error as Error);
+      if (!isConfinedToReplica(error)) this.#host.fatal(error as Error);
     }
   }
 

@@ -10,7 +10,7 @@ import type { MessageOf } from '../../protocol/wire/messages.js';
 import { isOutOfSpace } from '../environment/callbacks.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
-import { createReplicaStop, isContainable } from '../replicas/stop.js';
+import { createReplicaStop, isConfinedToReplica } from '../replicas/stop.js';
 import type { SkippedEntry } from '../storage/identity.js';
 import { type IntegrityHost, otherMembers } from './host.js';
 import type { SkippedEntries } from './skipped-entries.js';
@@ -34,7 +34,7 @@ interface RecoveryState {
   readonly replica: Replica;
   readonly stop: ReplicaStop;
   /** The only members from which the replica may be rebuilt. Undefined allows any member. */
-  readonly sources: readonly NodeId[] | undefined;
+  readonly allowedSources: readonly NodeId[] | undefined;
   readonly reports: Map<NodeId, PeerReport>;
   /** True until the replica starts reloading the state that it had before the failed log entry. */
   needsReload: boolean;
@@ -54,7 +54,7 @@ export class ReplicaRecovery {
   /** Replicas with a wrong state, to be stopped once they are running, each with the members to rebuild it from. */
   readonly #pendingRebuilds = new Map<Replica, readonly NodeId[]>();
   /** The current rebuild backoff of each Raft group, and when its last rebuild started. */
-  readonly #backoffs = new Map<GroupId, { readonly ms: number; readonly at: number }>();
+  readonly #rebuildBackoffs = new Map<GroupId, { readonly ms: number; readonly at: number }>();
   /** For each Raft group and member, when the member last reported its replica as stopped, in monotonic ms. */
   readonly #peerStopTimes = new Map<GroupId, Map<NodeId, number>>();
 
@@ -68,14 +68,14 @@ export class ReplicaRecovery {
     const { raft, stopped: stop } = replica;
     if (stop === null) return;
     const now = this.#host.now();
-    const { ms = 0, at = Number.NEGATIVE_INFINITY } = this.#backoffs.get(raft.id) ?? {};
-    if (now > at + ms + BACKOFF_MS_MAX) this.#backoffs.delete(raft.id);
+    const { ms = 0, at = Number.NEGATIVE_INFINITY } = this.#rebuildBackoffs.get(raft.id) ?? {};
+    if (now > at + ms + BACKOFF_MS_MAX) this.#rebuildBackoffs.delete(raft.id);
     // Status and metrics still read the state machine, and a partially updated one could throw.
     if (replica.suspended) this.#host.groups.discardState(replica);
     this.#recoveries.set(raft.id, {
       replica,
       stop,
-      sources: this.#pendingRebuilds.get(replica),
+      allowedSources: this.#pendingRebuilds.get(replica),
       reports: new Map(),
       needsReload: stop.cause === 'entry',
       copyStatus: 'due',
@@ -222,16 +222,16 @@ export class ReplicaRecovery {
   }
 
   #rebuild(recovery: RecoveryState, now: number): void {
-    const { replica, sources = otherMembers(replica, this.#host.self) } = recovery;
+    const { replica, allowedSources = otherMembers(replica, this.#host.self) } = recovery;
     const { id: group } = replica.raft;
     // Keep the current source if possible, because changing it would restart a snapshot transfer in progress.
-    const source = [recovery.source, ...sources].find((id) => this.#hasNeededState(recovery, id));
+    const source = [recovery.source, ...allowedSources].find((id) => this.#hasNeededState(recovery, id));
     if (source === undefined) return;
     if (recovery.copyStatus === 'due' && this.#host.storage.isIdle(replica)) this.#saveStateCopy(recovery);
     if (recovery.copyStatus !== 'done') return;
     if (recovery.source === '') {
-      const { ms = 0 } = this.#backoffs.get(group) ?? {};
-      this.#backoffs.set(group, { ms: Math.min(Math.max(2 * ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX), at: now });
+      const { ms = 0 } = this.#rebuildBackoffs.get(group) ?? {};
+      this.#rebuildBackoffs.set(group, { ms: Math.min(Math.max(2 * ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX), at: now });
     }
     recovery.source = source;
     this.#host.send(source, { kind: 'rebuild_request', group, index: recovery.stop.index });
@@ -247,7 +247,7 @@ export class ReplicaRecovery {
       recovery.copyStatus = error === null ? 'done' : 'due';
       recovery.nextRebuildAt = error === null ? 0 : this.#host.now() + STATE_COPY_RETRY_MS;
       if (error === null) this.#host.logEvent('state copied', { group, index: metadata.index, path });
-      else if (isOutOfSpace(error) || isContainable(error))
+      else if (isOutOfSpace(error) || isConfinedToReplica(error))
         this.#host.logEvent('state not copied', { group, err: error });
       else this.#host.fatal(error);
     });

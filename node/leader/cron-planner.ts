@@ -5,11 +5,11 @@
 import { clipText } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import {
+  encodeCronPlanEntry,
   encodePlanEntry,
-  encodeWallPlanEntry,
-  PLANS_MAX,
+  PLANS_PER_ENTRY_MAX,
+  type PlannedCronRun,
   WALL_PLANS_MAX,
-  type WallPlannedRun,
 } from '../engine/log-entries.js';
 import { RULES_V4 } from '../engine/rules.js';
 import type { UnplannedSchedule } from '../engine/service.js';
@@ -21,9 +21,9 @@ import { type NextRun, planRun, reviewRun } from './next-run.js';
 
 const PLAN_ENTRY_VERSION = 3;
 /** Delay before a plan entry is proposed again, because a leadership transfer can drop the first proposal. */
-const REPROPOSE_MS = 2000;
+const PLAN_REPROPOSE_DELAY_MS = 2000;
 /** Retry delay if the wall-clock time is unknown, or if no waiting schedule can be planned. */
-const RETRY_MS = 100;
+const PLANNING_RETRY_MS = 100;
 /** The planner yields after computing for this long, and continues in a later loop iteration. */
 const PLANNING_SLICE_MS = 5;
 /** Limits the total length of the queue names, schedule names and problem texts in one plan entry. */
@@ -33,16 +33,16 @@ const CLOCK_SET_BACK_MS = 1000;
 /** Maximum number of schedule problems that a leader logs per term. `queue.schedules` lists all of them. */
 const LOGGED_PROBLEMS_MAX = 100;
 /** A schedule counts as frequent, and is planned before the others, if its runs are at most this far apart. */
-const FREQUENT_PERIOD_MS = 2000;
+const FREQUENT_SCHEDULE_PERIOD_MS = 2000;
 /** Limits the frequent schedules that are planned first, so that most of a plan entry is left for the others. */
 const FREQUENT_SCHEDULES_MAX = 50;
-const FIRST_KEY: ScheduleDueKey = [0, '', ''];
+const LOWEST_DUE_KEY: ScheduleDueKey = [0, '', ''];
 
 /** Logs that a schedule cannot run, or may run at unintended times. */
 export type ProblemReporter = (fields: { group: string; queue: string; schedule: string; problem: string }) => void;
 
 class PlanBatch {
-  readonly plans: WallPlannedRun[] = [];
+  readonly plans: PlannedCronRun[] = [];
   #characters = 0;
   readonly #plans_max: number;
   readonly #shard: Replica;
@@ -59,8 +59,8 @@ class PlanBatch {
     return isFull || this.#shard.time >= this.#deadline;
   }
 
-  add({ queue, name, made, last }: UnplannedSchedule, { next, problem }: NextRun): void {
-    this.plans.push([queue, name, made, last, next, clipText(problem, LIMITS.message_length_max)]);
+  add({ queue, name, timingIndex, lastRunAt }: UnplannedSchedule, { next, problem }: NextRun): void {
+    this.plans.push([queue, name, timingIndex, lastRunAt, next, clipText(problem, LIMITS.message_length_max)]);
     this.#characters += queue.length + name.length + problem.length;
   }
 }
@@ -110,10 +110,10 @@ export class CronPlanner {
     if (schedules === undefined) return this.#nextCheckAt;
     this.#lastCheckedIndex = applied;
     const inFlight = this.#planInFlight;
-    if (inFlight?.applied === schedules.plansApplied) return this.#nextCheckAt;
-    if (inFlight !== undefined) this.#clearInFlight(inFlight.cut === schedules.plansTruncated);
+    if (inFlight?.applied === schedules.appliedPlanCount) return this.#nextCheckAt;
+    if (inFlight !== undefined) this.#clearInFlight(inFlight.cut === schedules.truncatedPlanCount);
     this.#detectClockSetBack();
-    if (this.#nextCheckAt === Number.POSITIVE_INFINITY && (schedules.hasUnplanned || this.#isReviewing))
+    if (this.#nextCheckAt === Number.POSITIVE_INFINITY && (schedules.hasUnplannedCrons || this.#isReviewing))
       this.#nextCheckAt = 0;
     return this.#nextCheckAt;
   }
@@ -136,7 +136,7 @@ export class CronPlanner {
     this.#lastCheckedIndex = -1;
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
     this.#planInFlight = undefined;
-    this.#reviewCursor = FIRST_KEY;
+    this.#reviewCursor = LOWEST_DUE_KEY;
     this.#highestWallOffset = Number.NEGATIVE_INFINITY;
     this.#loggedProblems.clear();
   }
@@ -154,14 +154,15 @@ export class CronPlanner {
     const wall = timeline.wallAt(time);
     if (wall === 0) return;
     const isSetBack = wall - time < this.#highestWallOffset - CLOCK_SET_BACK_MS;
-    if (isSetBack) this.#reviewCursor = FIRST_KEY;
+    if (isSetBack) this.#reviewCursor = LOWEST_DUE_KEY;
     if (isSetBack || wall - time > this.#highestWallOffset) this.#highestWallOffset = wall - time;
   }
 
   #proposePlans(schedules: Schedules, now: number): void {
     if (this.#planInFlight !== undefined) this.#clearInFlight(false);
-    if (this.#isReviewing && !schedules.hasPlanned) this.#reviewCursor = undefined;
-    this.#nextCheckAt = schedules.hasUnplanned || this.#isReviewing ? now + RETRY_MS : Number.POSITIVE_INFINITY;
+    if (this.#isReviewing && !schedules.hasPlannedCrons) this.#reviewCursor = undefined;
+    this.#nextCheckAt =
+      schedules.hasUnplannedCrons || this.#isReviewing ? now + PLANNING_RETRY_MS : Number.POSITIVE_INFINITY;
     const shard = this.#shard;
     const { wall } = shard;
     if (wall === 0 || this.#nextCheckAt === Number.POSITIVE_INFINITY) return;
@@ -171,18 +172,18 @@ export class CronPlanner {
       return;
     }
     const review = this.#reviewCursor;
-    const batch = new PlanBatch(shard, this.#usesWallClock ? WALL_PLANS_MAX : PLANS_MAX);
+    const batch = new PlanBatch(shard, this.#usesWallClock ? WALL_PLANS_MAX : PLANS_PER_ENTRY_MAX);
     this.#lastPassWasReview = this.#isReviewing && !this.#lastPassWasReview;
     if (this.#lastPassWasReview) this.#reviewPlans(schedules, wall, batch);
     else this.#planUnplanned(schedules, wall, batch);
     if (batch.plans.length === 0) {
-      if (this.#isReviewing || (this.#usesWallClock && schedules.hasUnplanned)) this.#nextCheckAt = now + 1;
-      else if (!schedules.hasUnplanned) this.#nextCheckAt = Number.POSITIVE_INFINITY;
+      if (this.#isReviewing || (this.#usesWallClock && schedules.hasUnplannedCrons)) this.#nextCheckAt = now + 1;
+      else if (!schedules.hasUnplannedCrons) this.#nextCheckAt = Number.POSITIVE_INFINITY;
       return;
     }
-    this.#planInFlight = { applied: schedules.plansApplied, cut: schedules.plansTruncated, review };
-    this.#nextCheckAt = now + REPROPOSE_MS;
-    if (this.#usesWallClock) shard.propose(toProposal(encodeWallPlanEntry(batch.plans), RULES_V4), null);
+    this.#planInFlight = { applied: schedules.appliedPlanCount, cut: schedules.truncatedPlanCount, review };
+    this.#nextCheckAt = now + PLAN_REPROPOSE_DELAY_MS;
+    if (this.#usesWallClock) shard.propose(toProposal(encodeCronPlanEntry(batch.plans), RULES_V4), null);
     else {
       const plans = batch.plans.map(([queue, name, made, , next]) => [queue, name, made, next] as const);
       shard.propose(toProposal(encodePlanEntry(wall, plans), PLAN_ENTRY_VERSION), null);
@@ -193,40 +194,40 @@ export class CronPlanner {
     const planned = new Set<number>();
     for (const [made, { queue, name, next }] of [...this.#frequentSchedules]) {
       const schedule = schedules.findUnplanned(queue, name);
-      if (schedule?.made === made) {
+      if (schedule?.timingIndex === made) {
         planned.add(made);
         this.#planSchedule(schedule, wall, batch);
-      } else if (Math.abs(wall - next) > 2 * FREQUENT_PERIOD_MS) this.#frequentSchedules.delete(made);
+      } else if (Math.abs(wall - next) > 2 * FREQUENT_SCHEDULE_PERIOD_MS) this.#frequentSchedules.delete(made);
     }
     for (const schedule of roundRobin(schedules, this.#lastVisited)) {
       this.#lastVisited = schedule;
-      if (planned.has(schedule.made)) continue;
+      if (planned.has(schedule.timingIndex)) continue;
       this.#planSchedule(schedule, wall, batch);
       if (batch.isClosed) return;
     }
   }
 
   #planSchedule(schedule: UnplannedSchedule, wall: number, batch: PlanBatch): void {
-    const { queue, name, made, last } = schedule;
+    const { queue, name, timingIndex, lastRunAt } = schedule;
     const usesWallClock = this.#usesWallClock;
     // A legacy `'plan'` entry cannot express an overdue run, and would end a schedule that cannot be computed.
-    const run = planRun(usesWallClock || last > wall ? schedule : { ...schedule, last: 0 }, wall);
+    const run = planRun(usesWallClock || lastRunAt > wall ? schedule : { ...schedule, lastRunAt: 0 }, wall);
     if (usesWallClock || !run.isBlocked) batch.add(schedule, run);
     this.#reportProblem(schedule, run.problem);
-    this.#frequentSchedules.delete(made);
+    this.#frequentSchedules.delete(timingIndex);
     const { next } = run;
     if (
       usesWallClock &&
       next !== 0 &&
-      next - (last || wall) <= FREQUENT_PERIOD_MS &&
+      next - (lastRunAt || wall) <= FREQUENT_SCHEDULE_PERIOD_MS &&
       this.#frequentSchedules.size < FREQUENT_SCHEDULES_MAX
     )
-      this.#frequentSchedules.set(made, { queue, name, next });
+      this.#frequentSchedules.set(timingIndex, { queue, name, next });
   }
 
   #reviewPlans(schedules: Schedules, wall: number, batch: PlanBatch): void {
     let isFirst = true;
-    for (const [key, state] of schedules.planned(this.#reviewCursor)) {
+    for (const [key, state] of schedules.plannedCrons(this.#reviewCursor)) {
       this.#reviewCursor = key;
       if (!isFirst && batch.isClosed) return;
       isFirst = false;
@@ -237,9 +238,10 @@ export class CronPlanner {
     this.#reviewCursor = undefined;
   }
 
-  #reportProblem({ queue, name, made }: UnplannedSchedule, problem: string): void {
-    if (problem === '' || this.#loggedProblems.has(made) || this.#loggedProblems.size >= LOGGED_PROBLEMS_MAX) return;
-    this.#loggedProblems.add(made);
+  #reportProblem({ queue, name, timingIndex }: UnplannedSchedule, problem: string): void {
+    if (problem === '' || this.#loggedProblems.has(timingIndex) || this.#loggedProblems.size >= LOGGED_PROBLEMS_MAX)
+      return;
+    this.#loggedProblems.add(timingIndex);
     this.#logProblem({ group: this.#shard.raft.id, queue, schedule: name, problem });
   }
 }
@@ -250,9 +252,9 @@ function* roundRobin(
   previous: UnplannedSchedule | undefined,
 ): IterableIterator<UnplannedSchedule> {
   if (previous !== undefined)
-    for (const schedule of schedules.unplanned([previous.queue, previous.name]))
+    for (const schedule of schedules.unplannedCrons([previous.queue, previous.name]))
       if (compareNames(schedule, previous) > 0) yield schedule;
-  for (const schedule of schedules.unplanned()) {
+  for (const schedule of schedules.unplannedCrons()) {
     if (previous !== undefined && compareNames(schedule, previous) > 0) return;
     yield schedule;
   }

@@ -12,7 +12,7 @@
  * the shard, or when and in which order marks are applied: a shard keeps the highest.
  */
 
-import { encodeFencesEntry } from '../engine/log-entries.js';
+import { encodeTokenFloorEntry } from '../engine/log-entries.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 
 /** The number of locks for which a shard can store fencing tokens before its leader prunes them. */
@@ -34,8 +34,8 @@ export class FencePruner {
     if (!this.#shouldPrune() || now < this.#nextPruneAt) return;
     this.#nextPruneAt = now + PRUNE_INTERVAL_MS_MIN;
     const lowWaterMark = this.#lowestHeldToken();
-    if (this.#shard.machine.fences.lowest < lowWaterMark)
-      this.#shard.propose(toProposal(encodeFencesEntry(lowWaterMark)), null);
+    if (this.#shard.machine.fences.lowestToken < lowWaterMark)
+      this.#shard.propose(toProposal(encodeTokenFloorEntry(lowWaterMark)), null);
   }
 
   deadline(): number {

@@ -9,7 +9,7 @@ import type { Replica } from '../replicas/replica.js';
  * The fraction of an election timeout without a leader of `c` after which an ordinary leader change is ruled out.
  * Members that still refuse a pre-vote after that are in contact with a leader.
  */
-const LEADERLESS_FRACTION = 1 / 2;
+const LEADERLESS_TIMEOUT_FRACTION = 1 / 2;
 /** Election timeouts between transfer attempts. A shard's commands wait while its leadership is transferred. */
 const BACKOFF_ELECTION_TIMEOUTS = 3;
 
@@ -30,7 +30,7 @@ export class IsolationGuard {
   onIterationEnd(now: number): void {
     const { raft } = this.#coordination;
     if (raft.leader !== '') this.#leaderLastKnownAt = now;
-    const isolatedSince = this.#leaderLastKnownAt + LEADERLESS_FRACTION * this.#election_ms;
+    const isolatedSince = this.#leaderLastKnownAt + LEADERLESS_TIMEOUT_FRACTION * this.#election_ms;
     if (now < isolatedSince || now < this.#nextAttemptAt) return;
     const inContact = raft.preVoteRefusersSince(isolatedSince);
     if (inContact.length === 0) return;

@@ -5,9 +5,9 @@ import type { UnplannedSchedule } from '../engine/service.js';
 import type { PlannedCron } from '../services/queues/schedules.js';
 
 /** If the wall clock is at most this far behind the last run, no run is repeated. Clocks can differ this much. */
-const SMALL_CORRECTION_MS = 60_000;
+const SMALL_CLOCK_SET_BACK_MS = 60_000;
 /** If the wall clock is further behind the last run than this, that run had a wrong timestamp and is ignored. */
-const LARGE_CORRECTION_MS = 3 * 3_600_000;
+const LARGE_CLOCK_SET_BACK_MS = 3 * 3_600_000;
 /** Slightly more than the maximum number of schedules in a shard. Each cached search takes about 200 bytes. */
 const SEARCH_CACHE_SIZE_MAX = 16_384;
 
@@ -26,7 +26,7 @@ interface CachedSearch {
 const searchCache = new Map<string, CachedSearch>();
 
 /** Plans the next run of a schedule that is new or has just run. The result can already be overdue. */
-export function planRun({ cron, timezone, last }: UnplannedSchedule, wall: number): NextRun {
+export function planRun({ cron, timezone, lastRunAt }: UnplannedSchedule, wall: number): NextRun {
   try {
     const search = getCachedSearch(cron, timezone);
     const timeAfter = (after: number) => {
@@ -36,7 +36,7 @@ export function planRun({ cron, timezone, last }: UnplannedSchedule, wall: numbe
       }
       return search.next;
     };
-    return { next: chooseRun(timeAfter, last, wall), problem: search.warning, isBlocked: false };
+    return { next: chooseRun(timeAfter, lastRunAt, wall), problem: search.warning, isBlocked: false };
   } catch (error) {
     const problem = `the schedule is suspended until a leader can compute its times: ${describeCronError(cron, error)}`;
     return { next: 0, problem, isBlocked: true };
@@ -47,7 +47,7 @@ export function planRun({ cron, timezone, last }: UnplannedSchedule, wall: numbe
 export function reviewRun(state: PlannedCron, wall: number): NextRun | undefined {
   const { next, problem, isOnTimeline } = state;
   // A plan from a legacy `plan` entry does not record the last run, and a slow clock must not repeat that run.
-  const plan = planRun(state, isOnTimeline && next !== 0 ? wall + SMALL_CORRECTION_MS : wall);
+  const plan = planRun(state, isOnTimeline && next !== 0 ? wall + SMALL_CLOCK_SET_BACK_MS : wall);
   const shouldKeep =
     next !== 0 && (plan.isBlocked || next <= wall || (isOnTimeline && (plan.next === 0 || next <= plan.next)));
   if (shouldKeep)
@@ -59,8 +59,8 @@ export function reviewRun(state: PlannedCron, wall: number): NextRun | undefined
 /** Chooses the next run time. `timeAfter` returns the first matching time after its argument, or 0 if none. */
 function chooseRun(timeAfter: (after: number) => number, last: number, wall: number): number {
   const setBack_ms = last - wall;
-  if (last === 0 || setBack_ms > LARGE_CORRECTION_MS) return timeAfter(wall);
-  if (setBack_ms <= SMALL_CORRECTION_MS) return timeAfter(last);
+  if (last === 0 || setBack_ms > LARGE_CLOCK_SET_BACK_MS) return timeAfter(wall);
+  if (setBack_ms <= SMALL_CLOCK_SET_BACK_MS) return timeAfter(last);
   // A nightly job must not run twice, but a frequent job must not pause for hours, so skip only a single repeat.
   const first = timeAfter(wall);
   if (first === 0 || first > last) return first;

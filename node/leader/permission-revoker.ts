@@ -30,7 +30,7 @@ export class PermissionRevoker {
   readonly #replica: Replica;
   readonly #host: RevokerHost;
   /** The Raft term in which this leader checked all waits and holds against the current permissions, or 0. */
-  #verifiedTerm = 0;
+  #claimsVerifiedInTerm = 0;
   #retryAt = Number.POSITIVE_INFINITY;
 
   constructor(replica: Replica, host: RevokerHost) {
@@ -43,13 +43,13 @@ export class PermissionRevoker {
     const replica = this.#replica;
     // A restarted node replays old revocations, and those permissions may have been granted again since.
     const isCurrent = this.#host.coordination.hasCaughtUp && replica.stopped === null;
-    if (!isCurrent || !replica.raft.isLeader || replica.findOutdated(RULES_V4) !== '') this.reset();
+    if (!isCurrent || !replica.raft.isLeader || replica.findOutdatedMember(RULES_V4) !== '') this.reset();
     else for (const entry of encodeRevokeEntries(revocations)) replica.propose(toProposal(entry, RULES_V4), null);
   }
 
   /** Forces a permission check of all waits and holds, because a snapshot, for example, can hide user changes. */
   reset(): void {
-    this.#verifiedTerm = 0;
+    this.#claimsVerifiedInTerm = 0;
   }
 
   /** Rechecks permissions once per term. Must be called before the replica proposes its batch. */
@@ -58,10 +58,10 @@ export class PermissionRevoker {
     const { raft } = replica;
     replica.holdsProposals = false;
     this.#retryAt = Number.POSITIVE_INFINITY;
-    if (!raft.isLeader || raft.term === this.#verifiedTerm) return;
+    if (!raft.isLeader || raft.term === this.#claimsVerifiedInTerm) return;
     const { coordination, requiresLogin, users } = this.#host;
     if (!requiresLogin && users.size === 0) return;
-    if (coordination.stopped !== null || replica.findOutdated(RULES_V4) !== '')
+    if (coordination.stopped !== null || replica.findOutdatedMember(RULES_V4) !== '')
       this.#retryAt = now + POSTPONED_RETRY_MS;
     else if (
       coordination.suspended ||
@@ -73,7 +73,7 @@ export class PermissionRevoker {
       this.#retryAt = now + CATCH_UP_POLL_MS;
     } else {
       this.#verifyClaims();
-      this.#verifiedTerm = raft.term;
+      this.#claimsVerifiedInTerm = raft.term;
     }
   }
 

@@ -16,7 +16,7 @@ const CHECK_INTERVAL_MS = 100;
 /** Delay before an unapplied expiry is proposed again, because a leadership transfer can drop a proposal. */
 const REPROPOSE_MS = 2000;
 /** Until this fraction of the TTL has passed, a keepalive waits for a regular heartbeat, so idle nodes wake less. */
-const URGENT_TTL_FRACTION = 1 / 2;
+const URGENT_KEEPALIVE_TTL_FRACTION = 1 / 2;
 
 interface UserDirectory extends SessionsProvider {
   readonly users: UserService;
@@ -28,7 +28,7 @@ export class SessionExpirer {
   readonly #replica: Replica;
   readonly #userDirectory: UserDirectory;
   /** On the leader: the cluster time of each session's last acknowledged keepalive. */
-  readonly #renewedAt = new Map<number, number>();
+  readonly #renewedAtBySession = new Map<number, number>();
   /** Sessions for which this leader has acknowledged at least one keepalive. */
   readonly #renewedSessions = new Set<number>();
   /**
@@ -64,7 +64,7 @@ export class SessionExpirer {
       else if (this.#expiryProposedAt.has(session) || this.#userDirectory.sessions.isExpiring(session))
         done(new ConcordError('RETRY', `session ${session} is being closed`));
       else {
-        this.#renewedAt.set(session, Math.max(arrivedAt, this.#renewedAt.get(session) ?? 0));
+        this.#renewedAtBySession.set(session, Math.max(arrivedAt, this.#renewedAtBySession.get(session) ?? 0));
         this.#renewedSessions.add(session);
         done(null);
       }
@@ -75,12 +75,15 @@ export class SessionExpirer {
   // Until this leader acknowledges a keepalive, the client does not know if its session is alive, and may be waiting.
   #isUrgent(session: number): boolean {
     const { ttl_ms = 0 } = this.#userDirectory.sessions.find(session) ?? {};
-    return !this.#renewedSessions.has(session) || (this.idleTimeOf(session) ?? ttl_ms) >= ttl_ms * URGENT_TTL_FRACTION;
+    return (
+      !this.#renewedSessions.has(session) ||
+      (this.idleTimeOf(session) ?? ttl_ms) >= ttl_ms * URGENT_KEEPALIVE_TTL_FRACTION
+    );
   }
 
   /** Returns the cluster time in ms since a session's last keepalive, or undefined if this node does not track it. */
   idleTimeOf(session: number): number | undefined {
-    const renewedAt = this.#renewedAt.get(session);
+    const renewedAt = this.#renewedAtBySession.get(session);
     return renewedAt === undefined ? undefined : Math.max(0, this.#replica.time - renewedAt);
   }
 
@@ -99,7 +102,7 @@ export class SessionExpirer {
   /** Called after applying entries that may have opened or ended sessions. */
   onSessionsChanged(ended: readonly number[]): void {
     for (const session of ended) {
-      this.#renewedAt.delete(session);
+      this.#renewedAtBySession.delete(session);
       this.#renewedSessions.delete(session);
       this.#expiryProposedAt.delete(session);
     }
@@ -119,7 +122,7 @@ export class SessionExpirer {
     if (this.#isTracking) return;
     this.#isTracking = true;
     const now = this.#replica.time;
-    for (const session of this.#userDirectory.sessions.all()) this.#renewedAt.set(session.id, now);
+    for (const session of this.#userDirectory.sessions.all()) this.#renewedAtBySession.set(session.id, now);
     this.#nextCheckAt = now;
   }
 
@@ -132,8 +135,8 @@ export class SessionExpirer {
         next = Math.min(next, proposedAt + REPROPOSE_MS);
         continue;
       }
-      const renewedAt = this.#renewedAt.get(id);
-      if (renewedAt === undefined) this.#renewedAt.set(id, now);
+      const renewedAt = this.#renewedAtBySession.get(id);
+      if (renewedAt === undefined) this.#renewedAtBySession.set(id, now);
       const expiresAt = this.#isUserRemoved(id) ? now : (renewedAt ?? now) + ttl_ms;
       if (expiresAt > now) next = Math.min(next, expiresAt);
       else if (expired.length < ENTRY_SESSIONS_MAX) expired.push(id);
@@ -163,7 +166,7 @@ export class SessionExpirer {
   #stopTracking(): void {
     if (!this.#isTracking) return;
     this.#isTracking = false;
-    this.#renewedAt.clear();
+    this.#renewedAtBySession.clear();
     this.#renewedSessions.clear();
     this.#expiryProposedAt.clear();
     this.#nextCheckAt = Number.POSITIVE_INFINITY;

@@ -16,7 +16,7 @@ export class SessionSweeper {
   readonly #sessionsProvider: SessionsProvider;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
   /** The last index that earlier leaders may have committed. Until it is applied, this replica may lack some lanes. */
-  #inheritedCommit = Number.POSITIVE_INFINITY;
+  #inheritedCommitIndex = Number.POSITIVE_INFINITY;
 
   constructor(shard: Replica, coordination: Replica, directory: SessionsProvider) {
     this.#shard = shard;
@@ -33,11 +33,11 @@ export class SessionSweeper {
     const { raft, applied } = this.#shard;
     if (!raft.isEstablishedLeader) {
       this.requestCheck();
-      this.#inheritedCommit = Number.POSITIVE_INFINITY;
+      this.#inheritedCommitIndex = Number.POSITIVE_INFINITY;
       return;
     }
-    this.#inheritedCommit = Math.min(this.#inheritedCommit, raft.commit);
-    if (applied >= this.#inheritedCommit && now >= this.#nextCheckAt) this.#proposeSweep(now);
+    this.#inheritedCommitIndex = Math.min(this.#inheritedCommitIndex, raft.commit);
+    if (applied >= this.#inheritedCommitIndex && now >= this.#nextCheckAt) this.#proposeSweep(now);
   }
 
   deadline(): number {

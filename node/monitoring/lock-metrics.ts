@@ -6,7 +6,7 @@ import { MODES } from '../services/locks/modes.js';
 import type { MetricsRegistry } from './metrics.js';
 
 export function addLockMetrics(metrics: MetricsRegistry, groups: Groups): void {
-  const counts = groups.counts.locks;
+  const counts = groups.serviceCounts.locks;
   for (const modeNumber of MODES) {
     const mode = lockModeName(modeNumber);
     for (const result of ACQUIRE_RESULTS)

@@ -22,10 +22,10 @@ const SERIES_MAX = 16_384;
 const RESPONSE_ROWS_MAX = 4000;
 
 /** A metric row takes at most this many bytes, unless its labels are long. */
-const ROW_BYTES = 200;
+const METRIC_ROW_BYTES_MAX = 200;
 
 /** Maximum number of user-chosen names that one metric reports at a time. */
-const NAMES_MAX = 32;
+const NAMES_PER_METRIC_MAX = 32;
 
 export type NamedValue = readonly [value: number, name: string];
 
@@ -121,7 +121,7 @@ export class MetricsRegistry {
   ): void {
     const rows = () =>
       read()
-        .slice(0, NAMES_MAX)
+        .slice(0, NAMES_PER_METRIC_MAX)
         .map(([value, labelValue]) => metricRow(name, '', { [label]: labelValue }, value));
     this.#register({ name, labels: {}, rows, isPrivate: true });
   }
@@ -200,7 +200,10 @@ const SCHEMA_ORDER = new Map(Object.keys(METRICS).map((name, i) => [name, i]));
 
 /** Counts rows for the response limit. A row with a long queue name counts as several. */
 function weightedRowCount(rows: readonly MetricRow[]): number {
-  return rows.reduce((sum, [, { queue = '' }]) => sum + 1 + Math.round(Buffer.byteLength(queue) / ROW_BYTES), 0);
+  return rows.reduce(
+    (sum, [, { queue = '' }]) => sum + 1 + Math.round(Buffer.byteLength(queue) / METRIC_ROW_BYTES_MAX),
+    0,
+  );
 }
 
 function sortBySchema(series: readonly MetricSeries[]): MetricSeries[] {

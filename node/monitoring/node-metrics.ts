@@ -6,14 +6,14 @@ import { describeWait } from '../../protocol/schema/latency-breakdown.js';
 import { majorityOf } from '../../protocol/schema/primitives/replication.js';
 import type { Histogram } from '../../protocol/util/histogram.js';
 import { dirtyBytesMax, ENTRY_BATCHES_MAX } from '../checkpoints/checkpoints.js';
-import { BODY_MEMORY_FRACTION } from '../checkpoints/state-storage.js';
+import { MESSAGE_BODY_MEMORY_FRACTION } from '../checkpoints/state-storage.js';
 import type { ResourceName } from '../engine/service.js';
 import type { ProcessProbe } from '../environment/process-probe.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { GroupCommit } from '../groups/group-commit.js';
 import type { Groups } from '../groups/groups.js';
 import type { NodeNetwork } from '../network/network.js';
-import { HELD_MESSAGE_KINDS } from '../raft/durability.js';
+import { HELD_MESSAGES_PER_MEMBER } from '../raft/durability.js';
 import { lastIndexOf } from '../raft/entry-batch.js';
 import type { RaftSettings } from '../raft/types.js';
 import { PENDING_READS_MAX } from '../replicas/pending-reads.js';
@@ -31,7 +31,7 @@ import { addQuorumMetrics } from './quorum-metrics.js';
 export interface MetricSources extends StatusSources {
   readonly commands: CommandHandler;
   readonly reads: ReadHandler;
-  readonly loop: { readonly durations: Histogram };
+  readonly loop: { readonly iterationDurations: Histogram };
   readonly groupCommit: GroupCommit;
   readonly files: NodeFiles;
 }
@@ -45,7 +45,7 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   if (process !== undefined) addProcessMetrics(metrics, process, sources.options.data);
   if (certificate !== undefined)
     metrics.add('certificate_end_time_seconds', {}, () => Math.floor(certificate.expires_at / 1000));
-  metrics.addHistogram('turn_seconds', {}, sources.loop.durations);
+  metrics.addHistogram('turn_seconds', {}, sources.loop.iterationDurations);
   addRequestMetrics(metrics, sources);
   for (const replica of sources.groups.replicas()) {
     addReplicaMetrics(metrics, replica, sources.options.raft, sources.network.connections_max);
@@ -124,7 +124,7 @@ function addReplicaMetrics(
   const requests_max = connections_max * LIMITS.requests_max;
   metrics.addWithLimit('commands_waiting', labels, requests_max, () => replica.commandsWaiting);
   metrics.addWithLimit('reads_waiting', labels, PENDING_READS_MAX, () => replica.readsWaiting);
-  metrics.add('fenced_total', labels, () => counts.fencedCommands);
+  metrics.add('fenced_total', labels, () => counts.fenceRejections);
   metrics.add('term', labels, () => raft.term);
   metrics.add('leads', labels, () => Number(raft.isLeader));
   metrics.add('elections_started_total', labels, () => elections.campaigns);
@@ -143,9 +143,19 @@ function addReplicaMetrics(
   metrics.add('first_index', labels, () => raft.log.first);
   metrics.add('repairing', labels, () => Number(raft.isRepairing));
   metrics.addWithLimit('uncommitted_bytes', labels, settings.uncommitted_bytes_max, () => uncommittedBytes(replica));
-  metrics.addWithLimit('reads_unconfirmed', labels, settings.reads_max, () => raft.queueDepths().reads);
-  metrics.addWithLimit('messages_held', labels, LIMITS.members_max * HELD_MESSAGE_KINDS, () => raft.queueDepths().held);
-  metrics.addWithLimit('appends_in_flight', labels, settings.appends_in_flight_max, () => raft.queueDepths().appends);
+  metrics.addWithLimit('reads_unconfirmed', labels, settings.reads_max, () => raft.queueDepths().pendingReads);
+  metrics.addWithLimit(
+    'messages_held',
+    labels,
+    LIMITS.members_max * HELD_MESSAGES_PER_MEMBER,
+    () => raft.queueDepths().heldMessages,
+  );
+  metrics.addWithLimit(
+    'appends_in_flight',
+    labels,
+    settings.appends_in_flight_max,
+    () => raft.queueDepths().appendsInFlight,
+  );
   metrics.addWithLimit('log_cache_bytes', labels, settings.log_cache_bytes_max, () => raft.log.cachedBytes);
 }
 
@@ -179,8 +189,8 @@ function addResourceUsageMetrics(metrics: MetricsRegistry, replica: Replica): vo
 
 function addCacheLineMetrics(metrics: MetricsRegistry, groups: Groups): void {
   metrics.addNamed('cache_waited_for', 'cache', () => waitersByCache(groups));
-  metrics.add('cache_recalls_total', {}, () => groups.counts.lines.recalls);
-  metrics.add('cache_losses_total', {}, () => groups.counts.lines.losses);
+  metrics.add('cache_recalls_total', {}, () => groups.serviceCounts.cacheLines.recalls);
+  metrics.add('cache_losses_total', {}, () => groups.serviceCounts.cacheLines.lostLines);
 }
 
 /** Counts the requests that wait for each cache to relinquish a cache line, in the shards that this node leads. */
@@ -247,7 +257,7 @@ function addStorageMetrics(metrics: MetricsRegistry, { groups, stateStorage }: M
     metrics.add('message_index_bytes', labels, () => messageBytes(id, 'indexed'));
   }
   const memory = () => groups.messageStores().reduce((bytes, { resident, indexed }) => bytes + resident + indexed, 0);
-  metrics.addWithLimit('message_memory_bytes', {}, budgets.memory_budget * BODY_MEMORY_FRACTION, memory);
+  metrics.addWithLimit('message_memory_bytes', {}, budgets.memory_budget * MESSAGE_BODY_MEMORY_FRACTION, memory);
   metrics.add('base_bytes', {}, () => store.bytes());
   metrics.add('base_full', {}, () => Number(store.isDiskFull));
   metrics.addWithLimit('snapshots_sending', {}, CONCURRENT_SNAPSHOTS_MAX, () => snapshotSender.activeCount);

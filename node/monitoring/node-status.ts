@@ -77,7 +77,8 @@ export function buildNodeState(sources: StatusSources): NodeState {
   let leads = 0;
   for (const replica of groups.replicas()) {
     if (!groups.isMemberOf(replica)) continue;
-    const { group, role, term, leader, commit, first, last, configuration, aim, repairing } = replica.raft.view();
+    const { group, role, term, leader, commit, first, last, configuration, targetMembers, repairing } =
+      replica.raft.view();
     if (role === 'leader') leads++;
     if (role === 'leader' && !replica.suspended) ledMachines.push(replica.machine);
     states[group] = {
@@ -97,7 +98,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
       since_ms: Math.round(groups.roleDuration_ms(group)),
       voters: configuration.voters,
       learners: configuration.learners,
-      aim: aim?.voters ?? null,
+      aim: targetMembers?.voters ?? null,
       ...sources.integrity.statusOf(replica),
     };
   }

@@ -12,7 +12,7 @@ import type { MetricsRegistry } from './metrics.js';
 import { QueueSelection } from './queue-selection.js';
 
 export function addQueueMetrics(metrics: MetricsRegistry, groups: Groups): void {
-  const counts = groups.counts.queues;
+  const counts = groups.serviceCounts.queues;
   for (const state of MESSAGE_STATES)
     metrics.add('queue_states', { state }, () => {
       let messages = 0;
@@ -24,8 +24,8 @@ export function addQueueMetrics(metrics: MetricsRegistry, groups: Groups): void 
     for (const [store, time] of ledShards(groups)) age = Math.max(age, store.readyAge(time));
     return age / 1000;
   });
-  metrics.addHistogram('queue_wait_seconds', {}, counts.latencies.waiting);
-  metrics.addHistogram('queue_process_seconds', {}, counts.latencies.processing);
+  metrics.addHistogram('queue_wait_seconds', {}, counts.latencies.waitTimes);
+  metrics.addHistogram('queue_process_seconds', {}, counts.latencies.processingTimes);
   metrics.add('queue_produced_total', {}, () => counts.produced);
   metrics.add('queue_duplicates_total', {}, () => counts.duplicates);
   metrics.add('queue_deliveries_total', {}, () => counts.deliveries);

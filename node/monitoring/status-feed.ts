@@ -23,7 +23,7 @@ interface Subscriber {
 const TIME_KEYS = new Set(['started_ms', 'since_ms']);
 
 /** Marks a status field as not sent. It differs from the JSON of every value, so the next push includes the field. */
-const NOT_SENT = '?';
+const UNSENT_FIELD_MARKER = '?';
 
 export class StatusFeed {
   readonly #getState: () => NodeState;
@@ -83,7 +83,7 @@ export class StatusFeed {
         subscriber.sequence = sequence;
       } catch (error) {
         // The next push must repeat what this one failed to deliver. Keep the keys, to detect removed Raft groups.
-        for (const key of subscriber.sentJsonByKey.keys()) subscriber.sentJsonByKey.set(key, NOT_SENT);
+        for (const key of subscriber.sentJsonByKey.keys()) subscriber.sentJsonByKey.set(key, UNSENT_FIELD_MARKER);
         this.#onError(error);
       }
       subscriber.sentAt = now;

@@ -133,7 +133,7 @@ export class Bootstrap {
     const expected = this.#expectedPeers;
     // Check for lost data first, because the only surviving members may be missing from this node's settings.
     const knowsOtherIncarnation = peer.bootstrapped && peer.recorded !== '' && peer.recorded !== own.incarnation;
-    if (!isComplete(own) && knowsOtherIncarnation && own.cluster === clusterName(peer.cluster))
+    if (!hasMembersDigest(own) && knowsOtherIncarnation && own.cluster === clusterName(peer.cluster))
       return { action: 'stop', error: unknownMemberError(lostDataMessage(own.node, peer.recorded, own.incarnation)) };
     if (!expected.includes(peer.id))
       return rejectPeer(
@@ -142,10 +142,10 @@ export class Bootstrap {
       );
     if (clusterName(own.cluster) !== clusterName(peer.cluster)) return rejectWrongCluster(own, peer);
     const known = ownValue(own.members, peer.id) ?? '';
-    if (isComplete(own) && known !== peer.incarnation)
+    if (hasMembersDigest(own) && known !== peer.incarnation)
       return rejectPeer('UNKNOWN_MEMBER', lostDataMessage(peer.id, known, peer.incarnation));
-    if (!isComplete(peer)) return this.#advancePhase(withPeer(own, peer));
-    if (isComplete(own) && own.cluster !== peer.cluster) return rejectWrongCluster(own, peer);
+    if (!hasMembersDigest(peer)) return this.#advancePhase(withPeer(own, peer));
+    if (hasMembersDigest(own) && own.cluster !== peer.cluster) return rejectWrongCluster(own, peer);
     if (peer.recorded === '')
       return rejectPeer('UNKNOWN_MEMBER', `${peer.id} belongs to a cluster that does not include ${own.node}`);
     if (peer.recorded !== own.incarnation)
@@ -157,19 +157,19 @@ export class Bootstrap {
   /** The peers that this node accepts: the other initial members until it has met them all, then the known members. */
   get #expectedPeers(): readonly string[] {
     const { cluster, node, members } = this.#identity;
-    return isComplete({ cluster }) ? Object.keys(members) : this.#initialMembers.filter((id) => id !== node);
+    return hasMembersDigest({ cluster }) ? Object.keys(members) : this.#initialMembers.filter((id) => id !== node);
   }
 
   #advancePhase(next: Identity): AdmissionResult {
     let identity = next;
-    if (!isComplete(identity) && this.#expectedPeers.every((id) => ownValue(identity.members, id) !== undefined))
+    if (!hasMembersDigest(identity) && this.#expectedPeers.every((id) => ownValue(identity.members, id) !== undefined))
       identity = this.#completeIdentity(identity);
-    if (isComplete(identity) && !identity.bootstrapped && this.#allPeersAgree(identity.cluster))
+    if (hasMembersDigest(identity) && !identity.bootstrapped && this.#allPeersAgree(identity.cluster))
       identity = { ...identity, bootstrapped: true };
     if (identity === this.#identity) return ACCEPTED;
     this.#identity = identity;
     // A partial member list is not persisted, because it is not announced and nothing depends on it.
-    return isComplete(identity) ? { action: 'remember' } : ACCEPTED;
+    return hasMembersDigest(identity) ? { action: 'remember' } : ACCEPTED;
   }
 
   #completeIdentity(identity: Identity): Identity {
@@ -202,7 +202,7 @@ export function clusterName(cluster: string): string {
 }
 
 /** Returns true if the cluster name has a digest, which means that the node knows all members and accepts no others. */
-export function isComplete({ cluster }: { readonly cluster: string }): boolean {
+export function hasMembersDigest({ cluster }: { readonly cluster: string }): boolean {
   return cluster.includes('#');
 }
 

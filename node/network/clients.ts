@@ -13,7 +13,7 @@ import { FairScheduler, UserShare } from './fair-scheduler.js';
 import { OpenRequests } from './open-requests.js';
 
 /** Above this much queued output, a client gets retryable errors instead of results, so it is not dropped as slow. */
-const RESULTS_BYTES_MAX = LIMITS.outgoing_bytes_max / 2;
+const QUEUED_RESULT_BYTES_MAX = LIMITS.outgoing_bytes_max / 2;
 const CONCURRENT_LARGE_RESPONSES_MAX = 8;
 
 /** An authenticated user's request that has no response yet. */
@@ -38,7 +38,7 @@ export class ClientConnection implements Requester {
   #runningCount = 0;
   readonly #runningBytesByRequest = new Map<number, number>();
   #isClosed = false;
-  #inFlight = 0;
+  #inFlightRequests = 0;
   readonly #largeRequestBytes = new Map<number, number>();
   #isAtRequestLimit = false;
   #isOverBudget = false;
@@ -75,7 +75,7 @@ export class ClientConnection implements Requester {
   }
 
   get inFlight(): number {
-    return this.#inFlight;
+    return this.#inFlightRequests;
   }
 
   get requestBytes(): number {
@@ -84,9 +84,9 @@ export class ClientConnection implements Requester {
 
   /** Counts a new request. `bytes` is 0 unless it is large. At the request limit, reading pauses until half finish. */
   beginRequest(correlation = 0, bytes = 0): void {
-    this.#inFlight++;
+    this.#inFlightRequests++;
     if (bytes > 0) this.#chargeBudgets(correlation, bytes);
-    if (this.#inFlight < LIMITS.requests_max || this.#isAtRequestLimit) return;
+    if (this.#inFlightRequests < LIMITS.requests_max || this.#isAtRequestLimit) return;
     this.#isAtRequestLimit = true;
     this.#updateReading();
   }
@@ -154,18 +154,19 @@ export class ClientConnection implements Requester {
   }
 
   respond(message: WireMessage): void {
-    this.#inFlight--;
+    this.#inFlightRequests--;
     if (this.#share !== undefined && !this.#isClosed)
       this.#releaseShare('correlation' in message ? message.correlation : 0);
     if (this.#largeRequestBytes.size > 0 && 'correlation' in message) this.#releaseBudgets(message.correlation);
-    const fits = message.kind !== 'reply' || this.connection.pendingBytes + message.result.length <= RESULTS_BYTES_MAX;
+    const fits =
+      message.kind !== 'reply' || this.connection.pendingBytes + message.result.length <= QUEUED_RESULT_BYTES_MAX;
     const isWanted =
       this.#openRequests === undefined ||
       !('correlation' in message) ||
       this.#openRequests.complete(message.correlation);
     if (isWanted) this.#send(fits ? message : droppedResponseFailure(message.correlation));
     if (this.#traces !== undefined && 'correlation' in message) this.#finishTrace(message.correlation);
-    if (!this.#isAtRequestLimit || this.#inFlight > LIMITS.requests_max / 2) return;
+    if (!this.#isAtRequestLimit || this.#inFlightRequests > LIMITS.requests_max / 2) return;
     this.#isAtRequestLimit = false;
     this.#updateReading();
   }
@@ -187,7 +188,7 @@ export class ClientConnection implements Requester {
   }
 
   flushIfIdle(): void {
-    if (this.#inFlight === 0) this.connection.flush();
+    if (this.#inFlightRequests === 0) this.connection.flush();
   }
 
   push(message: WireMessage): void {
@@ -252,7 +253,7 @@ export class ClientConnection implements Requester {
 function droppedResponseFailure(correlation: number): WireMessage {
   const error = new ConcordError(
     'OVERLOADED',
-    `the response was dropped: ${RESULTS_BYTES_MAX} bytes of other responses are waiting to be sent`,
+    `the response was dropped: ${QUEUED_RESULT_BYTES_MAX} bytes of other responses are waiting to be sent`,
   );
   return { kind: 'failure', correlation, ...toFailureFields(error), definite: false };
 }

@@ -18,9 +18,9 @@ const IN_FLIGHT_MAX = 64;
 const IN_FLIGHT_BYTES_MAX = 32 << 10;
 
 /** Each user is guaranteed `IN_FLIGHT_MAX` requests or `IN_FLIGHT_BYTES_MAX` bytes per interval of this length. */
-const RATE_INTERVAL_MS = 10;
+const QUOTA_INTERVAL_MS = 10;
 /** Large requests postpone a user's next guaranteed start by at most this time. */
-const RATE_DEBT_MS_MAX = 50;
+const QUOTA_DEBT_MS_MAX = 50;
 
 interface QueuedRequest {
   readonly bytes: number;
@@ -70,7 +70,7 @@ export class UserShare {
   readonly #queue: QueuedRequest[] = [];
   #isDraining = false;
   /** The monotonic time after which the guaranteed rate allows another request. Every started request advances it. */
-  #guaranteedAt = Number.NEGATIVE_INFINITY;
+  #quotaAvailableAt = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
 
   constructor(fairScheduler: FairScheduler) {
@@ -112,7 +112,7 @@ export class UserShare {
 
   #scheduleDrain(): void {
     if (this.#timer !== undefined || this.#queue.length === 0) return;
-    this.#timer = this.#fairScheduler.scheduler.after(RATE_INTERVAL_MS, () => {
+    this.#timer = this.#fairScheduler.scheduler.after(QUOTA_INTERVAL_MS, () => {
       this.#timer = undefined;
       this.#drainQueue();
     });
@@ -123,15 +123,15 @@ export class UserShare {
     this.#inFlightCount++;
     this.#inFlightBytes += bytes;
     const now = this.#fairScheduler.scheduler.now();
-    const cost_ms = RATE_INTERVAL_MS * Math.max(1 / IN_FLIGHT_MAX, bytes / IN_FLIGHT_BYTES_MAX);
-    this.#guaranteedAt = Math.min(
-      Math.max(this.#guaranteedAt, now - RATE_INTERVAL_MS) + cost_ms,
-      now + RATE_DEBT_MS_MAX,
+    const cost_ms = QUOTA_INTERVAL_MS * Math.max(1 / IN_FLIGHT_MAX, bytes / IN_FLIGHT_BYTES_MAX);
+    this.#quotaAvailableAt = Math.min(
+      Math.max(this.#quotaAvailableAt, now - QUOTA_INTERVAL_MS) + cost_ms,
+      now + QUOTA_DEBT_MS_MAX,
     );
   }
 
   #hasCapacity(): boolean {
     if (this.#inFlightCount < IN_FLIGHT_MAX && this.#inFlightBytes < IN_FLIGHT_BYTES_MAX) return true;
-    return this.#guaranteedAt < this.#fairScheduler.scheduler.now() || this.#fairScheduler.isOnlyActiveUser(this);
+    return this.#quotaAvailableAt < this.#fairScheduler.scheduler.now() || this.#fairScheduler.isOnlyActiveUser(this);
   }
 }

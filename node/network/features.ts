@@ -1,6 +1,6 @@
 /** The `name:value` features that members exchange in `hello` and `welcome`. Every release ignores unknown names. */
 import { ownValue } from '../../protocol/util/records.js';
-import { ENTRIES_VERSION } from '../raft/entry-batch.js';
+import { NEWEST_ENTRY_VERSION } from '../raft/entry-batch.js';
 import type { Identity } from '../storage/identity.js';
 import { entryVersionOf, findOutdatedMember, type VersionSources } from './entry-versions.js';
 
@@ -50,7 +50,7 @@ export class MemberFeatures {
       start: starts.at(-1),
       met: ownValue(met, peer),
       election_ms: this.#election_ms,
-      entries: ENTRIES_VERSION,
+      entries: NEWEST_ENTRY_VERSION,
     };
     return Object.entries(own)
       .flatMap(([name, value = '']) => (value === '' ? [] : [`${name}:${value}`]))
@@ -84,7 +84,7 @@ export class MemberFeatures {
   }
 
   /** Returns a member that could not replicate log entries of `version`, or '' if there is none. */
-  findOutdated(version: number, isVoter: (id: string) => boolean = () => true): string {
+  findOutdatedMember(version: number, isVoter: (id: string) => boolean = () => true): string {
     return findOutdatedMember(Object.keys(this.#identity().members), this.#versionSources(), version, isVoter);
   }
 

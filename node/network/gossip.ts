@@ -13,7 +13,7 @@ const PING_ALLOWANCE_MS = 1000;
 /** Link timeouts assume at least this election timeout, because reconnecting costs more than a short stall. */
 export const ELECTION_MS_MIN = 1000;
 /** While a member of release 0.2.0 receives a large frame, it may send only a `clock_ask` at this interval. */
-const LEGACY_IDLE_MS = 5000;
+const LEGACY_EXTRA_IDLE_MS = 5000;
 
 export class Gossip {
   readonly #env: Environment;
@@ -52,7 +52,7 @@ export class Gossip {
   }
 
   /** Returns the connected members that can lead immediately, because they have disk space and have caught up. */
-  readyPeers(): string[] {
+  peersReadyToLead(): string[] {
     return this.peersWithSpace().filter((id) => !this.#peersBehind.has(id));
   }
 
@@ -76,7 +76,9 @@ export class Gossip {
       Number.isFinite(peerElection_ms) ? peerElection_ms : 0,
     );
     return (
-      election_ms + PING_ALLOWANCE_MS + (this.#features.supports(peer, MESSAGE_VERSIONS.addresses) ? 0 : LEGACY_IDLE_MS)
+      election_ms +
+      PING_ALLOWANCE_MS +
+      (this.#features.supports(peer, MESSAGE_VERSIONS.addresses) ? 0 : LEGACY_EXTRA_IDLE_MS)
     );
   }
 

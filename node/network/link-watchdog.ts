@@ -7,7 +7,7 @@ import type { Connection } from '../../protocol/wire/connection.js';
 /** Idle time is counted in checks of this interval, so that a long stall of this process counts as only one check. */
 const CHECK_INTERVAL_MS = 500;
 /** A link's idle timeout is multiplied by this while the connection is slow. */
-const SLOW_LINK_FACTOR = 4;
+const SLOW_LINK_TIMEOUT_FACTOR = 4;
 
 interface WatchedLink {
   readonly idle_ms_max: number;
@@ -54,6 +54,7 @@ function checkIdle(connection: Connection, link: WatchedLink): void {
   link.idle_ms = receivedBytes === link.receivedBytes ? link.idle_ms + CHECK_INTERVAL_MS : 0;
   link.receivedBytes = receivedBytes;
   if (link.idle_ms === 0) return;
-  if (link.idle_ms >= link.idle_ms_max * (connection.isSlow ? SLOW_LINK_FACTOR : 1)) link.onTimeout(link.idle_ms);
+  if (link.idle_ms >= link.idle_ms_max * (connection.isSlow ? SLOW_LINK_TIMEOUT_FACTOR : 1))
+    link.onTimeout(link.idle_ms);
   else connection.send({ kind: 'ping', correlation: 0 });
 }

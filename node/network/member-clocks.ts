@@ -17,7 +17,7 @@ const ROUND_TRIP_MS_MAX = 500;
  */
 const STARTUP_WAIT_MS = 3000;
 /** A clock that moves more than this between two samples was set, because drift alone moves it less. */
-const JUMP_THRESHOLD_MS = 1000;
+const CLOCK_JUMP_THRESHOLD_MS = 1000;
 
 /** Clocks this close count as equal. It is half of the permitted time error of 1 s; sampling can cause the rest. */
 const CLOCK_TOLERANCE_MS = 500;
@@ -38,7 +38,7 @@ export interface MemberClocksHost {
 interface ClockAgreement {
   /** The earliest possible wall-clock time minus the monotonic time, in ms. Undefined if no majority agrees. */
   readonly offset: number | undefined;
-  readonly spread: number;
+  readonly uncertainty_ms: number;
 }
 
 export class MemberClocks {
@@ -84,10 +84,10 @@ export class MemberClocks {
   }
 
   /** Returns the wall-clock time of a majority of clocks in ms since 1970, 0 if unknown, or undefined if pending. */
-  time(configuration: Configuration): number | undefined {
-    const { offset, spread } = this.#agreement(configuration);
+  majorityWallTime(configuration: Configuration): number | undefined {
+    const { offset, uncertainty_ms } = this.#agreement(configuration);
     const now = this.#host.now();
-    if ((offset === undefined || spread > 0) && now < this.#startupWaitUntil) {
+    if ((offset === undefined || uncertainty_ms > 0) && now < this.#startupWaitUntil) {
       const voters = [...configuration.voters, ...configuration.outgoing];
       if (!voters.every((id) => this.#offsetByMember.has(id))) return undefined;
     }
@@ -98,8 +98,8 @@ export class MemberClocks {
    * Returns how much later than `time` the true time can be, in ms. This is 0 if the correct clocks outvote a wrong
    * one. If only two of three clocks are known and they differ, either can be wrong, so it is their difference.
    */
-  spread(configuration: Configuration): number {
-    return this.#agreement(configuration).spread;
+  uncertainty_ms(configuration: Configuration): number {
+    return this.#agreement(configuration).uncertainty_ms;
   }
 
   /** Returns the members whose clocks appear wrong to this node, or null if there are none. */
@@ -120,7 +120,7 @@ export class MemberClocks {
       // Applied to negated offsets, `quorumTime` yields the earliest time that a majority has not passed.
       const latest = negate(quorumTime(configuration, (id) => negate(this.#offsetByMember.get(id))));
       const spread = earliest === undefined || latest === undefined ? 0 : Math.ceil(latest - earliest);
-      agreement = { offset: earliest, spread: spread > CLOCK_TOLERANCE_MS ? spread : 0 };
+      agreement = { offset: earliest, uncertainty_ms: spread > CLOCK_TOLERANCE_MS ? spread : 0 };
       this.#agreements.set(configuration, agreement);
     }
     return agreement;
@@ -147,7 +147,7 @@ export class MemberClocks {
     this.#scheduleSample(member, now + SAMPLE_INTERVAL_MS);
     this.#offsetByMember.set(member, offset);
     this.#agreements = new WeakMap();
-    if (previous === undefined || Math.abs(offset - previous) > JUMP_THRESHOLD_MS) this.#host.onClockJump();
+    if (previous === undefined || Math.abs(offset - previous) > CLOCK_JUMP_THRESHOLD_MS) this.#host.onClockJump();
   }
 }
 

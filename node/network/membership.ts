@@ -11,7 +11,7 @@ import type { Environment } from '../environment/environment.js';
 import { isOlderCopy } from '../storage/boot-ids.js';
 import { OlderCopyError } from '../storage/errors.js';
 import type { Identity, SkippedEntry } from '../storage/identity.js';
-import { Bootstrap, isComplete, type MemberInfo, type PeerIntroduction } from './bootstrap.js';
+import { Bootstrap, hasMembersDigest, type MemberInfo, type PeerIntroduction } from './bootstrap.js';
 import { featureValue, MemberFeatures } from './features.js';
 import { ELECTION_MS_MIN, Gossip } from './gossip.js';
 import type { LinkFailureHandlers } from './link-failures.js';
@@ -254,7 +254,7 @@ export class Membership {
   /** Maps each other member to its address on the cluster map, or to '' if it has none. */
   #recordedAddresses(): Map<string, string> {
     const { members, addresses } = this.identity;
-    const ids = isComplete(this.identity) ? Object.keys(members) : [...this.#options.members.keys()];
+    const ids = hasMembersDigest(this.identity) ? Object.keys(members) : [...this.#options.members.keys()];
     return new Map(ids.map((id) => [id, ownValue(addresses, id) ?? '']));
   }
 
@@ -304,7 +304,7 @@ export class Membership {
     const { members, asOf } = this.#bootstrap.identity;
     const details = { as_of: asOf };
     // A node of another cluster can dial this address. Never send it REMOVED, which would stop it permanently.
-    const isForeign = isComplete(introduction) && introduction.cluster !== this.#bootstrap.identity.cluster;
+    const isForeign = hasMembersDigest(introduction) && introduction.cluster !== this.#bootstrap.identity.cluster;
     if (!isForeign && ownValue(members, id) === undefined && this.#handlers.wasRemoved(id))
       return new ConcordError('REMOVED', `${id} was removed from the cluster`, { details });
     const admission = this.#bootstrap.admitPeer(introduction);
@@ -358,7 +358,7 @@ export class Membership {
   // Peers that connected earlier are waiting to learn that this node knows all members or is bootstrapped.
   #sendIntroduction(peer: string): void {
     const { cluster, incarnation, bootstrapped, members } = this.identity;
-    if (!isComplete(this.identity)) return;
+    if (!hasMembersDigest(this.identity)) return;
     // An introduction is sent only once per connection. If an injected fault would drop it, close the connection, so
     // that a new one is opened after the fault ends.
     const fault = this.partitionError(peer);
@@ -374,7 +374,7 @@ export class Membership {
   }
 
   #reportIfBootstrapped(): void {
-    const isMember = isComplete(this.identity) && this.#bootstrap.identity.bootstrapped;
+    const isMember = hasMembersDigest(this.identity) && this.#bootstrap.identity.bootstrapped;
     if (!isMember || this.#hasReportedBootstrap) return;
     this.#hasReportedBootstrap = true;
     this.#handlers.onBootstrapped();

@@ -278,7 +278,7 @@ export class NodeNetwork {
   }
 
   #clientFeatures(): string[] {
-    const outdated = this.members.features.findOutdated(OPERATIONS['queue.batch'].since);
+    const outdated = this.members.features.findOutdatedMember(OPERATIONS['queue.batch'].since);
     return outdated === '' ? [FEATURE_APPENDS, FEATURE_BATCHES, FEATURE_PONGS] : [FEATURE_APPENDS, FEATURE_PONGS];
   }
 

@@ -31,7 +31,7 @@ export class PeerAddresses {
   }
 
   /** True if the next dial attempt starts a new round through the candidate addresses. */
-  get isRoundOver(): boolean {
+  get isDialRoundOver(): boolean {
     return this.#attempts === 0;
   }
 

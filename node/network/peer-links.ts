@@ -292,7 +292,7 @@ export class PeerLinks {
   #scheduleRedial(peer: PeerLink, delay_ms_min = 0): void {
     if (this.#isStopped || peer.redialTimer !== null || peer.connection !== null || peer.dialling !== null) return;
     const jitter = 0.5 + this.#env.random.uint32() / 0x1_0000_0000;
-    const isEager = this.#isDialler(peer) || !peer.addresses.isRoundOver;
+    const isEager = this.#isDialler(peer) || !peer.addresses.isDialRoundOver;
     const delay_ms = isEager ? Math.max(peer.backoff_ms, delay_ms_min) : PASSIVE_DIAL_DELAY_MS;
     peer.redialTimer = this.#env.scheduler.after(delay_ms * jitter, () => {
       peer.redialTimer = null;
@@ -314,7 +314,7 @@ export class PeerLinks {
     this.#stopHedging(peer);
     if (peer.dialling === null) peer.dialling = attempt;
     else peer.hedge = attempt;
-    if (!this.#isDialler(peer) && peer.addresses.isRoundOver) return;
+    if (!this.#isDialler(peer) && peer.addresses.isDialRoundOver) return;
     peer.hedgeTimer = startDeadline(this.#env.scheduler, this.#options.hedge_ms, () => {
       if (peer.connection === null && peer.dialling !== null) this.#dial(peer);
     });

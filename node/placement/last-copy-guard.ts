@@ -19,7 +19,7 @@ export class LastCopyGuard {
   }
 
   /** Returns the minimum time in ms that the leaving member must still stay, or 0 if it can leave. */
-  requiredStay(leaving: string, staying: readonly string[]): number {
+  remainingStay_ms(leaving: string, staying: readonly string[]): number {
     const files = this.#files();
     const quorum = files.quorumOf(staying);
     const key = [quorum.nodes, quorum.zones, ...staying].join();

@@ -8,7 +8,7 @@ import {
   encodeBootstrapEntry,
   encodePlaceEntry,
   encodeRemovalEntry,
-  encodeSettledEntry,
+  encodeShardsSettledEntry,
   type JoiningNode,
   type ShardMove,
 } from '../engine/log-entries.js';
@@ -40,7 +40,7 @@ export interface PlacementControllerHost {
   /** Returns how long a member has been repairing its data, in ms, or 0 if it is not. */
   repairDuration(id: string): number;
   /** Returns how many ms a leaving member must stay because its files have too few other copies, or 0. */
-  requiredStay(leaving: string, staying: readonly string[]): number;
+  remainingStay_ms(leaving: string, staying: readonly string[]): number;
 }
 
 export interface PlacementSettings {
@@ -105,7 +105,7 @@ export class PlacementController {
       return placement?.epoch === epoch && !placement.settled;
     });
     if (this.#coordination.raft.isEstablishedLeader && newlySettled.length > 0)
-      this.#propose(encodeSettledEntry(newlySettled));
+      this.#propose(encodeShardsSettledEntry(newlySettled));
   }
 
   #reconcile(map: ClusterMap, copies: number, now: number): void {
@@ -120,7 +120,7 @@ export class PlacementController {
     if (nodes.length > 0) this.#proposeMoves(map, nodes, copies);
     this.#removeDrainedMembers(map, members);
     // Poll while a member is leaving or catching up, because no event signals each step.
-    const isChanging = staying.length < members.length || this.#coordination.raft.view().aim !== null;
+    const isChanging = staying.length < members.length || this.#coordination.raft.view().targetMembers !== null;
     if (isChanging) this.#recheckIn(RECHECK_MS);
   }
 
@@ -174,7 +174,7 @@ export class PlacementController {
   #hasLastCopies(leaving: string, members: readonly ClusterMember[]): boolean {
     if (this.#isUnresponsive(leaving)) return false;
     const staying = members.filter(({ state }) => state === 'member').map(({ id }) => id);
-    const stay_ms = this.#host.requiredStay(leaving, staying);
+    const stay_ms = this.#host.remainingStay_ms(leaving, staying);
     if (stay_ms > 0) this.#recheckIn(stay_ms);
     return stay_ms > 0;
   }

@@ -4,13 +4,13 @@ import { send } from './state.js';
 import type { HardState, NodeId, PeerMessage } from './types.js';
 
 /** Two kinds of message wait for a disk write: votes and acknowledgements. One of each can wait per member. */
-export const HELD_MESSAGE_KINDS = 2;
+export const HELD_MESSAGES_PER_MEMBER = 2;
 
 /** Sends a message once the term and vote are durable. Replaces a waiting message of the same kind to the same peer. */
 export function sendWhenDurable(s: RaftState, to: NodeId, message: PeerMessage): void {
-  const sequence = s.isHardStateDirty ? s.writeSequence + 1 : s.hardStateSequence;
-  if (sequence <= s.durableSequence) send(s, to, message);
-  else s.heldMessages.set(`${to} ${message.kind}`, { sequence, term: s.term, outgoing: { to, message } });
+  const writeSequence = s.isHardStateDirty ? s.writeSequence + 1 : s.hardStateSequence;
+  if (writeSequence <= s.durableSequence) send(s, to, message);
+  else s.heldMessages.set(`${to} ${message.kind}`, { writeSequence, term: s.term, outgoing: { to, message } });
 }
 
 export function isHardStateDurable(s: RaftState): boolean {
@@ -48,7 +48,7 @@ export function rewriteUnapplied(s: RaftState, bytes_max: number): void {
   for (const batch of missing)
     if (!s.loadingBatches.has(batch)) {
       s.loadingBatches.add(batch);
-      s.out.loads.push(batch);
+      s.out.batchesToLoad.push(batch);
     }
   if (missing.length === 0) s.unsavedBatches = batches;
 }
@@ -69,7 +69,7 @@ export function onWriteDurable(s: RaftState, sequence: number): number | undefin
     s.pendingWrites.shift();
   }
   for (const [key, held] of s.heldMessages) {
-    if (held.sequence > sequence) continue;
+    if (held.writeSequence > sequence) continue;
     s.heldMessages.delete(key);
     // Drop a held message of an earlier term, because the vote or acknowledgement in it may no longer be valid.
     if (held.term === s.term) send(s, held.outgoing.to, held.outgoing.message);

@@ -21,11 +21,11 @@ const ELECTION_BACKOFF_MS = 50;
 /** Maximum delay before an election if the leader's link has closed, or if a reachable quorum has no leader. */
 const FAST_ELECTION_DELAY_MS = 100;
 /** A failed leader's successor waits this long to campaign, so that the other voters notice the failure first. */
-const SUCCESSOR_DELAY_MS = 5;
+const SUCCESSOR_CAMPAIGN_DELAY_MS = 5;
 /** Maximum jitter before a replica campaigns in place of a candidate with a shorter log, as several may do so. */
-const SUBSTITUTE_DELAY_MS = 10;
+const EARLY_CAMPAIGN_JITTER_MS = 10;
 /** A candidate extends its election timeout by this multiple of the time that it took to persist its own vote. */
-const SLOW_VOTER_FACTOR = 3;
+const VOTE_WRITE_TIME_FACTOR = 3;
 
 /** Starts a PreVote round. Called when the election timer fires. */
 export function campaign(s: RaftState): void {
@@ -35,7 +35,7 @@ export function campaign(s: RaftState): void {
   // While this replica's vote is being written, a new round would only queue behind that write and waste the vote.
   if (!canCampaign(s) || (s.vote !== '' && !isHardStateDurable(s))) return;
   s.electionAttempts++;
-  s.out.changed ||= s.role !== 'precandidate';
+  s.out.hasStateChanged ||= s.role !== 'precandidate';
   s.role = 'precandidate';
   s.isTransferTarget = false;
   startVoteRound(s);
@@ -66,7 +66,7 @@ export function scheduleFailover(s: RaftState): void {
   const isSuccessor = remaining[s.groupNumber % remaining.length] === s.self;
   campaignWithin(
     s,
-    isSuccessor ? SUCCESSOR_DELAY_MS : (FAST_ELECTION_DELAY_MS + randomDelay(s, FAST_ELECTION_DELAY_MS)) / 2,
+    isSuccessor ? SUCCESSOR_CAMPAIGN_DELAY_MS : (FAST_ELECTION_DELAY_MS + randomDelay(s, FAST_ELECTION_DELAY_MS)) / 2,
   );
 }
 
@@ -103,13 +103,13 @@ export function onVoteRequest(s: RaftState, from: NodeId, request: VoteRequest):
   const protectsLeader = hasLeaderContact && !request.transfer;
   const isLogUpToDate = isUpToDate(s, request.lastTerm, request.lastIndex);
   if (pre) {
-    if (protectsLeader) s.cutOffAt.set(from, s.now);
+    if (protectsLeader) s.cutOffAtByPeer.set(from, s.now);
     else if (shouldIgnorePreVote(s, from, request)) return;
     // A pre-vote changes no state, so it can be granted even if another candidate has the real vote of that term.
     const granted = request.term > s.term && isLogUpToDate && !protectsLeader && s.repair === null;
     if (granted) send(s, from, makeReply(true, request.term));
     else refuse();
-    if (!isLogUpToDate && !protectsLeader) campaignInstead(s);
+    if (!isLogUpToDate && !protectsLeader) campaignForStaleCandidate(s);
     return;
   }
   if (request.term > s.term && !protectsLeader)
@@ -155,7 +155,7 @@ export function onVoteDurable(s: RaftState, write_ms: number): void {
   if (s.role === 'leader' || s.leader !== '' || s.vote === '') return;
   resetElectionTimer(s);
   if (s.role !== 'candidate') return;
-  s.electionAt += SLOW_VOTER_FACTOR * write_ms;
+  s.electionAt += VOTE_WRITE_TIME_FACTOR * write_ms;
   startVoteRound(s);
   s.votes.set(s.self, true);
   advanceIfWon(s);
@@ -165,9 +165,9 @@ export function onVoteDurable(s: RaftState, write_ms: number): void {
  * Campaigns early because another member has lost the leader but cannot get this replica's vote: that member's log is
  * shorter, possibly due to thrifty replication. Does nothing if an election has begun since the last leader.
  */
-function campaignInstead(s: RaftState): void {
+function campaignForStaleCandidate(s: RaftState): void {
   if (s.role !== 'follower' || s.log.lastTerm !== s.term) return;
-  s.electionAt = Math.min(s.electionAt, s.now + randomDelay(s, SUBSTITUTE_DELAY_MS));
+  s.electionAt = Math.min(s.electionAt, s.now + randomDelay(s, EARLY_CAMPAIGN_JITTER_MS));
 }
 
 /**
@@ -200,7 +200,7 @@ function becomeCandidate(s: RaftState): void {
   clearLeader(s);
   s.role = 'candidate';
   enterTerm(s, s.term + 1, s.self);
-  s.out.changed = true;
+  s.out.hasStateChanged = true;
   s.votes.clear();
 }
 

@@ -16,8 +16,8 @@ export function appendBatch(s: RaftState, batch: EntryBatch): void {
 export function truncateLog(s: RaftState, index: number): void {
   invariant(index > s.commit, `entry ${index} is committed (${s.commit}) and must not be truncated`);
   invariant(
-    index > s.verifiedIndex,
-    `entry ${index} matches the leader's log (${s.verifiedIndex}) and must not be truncated`,
+    index > s.leaderMatchIndex,
+    `entry ${index} matches the leader's log (${s.leaderMatchIndex}) and must not be truncated`,
   );
   s.log.truncate(index);
   s.appendTimes.truncate(index);
@@ -39,14 +39,14 @@ export function advanceCommit(s: RaftState, index: number): void {
   }
   s.commit = index;
   s.knownCommit = Math.max(s.knownCommit, index);
-  for (const read of s.reads) if (read.index < 0 && s.commit >= s.termStart) read.index = s.commit;
+  for (const read of s.reads) if (read.index < 0 && s.commit >= s.termStartIndex) read.index = s.commit;
 }
 
 /**
  * Makes the leader track the members of the active configuration. New members are sent entries from `next` on. A
  * removed member stays tracked while it is connected, until it has learned of its removal.
  */
-export function trackMembers(s: RaftState, next: number): void {
+export function syncFollowerProgress(s: RaftState, next: number): void {
   const members = otherMembers(s);
   for (const [id, progress] of s.progress) {
     progress.isLeaving = !members.includes(id);
@@ -62,11 +62,11 @@ function activateConfiguration(s: RaftState, batch: EntryBatch): void {
   if (configuration === null) return;
   s.configurations.push({ index: batch.first, configuration });
   onConfigurationChanged(s);
-  if (s.role === 'leader') trackMembers(s, batch.first);
+  if (s.role === 'leader') syncFollowerProgress(s, batch.first);
 }
 
 function releaseCommittedBytes(s: RaftState, commit: number): void {
-  let index = Math.max(s.commit + 1, s.termStart);
+  let index = Math.max(s.commit + 1, s.termStartIndex);
   while (index <= commit) {
     const batch = s.log.batchAt(index);
     if (batch === undefined) return;

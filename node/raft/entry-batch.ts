@@ -33,7 +33,7 @@ const BATCH_FORMAT = 1;
  * The newest entry version that this release's state machines support. An entry batch states the lowest version that
  * covers all its entries, so an older node rejects the batch instead of applying it differently.
  */
-export const ENTRIES_VERSION = 4;
+export const NEWEST_ENTRY_VERSION = 4;
 
 // Offsets of the header fields, relative to the end of the group name.
 const TERM_OFFSET = 0;
@@ -96,7 +96,7 @@ export function decodeEntryBatch(bytes: Buffer): EntryBatch {
   const time = bytes.readUIntBE(fieldsAt + TIME_OFFSET, 6);
   const version = bytes.readUInt16BE(fieldsAt + VERSION_OFFSET);
   const count = bytes.readUInt32BE(fieldsAt + COUNT_OFFSET);
-  if (version > ENTRIES_VERSION)
+  if (version > NEWEST_ENTRY_VERSION)
     throw new EntryBatchError(`log entries of version ${version} are not supported; run a newer version of Concord`);
   if (count === 0 || first === 0 || term === 0)
     throw new EntryBatchError('the entry batch has no entries, index or term');

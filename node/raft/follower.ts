@@ -45,20 +45,20 @@ export function onAppend(s: RaftState, from: NodeId, message: AppendRequest): vo
   const lastBatch = batches.at(-1);
   // Only the entries that this append covers are verified. The rest of the log may still differ from the leader's.
   const verified = Math.max(start.index, lastBatch === undefined ? message.previousIndex : lastIndexOf(lastBatch));
-  s.verifiedIndex = Math.max(s.verifiedIndex, verified);
+  s.leaderMatchIndex = Math.max(s.leaderMatchIndex, verified);
   s.knownCommit = Math.max(s.knownCommit, message.commit);
   advanceCommit(s, Math.min(message.commit, verified));
-  s.ackOwed = true;
-  if (s.log.durable >= s.verifiedIndex) acknowledgeEntries(s);
+  s.owesAckToLeader = true;
+  if (s.log.durable >= s.leaderMatchIndex) acknowledgeEntries(s);
   requestRepairTarget(s);
   checkRepairComplete(s);
 }
 
 /** If an acknowledgement is owed, sends the leader the highest durable, verified index. Called after each write. */
 export function acknowledgeEntries(s: RaftState): void {
-  if (!s.ackOwed || s.leader === '') return;
-  const match = Math.min(s.log.durable, s.verifiedIndex);
-  if (match === s.verifiedIndex) s.ackOwed = false;
+  if (!s.owesAckToLeader || s.leader === '') return;
+  const match = Math.min(s.log.durable, s.leaderMatchIndex);
+  if (match === s.leaderMatchIndex) s.owesAckToLeader = false;
   sendWhenDurable(s, s.leader, makeAppendReply(s, false, match, 0, 0));
 }
 

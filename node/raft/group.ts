@@ -60,7 +60,7 @@ export type ProposalRejection = 'not leader' | 'handing over' | 'too much uncomm
  * A member counts as cut off from the leader for this many election timeouts after its pre-vote request. A leaderless
  * replica sends one at least every two timeouts, and one request may be lost.
  */
-const CUT_OFF_TIMEOUTS = 4;
+const CUT_OFF_ELECTION_TIMEOUTS = 4;
 
 export class RaftGroup {
   readonly #state: RaftState;
@@ -258,7 +258,7 @@ export class RaftGroup {
   endRepair(): void {
     endRepair(this.#state);
     // If the leader has verified any entries, notify it that this replica can now be a voter or transfer target.
-    this.#state.ackOwed = this.#state.verifiedIndex > 0;
+    this.#state.owesAckToLeader = this.#state.leaderMatchIndex > 0;
     acknowledgeEntries(this.#state);
   }
 
@@ -292,11 +292,11 @@ export class RaftGroup {
     this.#isDirty = false;
     const outbox = { ...s.out };
     s.out.messages = [];
-    s.out.reads = [];
-    s.out.loads = [];
-    s.out.snapshots = [];
-    s.out.repaired = false;
-    s.out.changed = false;
+    s.out.readResults = [];
+    s.out.batchesToLoad = [];
+    s.out.snapshotTargets = [];
+    s.out.isRepairComplete = false;
+    s.out.hasStateChanged = false;
     s.out.stepDownReason = '';
     return outbox;
   }
@@ -331,7 +331,7 @@ export class RaftGroup {
   }
 
   /** On a leader, the lowest match index of replicating members that responded within `ms`, or Infinity if none. */
-  lowestActiveMatch(ms: number, now: number): number {
+  lowestActiveMatchIndex(ms: number, now: number): number {
     let index = Number.POSITIVE_INFINITY;
     for (const { isConnected, state, contactAt, match } of this.#state.progress.values())
       if (isConnected && state !== 'snapshot' && match > 0 && now - contactAt < ms) index = Math.min(index, match);
@@ -353,8 +353,10 @@ export class RaftGroup {
 
   /** True if the member recently requested a pre-vote while this replica was in contact with the leader. */
   isCutOff(id: NodeId, now: number): boolean {
-    const { cutOffAt, settings } = this.#state;
-    return now - (cutOffAt.get(id) ?? Number.NEGATIVE_INFINITY) < CUT_OFF_TIMEOUTS * settings.election_ms;
+    const { cutOffAtByPeer, settings } = this.#state;
+    return (
+      now - (cutOffAtByPeer.get(id) ?? Number.NEGATIVE_INFINITY) < CUT_OFF_ELECTION_TIMEOUTS * settings.election_ms
+    );
   }
 
   queueDepths(): RaftQueueDepths {
@@ -426,7 +428,7 @@ export class RaftGroup {
   }
   /** True on a leader that has committed the no-op entry of its term. */
   get isEstablishedLeader(): boolean {
-    return this.#state.role === 'leader' && this.#state.commit >= this.#state.termStart;
+    return this.#state.role === 'leader' && this.#state.commit >= this.#state.termStartIndex;
   }
   /** Returns the cluster time in ms. On a leader it also advances between events. */
   clusterTimeAt(now: number): number {
@@ -455,8 +457,11 @@ export class RaftGroup {
   // Most idle heartbeats and disk writes produce no output, and the loop iteration can then skip this Raft group.
   #markDirtyIfChanged(): void {
     const { applied, commit, out } = this.#state;
-    const { messages, reads, loads, snapshots, repaired, changed } = out;
-    const hasOutput = repaired || changed || messages.length + reads.length + loads.length + snapshots.length > 0;
+    const { messages, readResults, batchesToLoad, snapshotTargets, isRepairComplete, hasStateChanged } = out;
+    const hasOutput =
+      isRepairComplete ||
+      hasStateChanged ||
+      messages.length + readResults.length + batchesToLoad.length + snapshotTargets.length > 0;
     if (hasOutput || applied < commit || hasUnsavedChanges(this.#state)) this.#markDirty();
   }
 

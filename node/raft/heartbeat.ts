@@ -14,7 +14,7 @@ const RESEND_DOUBLINGS_MAX = 6;
 export function heartbeatFor(s: RaftState, peer: NodeId, round: number): Heartbeat['groups'][number] | null {
   const progress = s.progress.get(peer);
   if (s.role !== 'leader' || progress === undefined) return null;
-  if (progress.firstRound === 0) progress.firstRound = round;
+  if (progress.firstHeartbeatRound === 0) progress.firstHeartbeatRound = round;
   // Cap the commit index at the peer's match index, because the peer's log may differ after that index.
   return [s.group, s.term, Math.min(progress.match, s.commit), clusterTime(s)];
 }
@@ -31,7 +31,7 @@ export function onHeartbeat(s: RaftState, from: NodeId, term: number, commit: nu
   s.knownCommit = Math.max(s.knownCommit, commit);
   if (s.repair !== null) {
     // The leader may rely on acknowledgements of lost entries, so commit only what was verified since the loss.
-    advanceCommit(s, Math.min(commit, s.verifiedIndex));
+    advanceCommit(s, Math.min(commit, s.leaderMatchIndex));
     retryRepairTarget(s);
   } else {
     // A heartbeat's commit index never exceeds what this replica acknowledged, so a shorter log means data loss.
@@ -59,15 +59,16 @@ export function onHeartbeatReply(
   const progress = s.progress.get(from);
   if (s.role !== 'leader' || progress === undefined) return;
   // Heartbeat rounds are numbered per node, not per group, so ignore replies to rounds before this leadership.
-  if (progress.firstRound === 0 || round < progress.firstRound) return;
-  progress.round = Math.max(progress.round, round);
+  if (progress.firstHeartbeatRound === 0 || round < progress.firstHeartbeatRound) return;
+  progress.lastAckedRound = Math.max(progress.lastAckedRound, round);
   progress.contactAt = Math.max(progress.contactAt, sentAt);
   postponeQuorumCheck(s);
   // Retry if the member answers heartbeats but its append reply is overdue: a message was lost or a snapshot failed.
   const hasPendingEntries = progress.appendsInFlight > 0 || progress.next <= s.log.last;
   const needsProgress = progress.state === 'snapshot' ? !progress.isSendingSnapshot : hasPendingEntries;
   const isOverdue =
-    sentAt - progress.waitingSince > s.settings.resend_ms * 2 ** Math.min(progress.resendCount, RESEND_DOUBLINGS_MAX);
+    sentAt - progress.awaitingReplySince >
+    s.settings.resend_ms * 2 ** Math.min(progress.resendCount, RESEND_DOUBLINGS_MAX);
   if (needsProgress && isOverdue && !progress.isLoading) {
     progress.resendCount++;
     sendProbe(s, from, progress.resendIndex);

@@ -49,7 +49,7 @@ export interface RaftGroupOptions {
 }
 
 /** Memory limit for entry batches read back from disk, as a multiple of `append_bytes_max`. Followers share them. */
-const RELOADED_APPENDS_MAX = 8;
+const RELOADED_BYTES_FACTOR = 8;
 
 export function createRaftState(options: RaftGroupOptions): RaftState {
   const { group, self, settings, random, hardState, checkpoint = null, repairing = false, now } = options;
@@ -57,7 +57,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
   const log = new RaftLog(
     options.batches,
     settings.log_cache_bytes_max,
-    RELOADED_APPENDS_MAX * settings.append_bytes_max,
+    RELOADED_BYTES_FACTOR * settings.append_bytes_max,
     checkpoint ?? INITIAL_LOG_START,
   );
   // If the disk was corrupt, the newest hard state may be lost, so the log can have a later term.
@@ -92,22 +92,22 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     ],
     now,
     time: Math.max(log.lastTime, checkpoint?.time ?? 0),
-    timeTerm: log.lastTerm,
+    timeSourceTerm: log.lastTerm,
     timeUpdatedAt: now,
     electionAt: 0,
     leaderContactAt: Number.NEGATIVE_INFINITY,
-    verifiedIndex: 0,
+    leaderMatchIndex: 0,
     knownCommit: 0,
-    ackOwed: false,
-    forwardedReads: new Map(),
+    owesAckToLeader: false,
+    forwardedAtByRead: new Map(),
     votes: new Map(),
     electionAttempts: 0,
     isTransferTarget: false,
     connectedPeers: new Set(),
     preVoteRefusedAt: new Map(),
-    cutOffAt: new Map(),
+    cutOffAtByPeer: new Map(),
     progress: new Map(),
-    termStart: 0,
+    termStartIndex: 0,
     transfer: null,
     membership: null,
     uncommittedBytes: 0,
@@ -129,7 +129,15 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     heldMessages: new Map(),
     loadingBatches: new Set(),
     repair: repairing ? createRepairState() : null,
-    out: { messages: [], reads: [], loads: [], snapshots: [], repaired: false, changed: true, stepDownReason: '' },
+    out: {
+      messages: [],
+      readResults: [],
+      batchesToLoad: [],
+      snapshotTargets: [],
+      isRepairComplete: false,
+      hasStateChanged: true,
+      stepDownReason: '',
+    },
   };
   becomeFollower(s, s.term, '', '');
   // A sole voter campaigns immediately instead of waiting for the election timeout.

@@ -20,8 +20,8 @@ export function checkInvariants(s: RaftState): void {
   );
   invariant(s.durableTerm <= s.term, `the term on disk, ${s.durableTerm}, exceeds the current term ${s.term}`);
   invariant(
-    s.verifiedIndex <= log.last,
-    `the log is recorded as matching the leader's up to entry ${s.verifiedIndex}, but ends at entry ${log.last}`,
+    s.leaderMatchIndex <= log.last,
+    `the log is recorded as matching the leader's up to entry ${s.leaderMatchIndex}, but ends at entry ${log.last}`,
   );
   invariant(
     log.lastTerm <= s.term,
@@ -51,7 +51,7 @@ export function checkInvariants(s: RaftState): void {
       "a non-leader must not track follower progress or hold a leader's pending reads",
     );
     invariant(s.transfer === null, 'a non-leader must not have a leadership transfer in progress');
-    invariant(s.out.snapshots.length === 0, 'a non-leader must not send snapshots');
+    invariant(s.out.snapshotTargets.length === 0, 'a non-leader must not send snapshots');
     invariant(s.electionAt < Number.POSITIVE_INFINITY, 'a non-leader must have an election timer');
   }
   invariant(
@@ -71,10 +71,10 @@ function checkLeader(s: RaftState): void {
   invariant(s.electionAt === Number.POSITIVE_INFINITY, 'a leader must not have an election timer');
   invariant(isVoter(configurationOf(s), s.self), 'a leader must be a voter');
   invariant(
-    s.termStart <= s.log.start.index || s.log.termAt(s.termStart) === s.term,
+    s.termStartIndex <= s.log.start.index || s.log.termAt(s.termStartIndex) === s.term,
     "a leader's initial no-op entry must have the current term, unless the entry was compacted",
   );
-  invariant(s.forwardedReads.size === 0, 'a leader must not forward reads');
+  invariant(s.forwardedAtByRead.size === 0, 'a leader must not forward reads');
   invariant(s.uncommittedBytes >= 0, "the leader's count of uncommitted bytes must not be negative");
   const members = otherMembers(s);
   invariant(

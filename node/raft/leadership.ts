@@ -1,5 +1,5 @@
 /** A leader's duties: starting its term, checking its quorum, and transferring leadership (thesis 3.10). */
-import { trackMembers } from './entries.js';
+import { syncFollowerProgress } from './entries.js';
 import type { FollowerProgress } from './progress.js';
 import { isVoter, quorumValue } from './quorum.js';
 import { appendAsLeader, replicateAll, replicateNow } from './replication.js';
@@ -26,7 +26,7 @@ const SLOW_DISK_FACTOR = 4;
  * A quorum check is postponed only if it is due within this fraction of an election timeout. That is early enough for
  * an idle group's next heartbeat round, and rare when reads cause many rounds.
  */
-const CHECK_POSTPONE_FRACTION = 2 / 3;
+const QUORUM_CHECK_POSTPONE_FRACTION = 2 / 3;
 
 /** Makes this replica leader and appends a no-op, which commits earlier entries and unblocks reads (paper 5.4.2, 8). */
 export function becomeLeader(s: RaftState): void {
@@ -40,11 +40,11 @@ export function becomeLeader(s: RaftState): void {
   s.transfer = null;
   s.uncommittedBytes = 0;
   s.quorumCheckAt = s.now + s.settings.election_ms;
-  s.out.changed = true;
+  s.out.hasStateChanged = true;
   s.membership = { target: null, catchUpIndex: 0, roundStartedAt: Number.NEGATIVE_INFINITY, nextTransferAt: s.now };
   s.progress.clear();
-  trackMembers(s, s.log.last + 1);
-  s.termStart = s.log.last + 1;
+  syncFollowerProgress(s, s.log.last + 1);
+  s.termStartIndex = s.log.last + 1;
   appendAsLeader(s, [{ kind: NOOP_ENTRY, payload: Buffer.alloc(0) }]);
   replicateAll(s);
 }
@@ -115,7 +115,7 @@ export function checkLeadership(s: RaftState): void {
 /** After a heartbeat reply, postpones a quorum check that would pass, so that an idle leader need not wake for it. */
 export function postponeQuorumCheck(s: RaftState): void {
   const { election_ms } = s.settings;
-  if (s.pendingWrites.length > 0 || s.quorumCheckAt - s.now > election_ms * CHECK_POSTPONE_FRACTION) return;
+  if (s.pendingWrites.length > 0 || s.quorumCheckAt - s.now > election_ms * QUORUM_CHECK_POSTPONE_FRACTION) return;
   s.quorumCheckAt = Math.max(s.quorumCheckAt, quorumContactAt(s) + election_ms);
 }
 

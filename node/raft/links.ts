@@ -27,7 +27,7 @@ export function onLinkDown(s: RaftState, peer: NodeId): void {
   if (progress !== undefined) {
     progress.isConnected = false;
     progress.becomeProbe(progress.resendIndex);
-    s.out.snapshots = s.out.snapshots.filter((id) => id !== peer);
+    s.out.snapshotTargets = s.out.snapshotTargets.filter((id) => id !== peer);
     if (progress.isLeaving) s.progress.delete(peer);
   }
   // A transfer target that was sent TimeoutNow may already be campaigning, so keep waiting for it.

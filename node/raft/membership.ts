@@ -16,7 +16,7 @@ import { activeConfiguration, configurationOf, type RaftState } from './state.js
 import { CONFIGURATION_ENTRY, type Configuration, type Members, type NodeId, type VoteRequest } from './types.js';
 
 /** Election timeouts between a leaving leader's attempts to transfer leadership. Each attempt delays clients. */
-const LEAVE_RETRY_TIMEOUTS = 5;
+const LEAVE_RETRY_ELECTION_TIMEOUTS = 5;
 
 export function setTargetMembers(s: RaftState, target: Members | null): void {
   if (s.membership === null) return;
@@ -34,10 +34,10 @@ export function advanceMembership(s: RaftState): void {
   const isJoint = configuration.outgoing.length > 0;
   // Only after committing an entry of its own term does a leader know that the last change is complete and no later one
   // was committed. Without this wait, single-member changes allowed two disjoint majorities (thesis errata).
-  if ((membership.target === null && !isJoint) || s.commit < Math.max(index, s.termStart)) return;
+  if ((membership.target === null && !isJoint) || s.commit < Math.max(index, s.termStartIndex)) return;
   if (isJoint && !configuration.voters.includes(s.self)) {
     if (s.now >= membership.nextTransferAt && beginTransfer(s, bestTransferTarget(s)))
-      membership.nextTransferAt = s.now + LEAVE_RETRY_TIMEOUTS * s.settings.election_ms;
+      membership.nextTransferAt = s.now + LEAVE_RETRY_ELECTION_TIMEOUTS * s.settings.election_ms;
     return;
   }
   const next = nextConfiguration(configuration, membership.target, (voters) => areCaughtUp(s, voters));

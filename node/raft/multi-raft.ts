@@ -15,8 +15,8 @@ import type {
 } from './types.js';
 
 /** Send times of heartbeat rounds are sampled at most this often per election timeout, and kept for two timeouts. */
-const SAMPLES_PER_TIMEOUT = 64;
-const ROUND_SAMPLES_MAX = 2 * SAMPLES_PER_TIMEOUT;
+const ROUND_SAMPLES_PER_TIMEOUT = 64;
+const ROUND_SAMPLES_MAX = 2 * ROUND_SAMPLES_PER_TIMEOUT;
 /**
  * Heartbeat interval while nothing new is committed, as a fraction of the election timeout (at least `heartbeat_ms`).
  * It is long enough to be cheap, and short enough that voters stay eligible as transfer targets.
@@ -126,7 +126,7 @@ export class MultiRaft {
     this.#hasChanges = false;
     this.#lastHeartbeatAt = now;
     const idle_ms = Math.max(heartbeat_ms, election_ms * IDLE_HEARTBEAT_FRACTION);
-    this.#nextHeartbeatAt = now + Math.min(hasChanges ? heartbeat_ms : idle_ms, this.#intervalLimit_ms());
+    this.#nextHeartbeatAt = now + Math.min(hasChanges ? heartbeat_ms : idle_ms, this.#heartbeat_ms_max());
     this.#sampleRound(now);
     for (const peer of this.#electionTimeoutByPeer.keys()) {
       const groups: Heartbeat['groups'] = [];
@@ -184,14 +184,14 @@ export class MultiRaft {
   }
 
   /** The longest heartbeat interval that is safe for peers whose election timeout is shorter than this node's. */
-  #intervalLimit_ms(): number {
+  #heartbeat_ms_max(): number {
     const shortest = Math.min(...this.#electionTimeoutByPeer.values());
     return shortest < this.#settings.election_ms ? shortest * IDLE_HEARTBEAT_FRACTION : Number.POSITIVE_INFINITY;
   }
 
   #sampleRound(now: number): void {
     const last = this.#roundSamples.at(-1);
-    if (last !== undefined && now - last.sentAt < this.#settings.election_ms / SAMPLES_PER_TIMEOUT) return;
+    if (last !== undefined && now - last.sentAt < this.#settings.election_ms / ROUND_SAMPLES_PER_TIMEOUT) return;
     this.#roundSamples.push({ round: this.#round, sentAt: now });
     if (this.#roundSamples.length > ROUND_SAMPLES_MAX) this.#roundSamples.shift();
   }

@@ -22,13 +22,13 @@ export class FollowerProgress {
   match = 0;
   next: number;
   /** The first heartbeat round that this leader sent to the member, or 0. Replies to earlier rounds are ignored. */
-  firstRound = 0;
+  firstHeartbeatRound = 0;
   /** Highest heartbeat round that the member answered as a follower in this leader's term. */
-  round = 0;
+  lastAckedRound = 0;
   /** Send time of the last heartbeat that the member answered, which is a lower bound for its last contact. */
   contactAt: number;
   /** When the leader began to wait for the member's next append reply, in monotonic ms. */
-  waitingSince = 0;
+  awaitingReplySince = 0;
   lastAppendAt = Number.NEGATIVE_INFINITY;
   /** Until when thrifty replication withholds new entries from the member, or null if it does not. */
   deferredUntil: number | null = null;
@@ -69,7 +69,7 @@ export class FollowerProgress {
   /** Estimates the member's time to persist entries, in ms. When idle, the estimate expires, as a disk can recover. */
   estimateLatency(now: number): number {
     const [append] = this.#inFlight;
-    if (append === undefined) return now - this.waitingSince > ACK_LATENCY_TTL_MS ? 0 : this.ackLatency_ms;
+    if (append === undefined) return now - this.awaitingReplySince > ACK_LATENCY_TTL_MS ? 0 : this.ackLatency_ms;
     return Math.max(this.ackLatency_ms, now - append.sentAt);
   }
 
@@ -87,7 +87,7 @@ export class FollowerProgress {
   }
 
   onSent(last: number, bytes: number, now: number): void {
-    if (this.#inFlight.length === 0) this.waitingSince = now;
+    if (this.#inFlight.length === 0) this.awaitingReplySince = now;
     this.lastAppendAt = now;
     this.sendTimes.record(last, now);
     this.#inFlight.push({ last, bytes, sentAt: Math.min(now, this.#unackedSince) });
@@ -104,7 +104,7 @@ export class FollowerProgress {
     }
     this.#unackedSince = Number.POSITIVE_INFINITY;
     this.resendCount = 0;
-    this.waitingSince = now;
+    this.awaitingReplySince = now;
     // A late acknowledgement from before a snapshot changes nothing, unless it makes the snapshot unnecessary.
     if (this.state !== 'snapshot' || match >= this.next - 1) {
       // The append was accepted, so the logs match up to what was sent, even if some of it is not durable yet.

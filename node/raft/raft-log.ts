@@ -26,7 +26,7 @@ export interface LogSlice {
   /** Index of the last entry in `batches`, or the index before the slice if `batches` is empty. */
   readonly last: number;
   /** Entry batches to read from disk, in order. Retry once the first is loaded. Empty unless `batches` is empty. */
-  readonly missing: readonly EntryBatch[];
+  readonly batchesToLoad: readonly EntryBatch[];
 }
 
 /** A read-only view of the log. Only the consensus core changes the log, because it tracks what is unsaved. */
@@ -248,7 +248,7 @@ export class RaftLog {
       if (batch === undefined || next > lastIndexOf(batch)) break;
       if (batch.bytes === null) {
         if (batches.length > 0) break;
-        return { batches, bytes, last: next - 1, missing: this.#unloadedBatches(i, bytes_max) };
+        return { batches, bytes, last: next - 1, batchesToLoad: this.#unloadedBatches(i, bytes_max) };
       }
       const sliced = sliceBatch(batch, next, lastIndexOf(batch));
       if (batches.length > 0 && bytes + sliced.size > bytes_max) break;
@@ -256,7 +256,7 @@ export class RaftLog {
       bytes += sliced.size;
       next = lastIndexOf(sliced) + 1;
     }
-    return { batches, bytes, last: next - 1, missing: [] };
+    return { batches, bytes, last: next - 1, batchesToLoad: [] };
   }
 
   /** Returns false if the entry batch has left the log. @throws EntryBatchError if `bytes` is another batch */

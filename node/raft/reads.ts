@@ -11,11 +11,11 @@ import type { NodeId, ReadIndex, ReadIndexReply } from './types.js';
  * sent after the read arrived can confirm it. A non-urgent read waits for the next regular round.
  */
 export function requestReadIndex(s: RaftState, from: NodeId, context: number, round: number, isUrgent = true): void {
-  const read: UnconfirmedRead = { from, context, index: s.commit >= s.termStart ? s.commit : -1, round, isUrgent };
+  const read: UnconfirmedRead = { from, context, index: s.commit >= s.termStartIndex ? s.commit : -1, round, isUrgent };
   if (s.role === 'leader' && !s.transfer?.isTimeoutNowSent && s.reads.length < s.settings.reads_max) {
     s.reads.push(read);
     confirmReads(s);
-  } else if (from === '' && s.role !== 'leader' && s.leader !== '' && s.forwardedReads.size < s.settings.reads_max) {
+  } else if (from === '' && s.role !== 'leader' && s.leader !== '' && s.forwardedAtByRead.size < s.settings.reads_max) {
     forwardRead(s, context);
   } else completeRead(s, read, true);
 }
@@ -34,7 +34,7 @@ export function onReadIndex(s: RaftState, from: NodeId, message: ReadIndex, roun
 
 /** Resends overdue read index requests with their original IDs, because any reply is newer than the read. */
 export function resendForwardedReads(s: RaftState): void {
-  for (const [context, sentAt] of s.forwardedReads) {
+  for (const [context, sentAt] of s.forwardedAtByRead) {
     if (s.now - sentAt <= s.settings.resend_ms) return;
     forwardRead(s, context);
   }
@@ -42,22 +42,22 @@ export function resendForwardedReads(s: RaftState): void {
 
 // Reinserts the read, because the map must stay ordered by send time.
 function forwardRead(s: RaftState, context: number): void {
-  s.forwardedReads.delete(context);
-  s.forwardedReads.set(context, s.now);
+  s.forwardedAtByRead.delete(context);
+  s.forwardedAtByRead.set(context, s.now);
   send(s, s.leader, { kind: 'read_index', group: s.group, term: s.term, context });
 }
 
 export function onReadIndexReply(s: RaftState, reply: ReadIndexReply): void {
   const { context, index, refused } = reply;
   if (acceptRepairTarget(s, reply)) checkRepairComplete(s);
-  else if (s.forwardedReads.delete(context)) s.out.reads.push({ context, index, refused });
+  else if (s.forwardedAtByRead.delete(context)) s.out.readResults.push({ context, index, refused });
 }
 
 /** Completes the reads whose heartbeat round a quorum has answered, provided the leader's no-op is committed. */
 export function confirmReads(s: RaftState): void {
   if (s.reads.length === 0) return;
   const round = quorumValue(configurationOf(s), (id) =>
-    id === s.self ? Number.POSITIVE_INFINITY : (s.progress.get(id)?.round ?? 0),
+    id === s.self ? Number.POSITIVE_INFINITY : (s.progress.get(id)?.lastAckedRound ?? 0),
   );
   const firstUnconfirmed = s.reads.findIndex((read) => read.round > round || read.index < 0);
   const confirmed = s.reads.splice(0, firstUnconfirmed < 0 ? s.reads.length : firstUnconfirmed);

@@ -44,7 +44,7 @@ import { becomeFollower, enterTerm, type RaftRepairState, type RaftState, send }
 import { invariant, type ReadIndexReply } from './types.js';
 
 export function createRepairState(): RaftRepairState {
-  return { phase: 'asking', requestTerm: 0, requestedAt: 0, target: Number.POSITIVE_INFINITY };
+  return { phase: 'asking', requestTerm: 0, requestedAt: 0, targetIndex: Number.POSITIVE_INFINITY };
 }
 
 export function enterRepairTerm(s: RaftState, term: number): void {
@@ -61,14 +61,15 @@ export function requestRepairTarget(s: RaftState): void {
   const { repair } = s;
   if (repair?.phase !== 'filling' || repair.requestTerm === s.term) return;
   repair.requestTerm = s.term;
-  repair.target = Number.POSITIVE_INFINITY;
+  repair.targetIndex = Number.POSITIVE_INFINITY;
   sendTargetRequest(s, repair);
 }
 
 /** On contact with the leader, repeats an overdue request for the repair target, which may have been lost. */
 export function retryRepairTarget(s: RaftState): void {
   const { repair } = s;
-  if (repair?.phase !== 'filling' || repair.requestTerm !== s.term || repair.target < Number.POSITIVE_INFINITY) return;
+  if (repair?.phase !== 'filling' || repair.requestTerm !== s.term || repair.targetIndex < Number.POSITIVE_INFINITY)
+    return;
   if (s.now - repair.requestedAt > s.settings.resend_ms) sendTargetRequest(s, repair);
 }
 
@@ -76,7 +77,7 @@ export function retryRepairTarget(s: RaftState): void {
 export function acceptRepairTarget(s: RaftState, { context, index, refused }: ReadIndexReply): boolean {
   const { repair } = s;
   if (repair === null || context !== repairContextOf(repair.requestTerm)) return false;
-  if (!refused && repair.requestTerm === s.term) repair.target = Math.min(repair.target, index);
+  if (!refused && repair.requestTerm === s.term) repair.targetIndex = Math.min(repair.targetIndex, index);
   return true;
 }
 
@@ -86,17 +87,17 @@ export function checkRepairComplete(s: RaftState): void {
   if (repair?.phase !== 'filling' || repair.requestTerm !== s.term) return;
   // After a restart the replica trusts the term on disk, so the term must be durable before the repair ends.
   if (s.durableTerm < s.term || !isHardStateDurable(s)) return;
-  if (Math.min(s.log.durable, s.verifiedIndex) < repair.target) return;
+  if (Math.min(s.log.durable, s.leaderMatchIndex) < repair.targetIndex) return;
   repair.phase = 'full';
-  s.out.repaired = true;
-  s.out.changed = true;
+  s.out.isRepairComplete = true;
+  s.out.hasStateChanged = true;
 }
 
 /** Restores the replica's vote. Call this once the node has persisted that the repair is complete. */
 export function endRepair(s: RaftState): void {
   invariant(s.repair?.phase === 'full', 'only a fully resynced replica can end its repair');
   s.repair = null;
-  s.out.changed = true;
+  s.out.hasStateChanged = true;
 }
 
 function sendTargetRequest(s: RaftState, repair: RaftRepairState): void {

@@ -7,12 +7,12 @@ import { activeConfiguration, becomeFollower, clusterTime, configurationOf, type
 import { type AppendReply, CONFIGURATION_ENTRY, invariant, type NodeId, type Proposal } from './types.js';
 
 /** Each Raft group is guaranteed 1/64 of a link's flow control window, regardless of other groups' traffic. */
-const LINK_WINDOW_SHARES = 64;
+const GROUP_SHARES_PER_WINDOW = 64;
 /**
  * Hard limit on a link's bytes in flight, in flow control windows, including the guaranteed shares. It is half of what
  * a connection can queue. At the limit, the leader retries after `resend_ms`.
  */
-const LINK_WINDOWS_MAX = 4;
+const IN_FLIGHT_WINDOWS_MAX = 4;
 
 /** Appends entries to the leader's log, split into entry batches of limited size. Returns the first entry's index. */
 export function appendAsLeader(s: RaftState, entries: readonly Proposal[]): number {
@@ -49,9 +49,9 @@ export function replicate(s: RaftState, to: NodeId): void {
       return;
     }
     const slice = s.log.slice(progress.next, append_bytes_max, append_runs_max);
-    if (slice.missing.length > 0) {
+    if (slice.batchesToLoad.length > 0) {
       progress.isLoading = true;
-      for (const batch of slice.missing) requestLoad(s, batch);
+      for (const batch of slice.batchesToLoad) requestLoad(s, batch);
       return;
     }
     sendAppend(s, to, progress.next, slice.batches);
@@ -65,8 +65,8 @@ export function replicate(s: RaftState, to: NodeId): void {
  */
 function hasLinkCapacity(s: RaftState, to: NodeId, progress: FollowerProgress): boolean {
   const window = s.settings.append_bytes_in_flight_max;
-  if (progress.bytesInFlight > window / LINK_WINDOW_SHARES) return s.bytesInFlightTo(to) < window;
-  return s.bytesInFlightTo(to) < LINK_WINDOWS_MAX * window;
+  if (progress.bytesInFlight > window / GROUP_SHARES_PER_WINDOW) return s.bytesInFlightTo(to) < window;
+  return s.bytesInFlightTo(to) < IN_FLIGHT_WINDOWS_MAX * window;
 }
 
 /** Sends a member its entries immediately, including those that thrifty replication has deferred. */
@@ -147,7 +147,7 @@ export function commitQuorumIndex(s: RaftState): void {
     if (!wasChangePending || s.commit < activeConfiguration(s).index) return;
     // The configuration is now committed, so removed members can learn of their removal.
     replicateAll(s);
-    s.out.changed = true;
+    s.out.hasStateChanged = true;
   }
 }
 
@@ -160,7 +160,7 @@ function onRejection(s: RaftState, from: NodeId, progress: FollowerProgress, rep
   else if (progress.isLeaving) s.progress.delete(from);
   else {
     progress.becomeSnapshot(s.log.first);
-    s.out.snapshots.push(from);
+    s.out.snapshotTargets.push(from);
   }
 }
 
@@ -168,7 +168,7 @@ function onRejection(s: RaftState, from: NodeId, progress: FollowerProgress, rep
 function requestLoad(s: RaftState, batch: EntryBatch): void {
   if (s.loadingBatches.has(batch)) return;
   s.loadingBatches.add(batch);
-  s.out.loads.push(batch);
+  s.out.batchesToLoad.push(batch);
 }
 
 function sendAppend(s: RaftState, to: NodeId, next: number, batches: Buffer[]): void {

@@ -59,7 +59,7 @@ export function onSnapshotFailed(s: RaftState, to: NodeId): void {
   const progress = s.progress.get(to);
   if (progress?.state !== 'snapshot') return;
   progress.isSendingSnapshot = false;
-  progress.waitingSince = s.now;
+  progress.awaitingReplySince = s.now;
 }
 
 /**
@@ -91,8 +91,8 @@ export function installSnapshot(s: RaftState, snapshot: RaftSnapshot): boolean {
   else {
     // The current leader has all committed entries, so no entry that it verified can conflict with the snapshot.
     invariant(
-      s.verifiedIndex < index,
-      `entry ${index} matches the leader's log (${s.verifiedIndex}), but conflicts with the snapshot`,
+      s.leaderMatchIndex < index,
+      `entry ${index} matches the leader's log (${s.leaderMatchIndex}), but conflicts with the snapshot`,
     );
     s.unsavedBatches = [];
     // Pending writes contain discarded entries, so they must not make indexes after the snapshot durable.

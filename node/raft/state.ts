@@ -33,7 +33,7 @@ export interface RaftRepairState {
   requestTerm: number;
   requestedAt: number;
   /** The index up to which the log must be durable and verified. Infinity until the leader has replied. */
-  target: number;
+  targetIndex: number;
 }
 
 /** Changes to persist together, in this order: the hard state, a new log start, then entry batches. */
@@ -56,7 +56,7 @@ export interface PendingLogWrite {
 
 /** A message that is sent once disk write `sequence` is durable, provided the replica is still in `term`. */
 export interface HeldMessage {
-  readonly sequence: number;
+  readonly writeSequence: number;
   readonly term: number;
   readonly outgoing: OutgoingMessage;
 }
@@ -89,15 +89,15 @@ export interface LeadershipTransfer {
 
 export interface RaftOutbox {
   messages: OutgoingMessage[];
-  reads: ReadIndexResult[];
+  readResults: ReadIndexResult[];
   /** Entry batches that the node must read from disk. */
-  loads: EntryBatch[];
+  batchesToLoad: EntryBatch[];
   /** Followers that must be sent a snapshot, because they need compacted entries. */
-  snapshots: NodeId[];
+  snapshotTargets: NodeId[];
   /** True if a repair is complete. The node must persist that fact and then call `endRepair`. */
-  repaired: boolean;
+  isRepairComplete: boolean;
   /** True if the role, term, leader or configuration has changed, or the configuration was committed. */
-  changed: boolean;
+  hasStateChanged: boolean;
   /** Why this replica stepped down as leader, for the event log. */
   stepDownReason: string;
 }
@@ -154,7 +154,7 @@ export interface RaftState {
   /** Cluster time in ms. A leader advances it. Other replicas take it from the leader of their last entry's term. */
   time: number;
   /** The term of the leader from which `time` was received. */
-  timeTerm: number;
+  timeSourceTerm: number;
   timeUpdatedAt: number;
 
   // Follower state.
@@ -163,14 +163,14 @@ export interface RaftState {
   /** Time of the last contact with the leader. Votes are refused for `election_ms` afterwards (thesis 4.2.3). */
   leaderContactAt: number;
   /** Highest index up to which this log is known to match the log of the current term's leader. */
-  verifiedIndex: number;
+  leaderMatchIndex: number;
   /** Highest commit index seen since startup, or 0. The local log may not have reached it yet. */
   knownCommit: number;
   /** True while the leader is waiting for an acknowledgement of entries that are not durable yet. */
-  ackOwed: boolean;
+  owesAckToLeader: boolean;
 
   /** Maps the context of each read that was forwarded to the leader to its last send time, oldest first. */
-  readonly forwardedReads: Map<number, number>;
+  readonly forwardedAtByRead: Map<number, number>;
 
   // Candidate state.
   readonly votes: Map<NodeId, boolean>;
@@ -181,12 +181,12 @@ export interface RaftState {
   /** When each peer last refused a pre-vote. Repeated refusals mean that only this node cannot reach the leader. */
   readonly preVoteRefusedAt: Map<NodeId, number>;
   /** When each peer last requested a pre-vote while this replica was in contact with the leader. */
-  readonly cutOffAt: Map<NodeId, number>;
+  readonly cutOffAtByPeer: Map<NodeId, number>;
 
   // Leader state.
   readonly progress: Map<NodeId, FollowerProgress>;
   /** Index of the no-op entry that began this leader's term. */
-  termStart: number;
+  termStartIndex: number;
   transfer: LeadershipTransfer | null;
   membership: MembershipChange | null;
   uncommittedBytes: number;
@@ -234,7 +234,7 @@ export function onConfigurationChanged(s: RaftState): void {
   invariant(hasVote || s.role !== 'leader', 'a leader must transfer leadership before it stops being a voter');
   if (!hasVote) s.role = 'learner';
   else if (s.role === 'learner') s.role = 'follower';
-  s.out.changed = true;
+  s.out.hasStateChanged = true;
 }
 
 export function otherMembers(s: RaftState): NodeId[] {
@@ -247,11 +247,12 @@ export function send(s: RaftState, to: NodeId, message: PeerMessage): void {
 }
 
 /** A new Raft group's members wait this many election timeouts for its designated first candidate to be elected. */
-const HEAD_START_TIMEOUTS = 5;
+const HEAD_START_ELECTION_TIMEOUTS = 5;
 
 export function resetElectionTimer(s: RaftState): void {
   const { election_ms } = s.settings;
-  s.electionAt = s.now + election_ms * (shouldYieldElection(s) ? HEAD_START_TIMEOUTS : 1) + randomDelay(s, election_ms);
+  s.electionAt =
+    s.now + election_ms * (shouldYieldElection(s) ? HEAD_START_ELECTION_TIMEOUTS : 1) + randomDelay(s, election_ms);
 }
 
 /**
@@ -271,7 +272,7 @@ export function becomeFollower(s: RaftState, term: number, leader: NodeId, reaso
   invariant(term >= s.term, 'the term must never decrease');
   const wasLeader = s.role === 'leader';
   const role: Role = isVoter(configurationOf(s), s.self) ? 'follower' : 'learner';
-  if (term > s.term || role !== s.role || leader !== s.leader) s.out.changed = true;
+  if (term > s.term || role !== s.role || leader !== s.leader) s.out.hasStateChanged = true;
   if (wasLeader) {
     s.out.stepDownReason = reason;
     stepDown(s);
@@ -291,27 +292,27 @@ export function enterTerm(s: RaftState, term: number, vote: NodeId): void {
   s.term = term;
   s.vote = vote;
   s.isHardStateDirty = true;
-  s.verifiedIndex = 0;
-  s.ackOwed = false;
+  s.leaderMatchIndex = 0;
+  s.owesAckToLeader = false;
 }
 
 export function clearLeader(s: RaftState): void {
   if (s.leader === '') return;
   s.leader = '';
-  s.out.changed = true;
+  s.out.hasStateChanged = true;
   rejectForwardedReads(s);
 }
 
 // Rejects the reads that were forwarded to the previous leader, so that the node retries them.
 function rejectForwardedReads(s: RaftState): void {
-  for (const context of s.forwardedReads.keys()) s.out.reads.push({ context, index: 0, refused: true });
-  s.forwardedReads.clear();
+  for (const context of s.forwardedAtByRead.keys()) s.out.readResults.push({ context, index: 0, refused: true });
+  s.forwardedAtByRead.clear();
 }
 
 function stepDown(s: RaftState): void {
   for (const read of s.reads.splice(0)) completeRead(s, read, true);
   s.progress.clear();
-  s.out.snapshots = [];
+  s.out.snapshotTargets = [];
   s.transfer = null;
   s.membership = null;
   s.uncommittedBytes = 0;
@@ -325,7 +326,7 @@ export function completeRead(
 ): void {
   const { context } = read;
   const index = refused ? 0 : read.index;
-  if (read.from === '') s.out.reads.push({ context, index, refused });
+  if (read.from === '') s.out.readResults.push({ context, index, refused });
   else send(s, read.from, { kind: 'read_index_reply', group: s.group, term: s.term, context, index, refused });
 }
 
@@ -351,6 +352,6 @@ export function clusterTime(s: RaftState): number {
  * later time, because its successor may have missed that and started from an earlier time.
  */
 export function adoptLeaderTime(s: RaftState, term: number, time: number): void {
-  s.time = term === s.timeTerm ? Math.max(s.time, time) : time;
-  s.timeTerm = term;
+  s.time = term === s.timeSourceTerm ? Math.max(s.time, time) : time;
+  s.timeSourceTerm = term;
 }

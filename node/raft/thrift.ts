@@ -11,11 +11,11 @@ import type { FollowerProgress } from './progress.js';
 import { configurationOf, type RaftState } from './state.js';
 
 /** The leader defers replication only after this many proposals in close succession, to spare interactive commands. */
-const PROPOSAL_STREAK_MIN = 8;
+const DEFERRAL_STREAK_MIN = 8;
 /** Disks and links count as fast if their latency is below this fraction of `thrift_ms`. */
 const FAST_LATENCY_FRACTION = 1 / 2;
 /** A voter replaces a chosen voter only if it is this many times as fast, so that the choice does not flap. */
-const SWITCH_SPEED_FACTOR = 4;
+const VOTER_SWITCH_SPEED_FACTOR = 4;
 /** Deferred entries are sent once they reach this fraction of `append_bytes_max`, as batching then saves little. */
 const DEFERRED_BYTES_FRACTION = 1 / 2;
 
@@ -23,7 +23,7 @@ export function deferReplication(s: RaftState, first: number, bytes: number): vo
   const { thrift_ms, append_bytes_max } = s.settings;
   s.proposalStreak = s.now - s.proposedAt < thrift_ms ? s.proposalStreak + 1 : 0;
   s.proposedAt = s.now;
-  const chosen = s.proposalStreak >= PROPOSAL_STREAK_MIN ? chooseThriftyQuorum(s, first) : null;
+  const chosen = s.proposalStreak >= DEFERRAL_STREAK_MIN ? chooseThriftyQuorum(s, first) : null;
   for (const progress of s.progress.values()) {
     const deadline = progress.lastAppendAt + thrift_ms;
     progress.isInThriftyQuorum = chosen?.includes(progress) ?? true;
@@ -58,7 +58,7 @@ function chooseThriftyQuorum(s: RaftState, first: number): FollowerProgress[] | 
   const neededCount = voters.length >> 1;
   if (candidates.length < neededCount) return null;
   const cost = (progress: FollowerProgress) =>
-    progress.estimateLatency(s.now) * (progress.isInThriftyQuorum ? 1 : SWITCH_SPEED_FACTOR);
+    progress.estimateLatency(s.now) * (progress.isInThriftyQuorum ? 1 : VOTER_SWITCH_SPEED_FACTOR);
   // Prefer voters that have been sent every entry, because the others would have to catch up first.
   while (candidates.length > neededCount) {
     const worst = candidates.reduce((a, b) => ((a.next - b.next || cost(b) - cost(a)) >= 0 ? b : a));

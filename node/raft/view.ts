@@ -10,35 +10,35 @@ export interface RaftView {
   readonly leader: NodeId;
   readonly commit: number;
   /** Index of the newest checkpoint that is known to be flushed, or 0 if there is none. */
-  readonly snapshot: number;
+  readonly checkpointIndex: number;
   /** Index of the first log entry, or of the next entry if the log is empty. */
   readonly first: number;
   readonly last: number;
   readonly durable: number;
   readonly configuration: Configuration;
   /** The target members if this replica is leading a membership change, and otherwise null. */
-  readonly aim: Members | null;
+  readonly targetMembers: Members | null;
   /** Target voters that cannot vote yet, because they are still catching up. */
-  readonly awaited: readonly NodeId[];
+  readonly votersCatchingUp: readonly NodeId[];
   readonly repairing: boolean;
 }
 
 export function raftViewOf(s: RaftState): RaftView {
   const configuration = configurationOf(s);
-  const aim = s.membership?.target ?? null;
+  const targetMembers = s.membership?.target ?? null;
   return {
     group: s.group,
     role: s.role,
     term: s.term,
     leader: s.leader,
     commit: s.commit,
-    snapshot: s.checkpointIndex,
+    checkpointIndex: s.checkpointIndex,
     first: s.log.first,
     last: s.log.last,
     durable: s.log.durable,
     configuration,
-    aim,
-    awaited: aim?.voters.filter((id) => !isVoter(configuration, id)) ?? [],
+    targetMembers,
+    votersCatchingUp: targetMembers?.voters.filter((id) => !isVoter(configuration, id)) ?? [],
     repairing: s.repair !== null,
   };
 }
@@ -78,15 +78,19 @@ export function entryTimesOf(s: RaftState, index: number): EntryTimes {
 /** Depths of the consensus core's queues that clients or peers can fill. Each queue has a limit. */
 export interface RaftQueueDepths {
   /** Reads that are waiting for a quorum (on the leader) or for the leader (on other replicas). */
-  readonly reads: number;
+  readonly pendingReads: number;
   /** Votes and acknowledgements that are waiting for a disk write. */
-  readonly held: number;
+  readonly heldMessages: number;
   /** The highest number of appends in flight to any one member. */
-  readonly appends: number;
+  readonly appendsInFlight: number;
 }
 
 export function queueDepthsOf(s: RaftState): RaftQueueDepths {
   let appends = 0;
   for (const { appendsInFlight } of s.progress.values()) appends = Math.max(appends, appendsInFlight);
-  return { reads: s.reads.length + s.forwardedReads.size, held: s.heldMessages.size, appends };
+  return {
+    pendingReads: s.reads.length + s.forwardedAtByRead.size,
+    heldMessages: s.heldMessages.size,
+    appendsInFlight: appends,
+  };
 }

@@ -10,7 +10,7 @@ import { listFileRoots } from '../checkpoints/backup-exporter.js';
 import type { LogPosition } from '../engine/service.js';
 import type { Environment } from '../environment/environment.js';
 import type { Configuration } from '../raft/types.js';
-import { errorText, isContainable } from '../replicas/stop.js';
+import { errorText, isConfinedToReplica } from '../replicas/stop.js';
 import { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Placement } from '../services/cluster/placements.js';
 import { hashToString } from '../services/files/rows.js';
@@ -132,7 +132,7 @@ export class ClusterRecovery {
         this.groups.push({ group, survivor, metadata, lastEntryAt: machine.timeline.wallAt(metadata.time) });
         return replayed;
       } catch (error) {
-        if (!isContainable(error) && !isDataLossError(error)) throw error;
+        if (!isConfinedToReplica(error) && !isDataLossError(error)) throw error;
         warn(`${survivor.directory}: the replica of ${group} is corrupt, and not used: ${errorText(error)}`);
       }
     }

@@ -16,7 +16,7 @@ import type { GroupMachine } from '../state-machine/group-machine.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 
 /** The size limit of each cache: rows of paged tables, message bodies, and values of keys. */
-const CACHE_BYTES = 8 << 20;
+const BYTES_PER_CACHE_MAX = 8 << 20;
 const FLUSH_BATCH_BYTES = 1 << 20;
 
 export class OfflineStateMachine {
@@ -38,7 +38,7 @@ export class OfflineStateMachine {
       readRow: (_, key) => store.get(space, key),
       rowsAfter: (_, key) => rowsAfter(store, space, key),
     };
-    const budget = new ReadBudget(CACHE_BYTES);
+    const budget = new ReadBudget(BYTES_PER_CACHE_MAX);
     const rowsOf = (table: string) => new GroupRows(reads, group, keyPrefixOf(table), budget);
     const [messageRows, valueRows] = [rowsOf(MESSAGES_TABLE), rowsOf(VALUES_TABLE)];
     const messages = new MessageStore((key) => messageRows.get(key));
@@ -85,6 +85,6 @@ export class OfflineStateMachine {
       if (rows.length > 0) write.add(this.#space, rows);
     await fromCallback<void>((done) => write.commit(null, done));
     checkpointView.onFlushed();
-    for (const cache of this.#bodyCaches) cache.evictBodies(CACHE_BYTES);
+    for (const cache of this.#bodyCaches) cache.evictBodies(BYTES_PER_CACHE_MAX);
   }
 }

@@ -3,7 +3,7 @@
 import type { LogPosition } from '../engine/service.js';
 import type { Environment } from '../environment/environment.js';
 import { forEachEntry } from '../raft/entry-batch.js';
-import { errorText, isContainable } from '../replicas/stop.js';
+import { errorText, isConfinedToReplica } from '../replicas/stop.js';
 import { operationNameOf } from '../state-machine/explain.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
@@ -11,7 +11,7 @@ import { OfflineStateMachine } from './offline-machine.js';
 import type { SurvivingReplica } from './survivor.js';
 
 /** Entries of lower kinds belong to the consensus core, not to the state machine. */
-const FIRST_APPLICATION_KIND = 16;
+const FIRST_STATE_MACHINE_KIND = 16;
 /** Changed rows are written to the state store once they exceed this size. */
 const DIRTY_BYTES_MAX = 16 << 20;
 /** If more log entries than this throw during a replay, the replica's state is assumed to be corrupt. */
@@ -46,7 +46,7 @@ export async function replayReplica(
 
   /** Returns false if the entry threw, which leaves the state machine unusable. */
   const apply = (machine: GroupMachine, entry: Buffer, position: LogPosition): boolean => {
-    if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) return true;
+    if ((entry[0] ?? 0) < FIRST_STATE_MACHINE_KIND) return true;
     if (isSkipped(position) || faultyEntries.some(({ index }) => index === position.index)) {
       machine.skipEntry(entry, position);
       return true;
@@ -55,7 +55,7 @@ export async function replayReplica(
       machine.applyEntry(entry, position);
       return true;
     } catch (error) {
-      if (!isContainable(error) || faultyEntries.length === FAULTY_ENTRIES_MAX) throw error;
+      if (!isConfinedToReplica(error) || faultyEntries.length === FAULTY_ENTRIES_MAX) throw error;
       faultyEntries.push({ index: position.index, operation: operationNameOf(entry), error: errorText(error) });
       return false;
     }

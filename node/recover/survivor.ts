@@ -156,9 +156,9 @@ export class SurvivingNode {
         throw new StorageError('ROT', directory, 0, 'the log is empty');
       const options = { files: readOnlyFiles, scheduler, directory, checkpoints, decodeHeader: describeEntryBatch };
       const log = await fromCallbackNonNull<LogRecovery<RecoveredEntryBatch>>((done) => recoverLog(options, done));
-      for (const segment of [log.current, log.preallocated])
+      for (const segment of [log.currentSegment, log.preallocated])
         if (segment !== null) await fromCallback<void>((done) => segment.file.close(done));
-      return log.recovered;
+      return log.recoveredGroups;
     } catch (error) {
       if (!isDataLossError(error)) throw error;
       this.problems.push(`the log is corrupt, so no replica is used: ${(error as Error).message}`);

@@ -6,7 +6,7 @@ import type { ReadIndexResult } from '../raft/state.js';
 /** Maximum number of reads that wait at one node for one Raft group. */
 export const PENDING_READS_MAX = 65_536;
 /** Limits the wait for a read index to be applied, because a replay can be slow and another node can respond sooner. */
-const CATCH_UP_MS_MAX = 200;
+const APPLY_WAIT_MS_MAX = 200;
 
 /** Called once, with null if the read can be served from the applied state, and otherwise with an error. */
 export type ReadCallback = (error: ConcordError | null) => void;
@@ -43,7 +43,7 @@ export class PendingReads {
   #isUrgent = false;
   /** The reads that wait for a read index, by the ID (context) of the read index request. */
   readonly #awaitingIndex = new Map<number, readonly WaitingRead[]>();
-  #requestedCount = 0;
+  #awaitingIndexCount = 0;
   #awaitingApply: ConfirmedRead[] = [];
   #nextExpiryAt = Number.POSITIVE_INFINITY;
 
@@ -53,7 +53,7 @@ export class PendingReads {
   }
 
   get size(): number {
-    return this.#incoming.length + this.#requestedCount + this.#awaitingApply.length;
+    return this.#incoming.length + this.#awaitingIndexCount + this.#awaitingApply.length;
   }
 
   get hasNew(): boolean {
@@ -74,7 +74,7 @@ export class PendingReads {
     if (this.#incoming.length === 0) return;
     const context = this.#host.nextContext();
     this.#awaitingIndex.set(context, this.#incoming);
-    this.#requestedCount += this.#incoming.length;
+    this.#awaitingIndexCount += this.#incoming.length;
     this.#trackDeadlines(this.#incoming);
     this.#replica.raft.requestReadIndex(context, this.#host.nextHeartbeatRound(), this.#host.now(), this.#isUrgent);
     this.#incoming = [];
@@ -86,7 +86,7 @@ export class PendingReads {
       const reads = this.#awaitingIndex.get(context);
       if (reads === undefined) continue;
       this.#awaitingIndex.delete(context);
-      this.#requestedCount -= reads.length;
+      this.#awaitingIndexCount -= reads.length;
       for (const read of reads) {
         if (refused) read.done(this.#unconfirmedError(read));
         else if (index <= this.#replica.applied && !this.#replica.suspended) read.done(null);
@@ -109,7 +109,7 @@ export class PendingReads {
       const remaining = reads.filter((read) => !isExpired(read));
       if (remaining.length === 0) this.#awaitingIndex.delete(context);
       else this.#awaitingIndex.set(context, remaining);
-      this.#requestedCount -= reads.length - remaining.length;
+      this.#awaitingIndexCount -= reads.length - remaining.length;
       this.#trackDeadlines(remaining);
       for (const read of reads.filter(isExpired)) read.done(this.#unconfirmedError(read));
     }
@@ -129,12 +129,12 @@ export class PendingReads {
       ...this.#awaitingApply.splice(0),
     ];
     this.#awaitingIndex.clear();
-    this.#requestedCount = 0;
+    this.#awaitingIndexCount = 0;
     for (const { done } of reads) done(error);
   }
 
   #awaitApplied({ done, deadline: clientDeadline }: WaitingRead, index: number): void {
-    const deadline = Math.min(clientDeadline, this.#host.now() + CATCH_UP_MS_MAX);
+    const deadline = Math.min(clientDeadline, this.#host.now() + APPLY_WAIT_MS_MAX);
     this.#awaitingApply.push({ index, done, deadline, isClientDeadline: deadline === clientDeadline });
     this.#nextExpiryAt = Math.min(this.#nextExpiryAt, deadline);
   }

@@ -15,7 +15,7 @@ const WAIT_MS_MAX = 4;
 /** A batch of this size does not wait, because the sync is then the smaller part of its cost. */
 const BATCH_BYTES_MAX = 256 << 10;
 /** Waiting to fill a batch was wasted if late commands exceed this fraction of its size while it is in flight. */
-const LATE_FRACTION = 1 / 8;
+const LATE_COMMANDS_FRACTION = 1 / 8;
 /** Maximum number of batches that are proposed without waiting after a wasted wait. */
 const SKIPPED_WAITS_MAX = 256;
 
@@ -42,12 +42,12 @@ export class ProposalBatcher {
   /** The size of the in-flight batch if it filled up by waiting, otherwise 0. */
   #filledBatchSize = 0;
   /** The number of batches that skip waiting after a wasted wait. */
-  #skipCount = 0;
+  #skipsPerWastedWait = 0;
   #skipsLeft = 0;
 
   shouldWait({ commands, bytes, inFlight, isSyncing }: LeaderLoad, now: number): boolean {
     this.#targetSize = Math.max(this.#targetSize, commands + inFlight);
-    if (this.#filledBatchSize > 0 && commands > this.#filledBatchSize * LATE_FRACTION) this.#onWastedWait();
+    if (this.#filledBatchSize > 0 && commands > this.#filledBatchSize * LATE_COMMANDS_FRACTION) this.#onWastedWait();
     if (commands >= this.#targetSize) {
       if (this.#hasWaited) this.#filledBatchSize = commands;
       return false;
@@ -75,13 +75,13 @@ export class ProposalBatcher {
   onResponse(now: number): void {
     this.#lastProgressAt = now;
     this.#lastLatency_ms = now - this.#proposedAt;
-    if (this.#filledBatchSize > 0) this.#skipCount >>= 1;
+    if (this.#filledBatchSize > 0) this.#skipsPerWastedWait >>= 1;
     this.#filledBatchSize = 0;
   }
 
   #onWastedWait(): void {
     this.#filledBatchSize = 0;
-    this.#skipCount = Math.min(2 * this.#skipCount + 1, SKIPPED_WAITS_MAX);
-    this.#skipsLeft = this.#skipCount;
+    this.#skipsPerWastedWait = Math.min(2 * this.#skipsPerWastedWait + 1, SKIPPED_WAITS_MAX);
+    this.#skipsLeft = this.#skipsPerWastedWait;
   }
 }

@@ -28,7 +28,7 @@ import { PENDING_READS_MAX, PendingReads, type PendingReadsHost, type ReadCallba
 import { type LeaderLoad, ProposalBatcher } from './proposal-batcher.js';
 import { SessionConnections } from './session-connections.js';
 import { isForegroundOperation, longestWaits, type SlowCommandRecord } from './slow-command.js';
-import { createReplicaStop, isContainable, replicaStoppedError } from './stop.js';
+import { createReplicaStop, isConfinedToReplica, replicaStoppedError } from './stop.js';
 import { type ClockReading, TimestampProposer } from './timestamp-proposer.js';
 
 /** Limits the entries applied per loop iteration, so that heartbeats are still handled during a long replay. */
@@ -37,7 +37,7 @@ const ENTRIES_PER_CLOCK_CHECK = 256;
 /** Limits the entry batches read from disk in one step to be applied. A single batch can be larger than this. */
 const LOAD_BYTES_MAX = 1 << 20;
 /** Minimum delay before proposing a tick entry, as cluster time moves in steps and leader transfers block proposals. */
-const TICK_MS_MIN = 10;
+const TICK_DELAY_MS_MIN = 10;
 const OUTCOME_COUNTERS = {
   result: REQUEST_OUTCOMES.done,
   rejection: REQUEST_OUTCOMES.refused,
@@ -46,7 +46,7 @@ const OUTCOME_COUNTERS = {
 const LINE_WATCH = CACHE_SERVICE.operations['line.watch'].number;
 const TIMESTAMPS_VERSION = 3;
 /** Log entry kinds below this number belong to the Raft core. */
-const FIRST_APPLICATION_KIND = 16;
+const FIRST_STATE_MACHINE_KIND = 16;
 
 /** A client that waits for the outcome of a proposed command. `session` is 0 if the command has no session. */
 export interface CommandWaiter {
@@ -80,18 +80,18 @@ export interface ReplicaHost extends PendingReadsHost {
   readBatch(location: unknown, done: (bytes: Buffer) => void): void;
   wake(): void;
   /** Returns the majority's wall-clock time in ms since 1970, 0 if unknown, or undefined if it may be known soon. */
-  wall(raft: RaftGroup): number | undefined;
+  majorityWallTime(raft: RaftGroup): number | undefined;
   /** Returns how much later than `wall` the true time can be, in ms. Default: 0. */
-  spread?(raft: RaftGroup): number;
+  uncertainty_ms?(raft: RaftGroup): number;
   /** Returns a member that is not known to support log entries of `version`, or '' if there is none. */
-  findOutdated(raft: RaftGroup, version: number): string;
+  findOutdatedMember(raft: RaftGroup, version: number): string;
   onApplied(replica: Replica, applied: ApplyResult): void;
   readonly integrity?: IntegrityHooks | undefined;
   readonly self: string;
   /** Returns the round-trip time to a member, in ms. */
   roundTripTime(member: string): number;
   /** The slowest recent commands of all Raft groups on this node. */
-  readonly slowest: SlowestItems<SlowCommandRecord>;
+  readonly slowestCommands: SlowestItems<SlowCommandRecord>;
 }
 
 export class Replica {
@@ -171,8 +171,8 @@ export class Replica {
    * stop at the first entry that they do not support, and could stop the Raft group. If the group's state already needs
    * the newer version, this returns '', because older nodes cannot follow anyway.
    */
-  findOutdated(version: number): string {
-    const member = version === 1 ? '' : this.#host.findOutdated(this.raft, version);
+  findOutdatedMember(version: number): string {
+    const member = version === 1 ? '' : this.#host.findOutdatedMember(this.raft, version);
     return member === '' || this.#machine.rowsVersion > version ? '' : member;
   }
 
@@ -229,7 +229,7 @@ export class Replica {
 
   /** Stops the replica after an exception outside of a log entry. Rethrows errors that must stop the whole node. */
   fail(cause: 'rows' | 'state', error: unknown): void {
-    if (!isContainable(error)) throw error;
+    if (!isConfinedToReplica(error)) throw error;
     this.suspend(this.#machine);
     this.stop(
       createReplicaStop(cause, { index: this.applied, term: this.raft.log.termAt(this.applied) ?? 0 }, error),
@@ -306,8 +306,8 @@ export class Replica {
 
   /** Serves a read from the applied state. Returns false if the state machine rejected the read. */
   serveRead(client: Requester, request: MessageOf<'read'>): boolean {
-    const wall = this.#host.wall(this.raft) ?? 0;
-    const spread = this.#host.spread?.(this.raft) ?? 0;
+    const wall = this.#host.majorityWallTime(this.raft) ?? 0;
+    const spread = this.#host.uncertainty_ms?.(this.raft) ?? 0;
     const outcome = this.#machine.read(request.operation, request.body, request.name, this.time, wall, spread);
     client.respond(this.#createReply(request.correlation, this.#applied, this.raft.term, outcome));
     if (outcome.form !== 'result') return false;
@@ -329,7 +329,7 @@ export class Replica {
     this.#queuedBytes = 0;
     const timestamp = this.#timestampForBatch(isTickDue);
     if (timestamp !== undefined) {
-      const version = this.findOutdated(RULES_V4) === '' ? RULES_V4 : TIMESTAMPS_VERSION;
+      const version = this.findOutdatedMember(RULES_V4) === '' ? RULES_V4 : TIMESTAMPS_VERSION;
       const proposal = toProposal(this.#timestamps.encodeEntry(timestamp, version), version);
       const kind = queue[0] !== undefined && isRevocation(queue[0]) ? ENTRY_KINDS.deferredDate : proposal.kind;
       queue.unshift({ proposal: { ...proposal, kind }, waiter: null });
@@ -388,10 +388,10 @@ export class Replica {
     if (this.raft.isLeader && !this.#isTickInFlight && this.#isRunning) {
       const due = this.#nextTickAt();
       if (due < Number.POSITIVE_INFINITY)
-        deadline = Math.min(deadline, this.#host.now() + Math.max(TICK_MS_MIN, due - this.time));
+        deadline = Math.min(deadline, this.#host.now() + Math.max(TICK_DELAY_MS_MIN, due - this.time));
     }
     if (this.#proposalQueue.length > 0)
-      deadline = Math.min(deadline, this.#batcher.waitUntil, this.#host.now() + TICK_MS_MIN);
+      deadline = Math.min(deadline, this.#batcher.waitUntil, this.#host.now() + TICK_DELAY_MS_MIN);
     return this.#pausedUntil > this.#host.now() ? Math.min(deadline, this.#pausedUntil) : deadline;
   }
 
@@ -452,10 +452,10 @@ export class Replica {
 
   // Also loads the following batches that are not in memory, so that a log of many small batches is applied quickly.
   #loadFrom(index: number): void {
-    const { missing } = this.raft.log.slice(index, LOAD_BYTES_MAX, 1);
-    const loading = new Set(missing);
+    const { batchesToLoad } = this.raft.log.slice(index, LOAD_BYTES_MAX, 1);
+    const loading = new Set(batchesToLoad);
     this.#loadingBatches = loading;
-    for (const batch of missing)
+    for (const batch of batchesToLoad)
       this.#host.readBatch(batch.location, (bytes) => {
         loading.delete(batch);
         this.raft.cacheBatch(batch, bytes);
@@ -464,7 +464,7 @@ export class Replica {
   }
 
   #applyEntry(entry: Buffer, position: LogPosition, now: number): void {
-    if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) {
+    if ((entry[0] ?? 0) < FIRST_STATE_MACHINE_KIND) {
       this.#applied = position.index;
       return;
     }
@@ -479,16 +479,16 @@ export class Replica {
     if (this.#wasLeader)
       for (const settled of applied.settled) {
         this.#pushOutcome(settled.session, settled.lane, position, settled.outcome);
-        this.#countFenced(settled.outcome);
+        this.#countIfFenced(settled.outcome);
       }
     const waiter = applied.outcome && this.#waiters.take(position.index);
     if (applied.outcome !== undefined && waiter !== undefined) {
       waiter.client.respond(this.#createReply(waiter.correlation, position.index, position.term, applied.outcome));
       this.#batcher.onResponse(now);
       this.counts.commands.increment(waiter.operation, OUTCOME_COUNTERS[applied.outcome.form]);
-      this.#countFenced(applied.outcome);
+      this.#countIfFenced(applied.outcome);
       this.counts.commandLatency.recordMs(now - waiter.arrivedAt);
-      if (applied.outcome.form !== 'pending' && this.#host.slowest.isSlowEnough(now - waiter.arrivedAt, now))
+      if (applied.outcome.form !== 'pending' && this.#host.slowestCommands.isSlowEnough(now - waiter.arrivedAt, now))
         this.#recordSlowCommand(waiter, entry, position.index, now);
     }
     if (this.#wasLeader) this.#cacheNotifier.notify(applied.notices);
@@ -507,7 +507,7 @@ export class Replica {
       return isSkipped ? this.#machine.skipEntry(entry, position) : this.#machine.applyEntry(entry, position);
     } catch (error) {
       // Blame the state, not the entry, if the entry was already skipped or has been applied successfully before.
-      if (isSkipped || position.index <= this.#replayToIndex || !isContainable(error)) this.fail('state', error);
+      if (isSkipped || position.index <= this.#replayToIndex || !isConfinedToReplica(error)) this.fail('state', error);
       else {
         this.suspend(this.#machine);
         this.stop(createReplicaStop('entry', position, error, operationNameOf(entry)), error);
@@ -523,13 +523,13 @@ export class Replica {
     now: number,
   ): void {
     if (!isForegroundOperation(operation)) return;
-    const { self, slowest } = this.#host;
+    const { self, slowestCommands } = this.#host;
     const { id: group } = this.raft;
     const waits = longestWaits(self, { arrivedAt, respondedAt: now }, this.raft.entryTimes(index), (id) =>
       this.#host.roundTripTime(id),
     );
     const { command } = explainEntry(entry);
-    slowest.add(now - arrivedAt, { command, group, index, session, at: now, ms: now - arrivedAt, waits }, now);
+    slowestCommands.add(now - arrivedAt, { command, group, index, session, at: now, ms: now - arrivedAt, waits }, now);
   }
 
   #registerCache(client: Requester, body: Buffer): void {
@@ -537,8 +537,8 @@ export class Replica {
     if (session !== undefined) this.#cacheNotifier.watch(session, client, this.#machine.noticesOf(session));
   }
 
-  #countFenced(outcome: Outcome): void {
-    if (outcome.form === 'rejection' && outcome.code === 'FENCED') this.counts.fencedCommands++;
+  #countIfFenced(outcome: Outcome): void {
+    if (outcome.form === 'rejection' && outcome.code === 'FENCED') this.counts.fenceRejections++;
   }
 
   #rejectWaiter(waiter: CommandWaiter, error: ConcordError): void {
@@ -575,14 +575,14 @@ export class Replica {
   #nextTickAt(): number {
     const { time } = this;
     const machine = this.#machine;
-    const { wall, spread } = this.#sampleClock();
+    const { wall, uncertainty_ms } = this.#sampleClock();
     // A timestamp entry is needed immediately in two cases. Until the first one, deadlines do not count outages. After
     // the clocks were set, deadlines follow the jump until an entry records it.
     const needsTimestamp = machine.timeline.hasTimestamp
-      ? this.#timestamps.isUrgent(machine.timeline.spread)
-      : machine.hasWallClockDeadline && this.findOutdated(TIMESTAMPS_VERSION) === '';
+      ? this.#timestamps.isUrgent(machine.timeline.uncertainty_ms)
+      : machine.hasWallClockDeadline && this.findOutdatedMember(TIMESTAMPS_VERSION) === '';
     try {
-      return needsTimestamp ? time : Math.min(machine.deadline(time, wall, spread), machine.idleDeadline());
+      return needsTimestamp ? time : Math.min(machine.deadline(time, wall, uncertainty_ms), machine.idleDeadline());
     } catch (error) {
       this.fail('state', error);
       return Number.POSITIVE_INFINITY;
@@ -603,16 +603,20 @@ export class Replica {
 
   #sampleClock(): ClockReading {
     const { raft, time } = this;
-    const clocks = { wall: this.#host.wall(raft) ?? 0, spread: this.#host.spread?.(raft) ?? 0, time };
+    const clocks = {
+      wall: this.#host.majorityWallTime(raft) ?? 0,
+      uncertainty_ms: this.#host.uncertainty_ms?.(raft) ?? 0,
+      time,
+    };
     return this.#timestamps.sample(raft.term, clocks, this.#host.now());
   }
 
   /** Returns true while a new leader delays its first proposal to learn how long the cluster was down. */
   #isWaitingForClocks(): boolean {
     const { raft } = this;
-    if (!raft.isLeader || !this.#timestamps.isFirstInTerm(raft.term) || this.#host.wall(raft) !== undefined)
+    if (!raft.isLeader || !this.#timestamps.isFirstInTerm(raft.term) || this.#host.majorityWallTime(raft) !== undefined)
       return false;
-    return this.findOutdated(TIMESTAMPS_VERSION) === '';
+    return this.findOutdatedMember(TIMESTAMPS_VERSION) === '';
   }
 
   /** Returns the timestamp that must be logged before the next batch, or undefined if none is needed. */
@@ -620,9 +624,9 @@ export class Replica {
     if (!this.raft.isLeader) return undefined;
     const reading = this.#sampleClock();
     // The timestamp entry also switches the Raft group to the newest rules version.
-    const isSwitchDue = this.#machine.rules.version < RULES_V4 && this.findOutdated(RULES_V4) === '';
+    const isSwitchDue = this.#machine.rules.version < RULES_V4 && this.findOutdatedMember(RULES_V4) === '';
     if (!isTickDue && !isSwitchDue && !this.#timestamps.isEntryNeeded(reading)) return undefined;
-    if (this.findOutdated(TIMESTAMPS_VERSION) === '') return reading;
+    if (this.findOutdatedMember(TIMESTAMPS_VERSION) === '') return reading;
     this.#timestamps.onEntryOmitted();
     return undefined;
   }

@@ -11,7 +11,7 @@ import { StorageError } from '../storage/errors.js';
 const ERROR_LENGTH_MAX = 200;
 
 /** Returns false for disk errors, corruption and violated Raft invariants, which make the whole node untrustworthy. */
-export function isContainable(error: unknown): boolean {
+export function isConfinedToReplica(error: unknown): boolean {
   if (error instanceof ConcordError) return true;
   // The operating system reports codes such as EIO, and LMDB reports numbers.
   const { code } = Object(error);

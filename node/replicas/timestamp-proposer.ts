@@ -12,16 +12,16 @@ const TIME_ERROR_MS_MAX = 100;
  * A larger jump against the leader's monotonic clock means that the clocks were set. Following a forward jump would
  * make deadlines fire early, so its limit is just above the sampling error. A backward jump only delays them.
  */
-const JUMP_FORWARD_MS = 850;
-const JUMP_BACK_MS = 60_000;
+const FORWARD_CLOCK_JUMP_MS = 850;
+const BACKWARD_CLOCK_JUMP_MS = 60_000;
 /** If the clock uncertainty shrinks by more than this, the leader logs a timestamp without waiting for a batch. */
-const SPREAD_DECREASE_MS = 1000;
+const UNCERTAINTY_DECREASE_MS = 1000;
 
 /** A wall-clock time and the cluster time at the same instant, both in ms. */
 export interface ClockReading {
   readonly wall: number;
   /** How much later than `wall` the true time can be, in ms. */
-  readonly spread: number;
+  readonly uncertainty_ms: number;
   readonly time: number;
 }
 
@@ -30,10 +30,10 @@ export class TimestampProposer {
   /** The majority's last known wall-clock time minus the monotonic time. Undefined if it was never known. */
   #wallOffset: number | undefined;
   /** The uncertainty of `#wallOffset`, in ms. */
-  #spread = 0;
+  #uncertainty_ms = 0;
   #lastProposed: ClockReading | undefined;
   /** True if the next timestamp entry must flag a clock jump, so that time continues from the previous timestamp. */
-  hasJumped = false;
+  hasClockJumped = false;
 
   isFirstInTerm(term: number): boolean {
     return this.#lastProposed === undefined || term !== this.#sampledInTerm;
@@ -48,19 +48,20 @@ export class TimestampProposer {
       this.#sampledInTerm = term;
       this.#wallOffset = undefined;
       this.#lastProposed = undefined;
-      this.hasJumped = false;
+      this.hasClockJumped = false;
     }
-    const { wall, spread, time } = clocks;
+    const { wall, uncertainty_ms, time } = clocks;
     if (wall === 0) {
-      if (this.#wallOffset === undefined) return { wall, spread: 0, time };
-      return { wall: Math.floor(now + this.#wallOffset), spread: this.#spread, time };
+      if (this.#wallOffset === undefined) return { wall, uncertainty_ms: 0, time };
+      return { wall: Math.floor(now + this.#wallOffset), uncertainty_ms: this.#uncertainty_ms, time };
     }
     const offset = wall - now;
     const jump = offset - (this.#wallOffset ?? offset);
     // A change within the uncertainty is not a jump: another clock has become known and has outvoted the wrong one.
-    if (jump - this.#spread > JUMP_FORWARD_MS || -jump - spread > JUMP_BACK_MS) this.hasJumped = true;
+    if (jump - this.#uncertainty_ms > FORWARD_CLOCK_JUMP_MS || -jump - uncertainty_ms > BACKWARD_CLOCK_JUMP_MS)
+      this.hasClockJumped = true;
     this.#wallOffset = offset;
-    this.#spread = spread;
+    this.#uncertainty_ms = uncertainty_ms;
     return clocks;
   }
 
@@ -69,34 +70,37 @@ export class TimestampProposer {
    * the last timestamp entry, is too wide, time can run slow and a cluster outage is not counted in full.
    */
   isUrgent(loggedSpread: number): boolean {
-    return this.hasJumped || (this.#wallOffset !== undefined && loggedSpread - this.#spread > SPREAD_DECREASE_MS);
+    return (
+      this.hasClockJumped ||
+      (this.#wallOffset !== undefined && loggedSpread - this.#uncertainty_ms > UNCERTAINTY_DECREASE_MS)
+    );
   }
 
   /** Returns true if a batch proposed now would get wrong timestamps without a timestamp entry before it. */
-  isEntryNeeded({ wall, spread, time }: ClockReading): boolean {
+  isEntryNeeded({ wall, uncertainty_ms, time }: ClockReading): boolean {
     const last = this.#lastProposed;
-    if (last === undefined || this.hasJumped) return true;
+    if (last === undefined || this.hasClockJumped) return true;
     if (last.wall === 0 || wall === 0) return last.wall !== wall;
     return (
       Math.abs(wall - last.wall - (time - last.time)) >= TIME_ERROR_MS_MAX ||
-      Math.abs(spread - last.spread) >= TIME_ERROR_MS_MAX
+      Math.abs(uncertainty_ms - last.uncertainty_ms) >= TIME_ERROR_MS_MAX
     );
   }
 
   /** Encodes a timestamp entry. Versions before 4 cannot express uncertainty, so they log such a time as unknown. */
-  encodeEntry({ wall, spread }: ClockReading, version: number): Buffer {
-    return spread > 0 && version < RULES_V4
-      ? encodeTimestampEntry(0, this.hasJumped)
-      : encodeTimestampEntry(wall, this.hasJumped, spread);
+  encodeEntry({ wall, uncertainty_ms }: ClockReading, version: number): Buffer {
+    return uncertainty_ms > 0 && version < RULES_V4
+      ? encodeTimestampEntry(0, this.hasClockJumped)
+      : encodeTimestampEntry(wall, this.hasClockJumped, uncertainty_ms);
   }
 
   onProposed(reading: ClockReading): void {
     this.#lastProposed = reading;
-    this.hasJumped = false;
+    this.hasClockJumped = false;
   }
 
   /** Called if an outdated member prevented a batch's timestamp entry. The batch's deadlines must not fire early. */
   onEntryOmitted(): void {
-    this.hasJumped = true;
+    this.hasClockJumped = true;
   }
 }

@@ -11,17 +11,17 @@ import type { User, UserService } from '../services/users/users.js';
 /** The users and sessions of group `c`, as far as this node has applied its log. */
 export interface AccessState {
   /** The log index of group `c` up to which `users` and `sessions` are current. */
-  readonly knownIndex: number;
+  readonly coordinationIndex: number;
   readonly users: UserService;
   readonly sessions: SessionService;
 }
 
 export function accessStateOf({ coordination, users, sessions }: Groups): AccessState {
-  return { knownIndex: coordination.readableIndex, users, sessions };
+  return { coordinationIndex: coordination.readableIndex, users, sessions };
 }
 
 /** How long a login waits for this node to catch up with group `c`. */
-const CATCH_UP_MS_MAX = 2000;
+const LOGIN_CATCH_UP_MS_MAX = 2000;
 
 /**
  * This node may not know a newly created user yet, so it catches up with group `c` once before it rejects a secret. The
@@ -37,39 +37,42 @@ export function logIn(groups: Groups, now: number, secret: Buffer, done: (result
   const login: Login = { user, hash: hashSecret(secret) };
   const isKnown = () => !groups.coordination.suspended && groups.users.verifySecret(user, login.hash);
   if (isKnown()) done(login);
-  else groups.coordination.confirmRead(now + CATCH_UP_MS_MAX, (error) => done(error ?? (isKnown() ? login : failed)));
+  else
+    groups.coordination.confirmRead(now + LOGIN_CATCH_UP_MS_MAX, (error) =>
+      done(error ?? (isKnown() ? login : failed)),
+    );
 }
 
 /** For each login, the user row against which its secret was last verified. */
-const verifiedRows = new WeakMap<Login, User>();
+const verifiedUserByLogin = new WeakMap<Login, User>();
 
 /** Returns `LOGIN_FAILED` if the user was removed, or `STOPPING` (the client reconnects) if the secret was revoked. */
-export function checkLogin({ users, knownIndex }: AccessState, login: Login): ConcordError | null {
+export function checkLogin({ users, coordinationIndex }: AccessState, login: Login): ConcordError | null {
   const { user, hash } = login;
   const row = users.find(user);
   // Every change replaces the user's row, so the secret's hash needs to be compared only once per change.
-  if (row !== undefined && verifiedRows.get(login) === row) return null;
-  if (row === undefined) return userRemovedError(user, knownIndex);
+  if (row !== undefined && verifiedUserByLogin.get(login) === row) return null;
+  if (row === undefined) return userRemovedError(user, coordinationIndex);
   if (!users.verifySecret(user, hash))
     return new ConcordError('STOPPING', `this secret of user ${user} was revoked: reconnect with a current secret`);
-  verifiedRows.set(login, row);
+  verifiedUserByLogin.set(login, row);
   return null;
 }
 
 export function checkPermissions(
-  { knownIndex, users, sessions }: AccessState,
+  { coordinationIndex, users, sessions }: AccessState,
   user: string,
   { description, needs, principal }: RequestDescription,
 ): ConcordError | null {
   const rights = users.find(user)?.rights;
-  if (rights === undefined) return userRemovedError(user, knownIndex);
+  if (rights === undefined) return userRemovedError(user, coordinationIndex);
   if (principal !== null && principal !== user)
     return new ConcordError(
       'FORBIDDEN',
       `the command names ${principal || 'no user'} as its sender, but the connection is authenticated as ${user}`,
     );
   // The owner of a session can be checked only after this node has applied the entry that opened it.
-  if (needs.some((need) => 'session' in need && need.session > knownIndex))
+  if (needs.some((need) => 'session' in need && need.session > coordinationIndex))
     return new ConcordError('RETRY', 'this node does not know the session yet: retry shortly');
   const ownsSession = (session: number) => !sessions.isOpen(session) || sessions.userOf(session) === user;
   const missing = findMissingPermission(rights, needs, ownsSession);

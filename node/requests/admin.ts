@@ -17,7 +17,7 @@ import { CONFIGURATION_ENTRY, NOOP_ENTRY } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { explainEntry } from '../state-machine/explain.js';
 import type { SkippedEntry } from '../storage/identity.js';
-import { withLeader } from './redirects.js';
+import { withLeaderHint } from './redirects.js';
 import { INVITED_COMMAND } from './required-permissions.js';
 import { WorkBudget } from './work-budget.js';
 
@@ -48,7 +48,7 @@ export interface AdminHost extends ReplicaSource {
   /** Reports an exception, and returns the error for the request that caused it. */
   reportException(what: string, error: unknown): ConcordError;
   /** Compares the replicas of a Raft group that this node leads. `deadline` is in monotonic ms. @throws ConcordError */
-  compare(
+  compareReplicas(
     replica: Replica,
     deadline: number,
     done: (error: ConcordError | null, result: ComparisonResult | null) => void,
@@ -57,11 +57,11 @@ export interface AdminHost extends ReplicaSource {
   skip(replica: Replica, index: number, force: boolean, done: (entry: SkippedEntry) => void): void;
   status(): unknown;
   /** Returns one page of the sessions whose IDs are greater than `after`. Only for the leader of group `c`. */
-  sessions(after: number): unknown;
+  listSessions(after: number): unknown;
   /** Returns all matching metrics, or the page at `from`. @throws ConcordError INVALID if they exceed one response */
   metrics(pattern: string, from: number | null): unknown;
   /** Describes the placement of all shards, or explains that of the named queue. @throws ConcordError NOT_FOUNDED */
-  ring(name: string): unknown;
+  describePlacement(name: string): unknown;
   /** Handles an admin request for this node's cache. @throws FieldError */
   handleCache(
     command: string,
@@ -140,11 +140,11 @@ export class AdminHandler {
     if (command === 'status') respond(null, host.status());
     else if (command === 'sessions') {
       requireLeader(host, COORDINATION_GROUP);
-      respond(null, host.sessions(u53.check(argument['after'] ?? 0)));
+      respond(null, host.listSessions(u53.check(argument['after'] ?? 0)));
     } else if (command === 'metrics') {
       const pattern = nameField.check(argument['pattern'] ?? '');
       respond(null, host.metrics(pattern, orNull(u53).check(argument['from'] ?? null)));
-    } else if (command === 'ring') respond(null, host.ring(nameField.check(argument['name'] ?? '')));
+    } else if (command === 'ring') respond(null, host.describePlacement(nameField.check(argument['name'] ?? '')));
     else if (command === 'log') this.#readLog(argument, respond);
     else if (command === 'trace') this.#trace(client, argument, respond);
     else if (command === 'compare') this.#compare(argument, deadline_ms, respond);
@@ -193,8 +193,8 @@ export class AdminHandler {
   #compare(argument: AdminRequestArgument, deadline_ms: number, respond: AdminResponder): void {
     const replica = requireLeader(this.#host, groupField.check(argument['group']));
     const notLeader = () => this.#host.notLeaderError(replica);
-    this.#host.compare(replica, this.#host.now() + deadline_ms, (error, result) =>
-      respond(error && withLeader(error, notLeader), { group: replica.raft.id, ...result }),
+    this.#host.compareReplicas(replica, this.#host.now() + deadline_ms, (error, result) =>
+      respond(error && withLeaderHint(error, notLeader), { group: replica.raft.id, ...result }),
     );
   }
 

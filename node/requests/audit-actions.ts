@@ -23,13 +23,20 @@ export interface AuditAction {
 }
 
 /** Operations that are audited although they do not always need the `operate` permission. */
-const ALSO_AUDITED: readonly OperationName[] = ['queue.purge', 'queue.clear', 'session.open', 'session.close'];
+const EXTRA_AUDITED_OPERATIONS: readonly OperationName[] = [
+  'queue.purge',
+  'queue.clear',
+  'session.open',
+  'session.close',
+];
 /** Operations that nodes send continuously or at each start. */
 const ROUTINE_OPERATIONS: ReadonlySet<OperationName> = new Set(['file.holds', 'session.open']);
 
 const AUDITED_OPERATIONS: ReadonlySet<number> = new Set(
   Object.entries(OPERATIONS)
-    .filter(([name, { needs }]) => ALSO_AUDITED.includes(name as OperationName) || alwaysNeedsOperator(needs))
+    .filter(
+      ([name, { needs }]) => EXTRA_AUDITED_OPERATIONS.includes(name as OperationName) || alwaysNeedsOperator(needs),
+    )
     .map(([, { number }]) => number),
 );
 

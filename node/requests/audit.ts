@@ -86,13 +86,13 @@ export class AuditLog {
   }
 
   /** Wraps the client of a read or an admin request. Responding through the wrapper logs the request's outcome. */
-  watch(client: Requester, message: WireMessage): Requester {
-    return this.#watch(client, auditActionOf(message));
+  watchRequest(client: Requester, message: WireMessage): Requester {
+    return this.#watchRequest(client, auditActionOf(message));
   }
 
   /** Wraps the client of a decoded command. Responding through the wrapper logs the command's outcome. */
   watchCommand(client: Requester, envelope: Envelope): Requester {
-    return this.#watch(client, auditActionOfCommand(envelope));
+    return this.#watchRequest(client, auditActionOfCommand(envelope));
   }
 
   logRejection(client: Requester, message: WireMessage, { code }: ConcordError): void {
@@ -123,7 +123,7 @@ export class AuditLog {
     for (const limiter of [this.#loginLimiter, this.#relayLimiter, this.#failureLimiter]) limiter.flush();
   }
 
-  #watch(client: Requester, action: AuditAction | undefined): Requester {
+  #watchRequest(client: Requester, action: AuditAction | undefined): Requester {
     if (action === undefined) return client;
     // Read the user and address now, because the connection can close before the action ends.
     const { user = null, address = '' } = client;

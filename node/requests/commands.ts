@@ -14,8 +14,8 @@ import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/s
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import { findCronProblem } from './cron-check.js';
 import { canReleaseHold, isReleasingOwnHold } from './hold-release.js';
-import { withLeader } from './redirects.js';
-import { encodeUnfencedVoidFor, encodeVoidFor, replaceVoidWith } from './rejection.js';
+import { withLeaderHint } from './redirects.js';
+import { encodeLaneVoid, encodeUnfencedLaneVoid, replaceVoidError } from './rejection.js';
 import { WorkBudget } from './work-budget.js';
 
 const SESSION_OPEN = OPERATIONS['session.open'].number;
@@ -40,13 +40,13 @@ export interface CommandHost {
   now(): number;
   /** True while the Raft group lacks the disk space for commands that add data. */
   lacksSpace(replica: Replica): boolean;
-  notLeader(replica: Replica): ConcordError;
+  notLeaderError(replica: Replica): ConcordError;
   /** Checks preconditions outside the log, such as file chunks. If there are none, returns false and skips `done`. */
-  verify(command: Envelope, done: (error: ConcordError | null) => void): boolean;
+  verifyPreconditions(command: Envelope, done: (error: ConcordError | null) => void): boolean;
   /** Rechecks the permissions for a command that was delayed at this node. Returns null if it is still allowed. */
   checkPermissions?(user: string, envelope: Buffer): ConcordError | null;
   /** Wraps the client of a command. Responding through the wrapper lets the node observe the outcome. */
-  watch?(client: Requester, command: Envelope): Requester;
+  observeOutcome?(client: Requester, command: Envelope): Requester;
 }
 
 interface PendingCommand {
@@ -55,7 +55,7 @@ interface PendingCommand {
   readonly session: number;
   readonly operation: number;
   /** The operation of the rejected command that this `lane.void` replaces, or 0. */
-  readonly replaces: number;
+  readonly replacedOperation: number;
   readonly needsSpace: boolean;
   /** The session that this command closes, or 0. */
   readonly closedSession: number;
@@ -73,7 +73,7 @@ interface PendingCommand {
 }
 
 /** Returned in place of a log index if the command was rejected, and so is neither parked nor proposed. */
-const REJECTED = -1;
+const REJECTED_INDEX = -1;
 
 interface ParkedCommand {
   readonly command: PendingCommand;
@@ -90,10 +90,10 @@ export class CommandHandler {
   #parked: ParkedCommand[] = [];
   /** `lane.confirm` commands that wait to share a log write with the next command. */
   #delayedConfirms: PendingCommand[] = [];
-  #delayedUntil = Number.POSITIVE_INFINITY;
+  #confirmsDueAt = Number.POSITIVE_INFINITY;
   parkedBytes = 0;
   /** The highest log index of group `c` for which this node has requested a read index. */
-  #requestedIndex = 0;
+  #highestRequestedIndex = 0;
   readonly #cronBudget = new WorkBudget(() => this.#host.now(), CRON_BURST_MS);
 
   constructor(host: CommandHost, groups: Groups) {
@@ -117,7 +117,7 @@ export class CommandHandler {
       );
       return;
     }
-    if (!isVerified) client = this.#host.watch?.(client, envelope) ?? client;
+    if (!isVerified) client = this.#host.observeOutcome?.(client, envelope) ?? client;
     const { group } = envelope;
     const replica = this.#groups.replica(group);
     if (replica === undefined) {
@@ -133,13 +133,13 @@ export class CommandHandler {
     }
     const invalid = validateArgument(envelope.operation, envelope.body) ?? this.#checkSchedule(envelope, replica);
     if (invalid === undefined) {
-      if (isVerified || !replica.raft.isLeader || !this.#startVerification(client, message, envelope))
+      if (isVerified || !replica.raft.isLeader || !this.#startPreconditionCheck(client, message, envelope))
         this.#accept(client, correlation, envelope, bytes, replica);
     } else if (envelope.session === 0 || invalid.code === 'OVERLOADED') sendFailure(client, correlation, invalid);
     else {
-      const voided = encodeVoidFor(envelope);
+      const voided = encodeLaneVoid(envelope);
       this.#accept(
-        replaceVoidWith(client, invalid),
+        replaceVoidError(client, invalid),
         correlation,
         decodeEnvelope(voided),
         voided,
@@ -165,8 +165,8 @@ export class CommandHandler {
     if (replica === undefined || session === 0 || principal !== client.user || !canReleaseHold(operation)) return false;
     if (!replica.suspended && isReleasingOwnHold(replica.machine, envelope)) this.submit(client, message);
     else {
-      const voided = encodeUnfencedVoidFor(envelope);
-      const reporting = replaceVoidWith(client, error);
+      const voided = encodeUnfencedLaneVoid(envelope);
+      const reporting = replaceVoidError(client, error);
       this.#accept(reporting, message.correlation, decodeEnvelope(voided), voided, replica, operation);
     }
     return true;
@@ -179,7 +179,7 @@ export class CommandHandler {
     envelope: Envelope,
     bytes: Buffer,
     replica: Replica,
-    replaces = 0,
+    replacedOperation = 0,
   ): void {
     const { session, operation, body, deadline_ms } = envelope;
     const arrivedAt = this.#host.now();
@@ -197,7 +197,7 @@ export class CommandHandler {
       correlation,
       session,
       operation,
-      replaces,
+      replacedOperation,
       needsSpace,
       closedSession,
       requiredSession,
@@ -212,7 +212,7 @@ export class CommandHandler {
     }
     this.#flushConfirms();
     const requiredIndex = this.#tryPropose(command, arrivedAt);
-    if (requiredIndex === REJECTED) return;
+    if (requiredIndex === REJECTED_INDEX) return;
     if (requiredIndex === 0) {
       replica.recallLinesEarly(envelope);
       return;
@@ -242,10 +242,10 @@ export class CommandHandler {
   }
 
   /** Returns true if an asynchronous check has started, which later submits or rejects the command. */
-  #startVerification(client: Requester, message: MessageOf<'command'>, command: Envelope): boolean {
+  #startPreconditionCheck(client: Requester, message: MessageOf<'command'>, command: Envelope): boolean {
     let retained = message;
-    const isAsync = this.#host.verify(command, (error) => {
-      const failure = error ?? this.#checkRevoked(client, retained.envelope);
+    const isAsync = this.#host.verifyPreconditions(command, (error) => {
+      const failure = error ?? this.#recheckPermissions(client, retained.envelope);
       if (failure === null) this.submit(client, retained, true);
       else sendFailure(client, message.correlation, failure);
     });
@@ -254,14 +254,14 @@ export class CommandHandler {
   }
 
   /** Without this check, a delayed command could enter the log after the revocation that should have ended it. */
-  #checkRevoked({ user }: Requester, envelope: Buffer): ConcordError | null {
+  #recheckPermissions({ user }: Requester, envelope: Buffer): ConcordError | null {
     const error =
       user === undefined || this.#coordination.suspended ? null : this.#host.checkPermissions?.(user, envelope);
     return error?.code === 'RETRY' ? null : (error ?? null);
   }
 
   #delayConfirm(command: PendingCommand): void {
-    if (this.#delayedConfirms.length === 0) this.#delayedUntil = this.#host.now() + CONFIRM_DELAY_MS;
+    if (this.#delayedConfirms.length === 0) this.#confirmsDueAt = this.#host.now() + CONFIRM_DELAY_MS;
     this.#delayedConfirms.push({ ...command, bytes: Buffer.from(command.bytes) });
   }
 
@@ -269,7 +269,7 @@ export class CommandHandler {
     if (this.#delayedConfirms.length === 0) return;
     const confirms = this.#delayedConfirms;
     this.#delayedConfirms = [];
-    this.#delayedUntil = Number.POSITIVE_INFINITY;
+    this.#confirmsDueAt = Number.POSITIVE_INFINITY;
     for (const command of confirms) {
       const requiredIndex = this.#tryPropose(command);
       if (requiredIndex > 0) this.#park(command, requiredIndex);
@@ -280,7 +280,7 @@ export class CommandHandler {
   retry(): void {
     const { readableIndex } = this.#coordination;
     const now = this.#host.now();
-    if (now >= this.#delayedUntil) this.#flushConfirms();
+    if (now >= this.#confirmsDueAt) this.#flushConfirms();
     const isDue = ({ command: { deadline, replica }, requiredIndex }: ParkedCommand) =>
       requiredIndex <= readableIndex || deadline <= now || !replica.raft.isLeader;
     if (!this.#parked.some(isDue)) return;
@@ -289,7 +289,7 @@ export class CommandHandler {
     this.parkedBytes = 0;
     // Retry in order of arrival, because the commands of a session must not overtake each other.
     for (const { command } of parked) {
-      const revoked = this.#checkRevoked(command.client, command.bytes);
+      const revoked = this.#recheckPermissions(command.client, command.bytes);
       const requiredIndex = revoked === null ? this.#tryPropose(command) : rejectCommand(command, revoked);
       if (requiredIndex > 0) this.#park(command, requiredIndex);
     }
@@ -297,7 +297,7 @@ export class CommandHandler {
 
   /** Returns the monotonic time in ms at which `retry` next has work. */
   deadline(): number {
-    return this.#parked.reduce((earliest, { command }) => Math.min(earliest, command.deadline), this.#delayedUntil);
+    return this.#parked.reduce((earliest, { command }) => Math.min(earliest, command.deadline), this.#confirmsDueAt);
   }
 
   get parkedCount(): number {
@@ -311,7 +311,7 @@ export class CommandHandler {
       correlation,
       session,
       operation,
-      replaces,
+      replacedOperation,
       needsSpace,
       requiredSession,
       bytes,
@@ -320,25 +320,25 @@ export class CommandHandler {
       deadline,
     } = command;
     const { machine, raft } = replica;
-    const notLeader = () => this.#host.notLeader(replica);
-    const onFailure = (error: ConcordError) => sendFailure(client, correlation, withLeader(error, notLeader));
+    const notLeader = () => this.#host.notLeaderError(replica);
+    const onFailure = (error: ConcordError) => sendFailure(client, correlation, withLeaderHint(error, notLeader));
     // The client of a rejected command is a wrapper, which must not become the connection of the session.
-    const attachedSession = replaces === 0 ? session : 0;
+    const attachedSession = replacedOperation === 0 ? session : 0;
     const waiter = {
       client,
       correlation,
       session: attachedSession,
-      operation: replaces || operation,
+      operation: replacedOperation || operation,
       arrivedAt,
       reject: onFailure,
     };
     const hasLane = session === 0 || machine.hasLane(session);
     // For a session's first command in this group, this node's replica of group `c` must show that the session is open.
     const knownIndex = this.#coordination.readableIndex;
-    const requiredIndex = Math.max(requiredSession, hasLane ? 0 : Math.max(session, machine.sweptIndex));
+    const requiredIndex = Math.max(requiredSession, hasLane ? 0 : Math.max(session, machine.sessionSweepIndex));
     const remaining_ms = deadline - now;
     const version = this.#requiredEntryVersion(command);
-    const outdated = replica.findOutdated(version);
+    const outdated = replica.findOutdatedMember(version);
     if (!raft.isLeader) return rejectCommand(command, notLeader());
     if (needsSpace && this.#host.lacksSpace(replica))
       return rejectCommand(
@@ -384,8 +384,8 @@ export class CommandHandler {
 
   // Requesting a read index gets the commit index of group `c` immediately, instead of with the next heartbeat.
   #requestReadIndex(requiredIndex: number, deadline: number): void {
-    if (requiredIndex <= this.#requestedIndex) return;
-    this.#requestedIndex = requiredIndex;
+    if (requiredIndex <= this.#highestRequestedIndex) return;
+    this.#highestRequestedIndex = requiredIndex;
     this.#coordination.confirmRead(deadline, () => {});
   }
 }
@@ -408,8 +408,8 @@ function backupSessionOf({ operation, body }: Envelope): number {
 function rejectCommand(
   { client, correlation, operation, replica }: PendingCommand,
   error: ConcordError,
-): typeof REJECTED {
+): typeof REJECTED_INDEX {
   replica.counts.commands.increment(operation, REQUEST_OUTCOMES.failed);
   sendFailure(client, correlation, error);
-  return REJECTED;
+  return REJECTED_INDEX;
 }

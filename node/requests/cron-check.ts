@@ -16,7 +16,7 @@ export function findCronProblem(
   const reason = findScheduleProblem(cron, timezone, shard.wall);
   // Accept an invalid schedule if it is already stored, because applications set their schedules at each start.
   if (reason !== undefined) return isScheduleUnchanged(shard, queue || DEFAULT_QUEUE, argument) ? undefined : reason;
-  const outdated = shard.findOutdated(RULES_V4);
+  const outdated = shard.findOutdatedMember(RULES_V4);
   if (outdated === '' || !usesNewCronSyntax(cron)) return undefined;
   return `cron expression \`${cron}\` needs release 0.3.0, which ${outdated} is not known to run: write a step as \`*/15\` or \`5-59/15\``;
 }

@@ -159,7 +159,7 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
         reads.misdirectedCount++;
         sendFailure(client, message.correlation, notReady);
       } else if (message.kind === 'command') commands.submit(client, message);
-      else reads.read(handlers.audit.watch(client, message), message);
+      else reads.read(handlers.audit.watchRequest(client, message), message);
       break;
     }
     case 'keepalive':
@@ -167,7 +167,7 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
       handlers.renewalGate.admit(message.session, () => reads.keepalive(client, message));
       break;
     case 'admin':
-      admin.handle(handlers.audit.watch(client, message), message);
+      admin.handle(handlers.audit.watchRequest(client, message), message);
       break;
     case 'subscribe':
       status.subscribe(client.connection, message.interval_ms);

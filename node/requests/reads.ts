@@ -7,7 +7,7 @@ import type { Groups } from '../groups/groups.js';
 import { type Requester, sendFailure } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
-import { withLeader } from './redirects.js';
+import { withLeaderHint } from './redirects.js';
 import { WorkBudget } from './work-budget.js';
 
 const LINE_WATCH = CACHE_SERVICE.operations['line.watch'].number;
@@ -32,13 +32,13 @@ export class ReadHandler {
   readonly #groups: Groups;
   readonly #host: ReadHost;
   /** One work budget per operation, so that a flood of expensive listings does not delay cheap reads. */
-  readonly #budgets: ReadonlyMap<number, WorkBudget>;
+  readonly #budgetByOperation: ReadonlyMap<number, WorkBudget>;
 
   constructor(groups: Groups, host: ReadHost) {
     this.#groups = groups;
     this.#host = host;
     const now = () => host.now();
-    this.#budgets = new Map(
+    this.#budgetByOperation = new Map(
       Object.values(OPERATIONS).map(({ number }) => [number, new WorkBudget(now, READ_BURST_MS)]),
     );
   }
@@ -77,7 +77,7 @@ export class ReadHandler {
   /** Sends the read's response, or returns the error that the caller must send instead. */
   #serveWithinBudget(replica: Replica, client: Requester, message: MessageOf<'read'>): ConcordError | undefined {
     const { operation } = message;
-    const budget = this.#budgets.get(operation);
+    const budget = this.#budgetByOperation.get(operation);
     if (budget?.isExhausted)
       return new ConcordError('OVERLOADED', 'too many concurrent expensive reads: retry shortly');
     const respond = () => replica.serveRead(client, message);
@@ -102,7 +102,7 @@ export class ReadHandler {
         sendFailure(
           client,
           correlation,
-          withLeader(error, () => this.#host.notLeaderError(coordination)),
+          withLeaderHint(error, () => this.#host.notLeaderError(coordination)),
         );
     });
   }

@@ -18,9 +18,9 @@ import { requiredAccessOf } from './required-permissions.js';
  * Delay before closing a connection whose user or secret was removed; new requests are rejected. The client can still
  * learn that its waits and locks have ended or, if it has a newer secret, receive its in-flight responses.
  */
-const DRAIN_MS = 300;
+const REVOKED_CLOSE_DELAY_MS = 300;
 
-const AMBIGUOUS_ID_MESSAGE =
+const SHARED_CORRELATION_MESSAGE =
   "the user's permissions changed while several requests shared this correlation ID: use a unique ID for each request";
 const SUBSCRIPTION_ACCESS = requiredAccessOf({ kind: 'subscribe', correlation: 0, interval_ms: 1 });
 
@@ -46,23 +46,26 @@ function recheckConnection(host: RecheckHost, state: AccessState, client: Client
   const subscriptionError = loginError ?? checkPermissions(state, login.user, SUBSCRIPTION_ACCESS);
   if (subscriptionError !== null) host.status.revoke(connection, subscriptionError.message);
   if (loginError !== null)
-    host.env.scheduler.after(DRAIN_MS, () =>
+    host.env.scheduler.after(REVOKED_CLOSE_DELAY_MS, () =>
       loginError.code === 'LOGIN_FAILED'
         ? connection.refuse(loginError.code, loginError.message, loginError.details)
         : connection.end(),
     );
   client.cancel((request) => {
-    if (request === null) return new ConcordError('FORBIDDEN', AMBIGUOUS_ID_MESSAGE, { definite: false });
+    if (request === null) return new ConcordError('FORBIDDEN', SHARED_CORRELATION_MESSAGE, { definite: false });
     const { description, kind } = request;
     // A command may already be proposed, so the Raft log decides its outcome.
     if (kind === 'command') return null;
     const error = checkPermissions(state, login.user, description);
     if (error === null || error.code === 'RETRY') return null;
-    return new ConcordError(error.code, error.message, { details: error.details, definite: !canTakeEffect(kind) });
+    return new ConcordError(error.code, error.message, {
+      details: error.details,
+      definite: !canTakeEffectAfterCancel(kind),
+    });
   });
 }
 
 /** True if a cancelled request may still take effect. A file append cannot, because it needs a later `file.put`. */
-function canTakeEffect(kind: WireMessage['kind']): boolean {
+function canTakeEffectAfterCancel(kind: WireMessage['kind']): boolean {
   return kind === 'cache_write' || kind === 'admin';
 }

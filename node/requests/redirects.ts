@@ -59,7 +59,7 @@ export class Redirects {
   }
 
   /** Builds the error for a command that this node cannot run because it does not lead the Raft group. */
-  notLeader(replica: Replica): ConcordError {
+  notLeaderError(replica: Replica): ConcordError {
     const group = replica.raft.id;
     if (!this.#groups.isMemberOf(replica)) return this.movedError(group);
     const { leader } = replica.raft;
@@ -73,7 +73,7 @@ export class Redirects {
 }
 
 /** Adds the current leader, which `notLeader` provides, to a replica's `NOT_LEADER` error. */
-export function withLeader(error: ConcordError, notLeader: () => ConcordError): ConcordError {
+export function withLeaderHint(error: ConcordError, notLeader: () => ConcordError): ConcordError {
   if (error.code !== 'NOT_LEADER') return error;
   const redirect = notLeader();
   if (error.definite) return redirect;

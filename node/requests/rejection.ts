@@ -12,12 +12,12 @@ import { type Requester, toFailureFields } from '../network/client.js';
 const LANE_VOID = { operation: OPERATIONS['lane.void'].number, body: encode([]) };
 
 /** Encodes the `lane.void` that replaces a command. It keeps the fencing token, as any rejected command does. */
-export function encodeVoidFor(command: Envelope): Buffer {
+export function encodeLaneVoid(command: Envelope): Buffer {
   return encodeEnvelope({ ...command, ...LANE_VOID });
 }
 
 /** Encodes the `lane.void` for a forbidden command. It drops the fencing token, which needs a permission too. */
-export function encodeUnfencedVoidFor(command: Envelope): Buffer {
+export function encodeUnfencedLaneVoid(command: Envelope): Buffer {
   return encodeEnvelope({ ...command, ...LANE_VOID, fence: '' });
 }
 
@@ -25,7 +25,7 @@ export function encodeUnfencedVoidFor(command: Envelope): Buffer {
  * Wraps `client` so that it receives `error` in place of the VOID error. Other responses pass unchanged: if an earlier
  * leader has accepted the command, the `lane.void` returns the cached response.
  */
-export function replaceVoidWith(client: Requester, error: ConcordError): Requester {
+export function replaceVoidError(client: Requester, error: ConcordError): Requester {
   const { code, message, details } = toFailureFields(error);
   const result = encode([code, message, details]);
   return {

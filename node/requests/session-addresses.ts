@@ -19,7 +19,7 @@ export class SessionAddresses {
   }
 
   /** Wraps the client of a `session.open`. Responding through the wrapper records the new session's address. */
-  watchOpen(client: Requester): Requester {
+  watchSessionOpen(client: Requester): Requester {
     return observeResponse(client, (response) => {
       if (response.kind === 'reply' && response.ok) this.record(Number(decode(response.result)), client);
     });

@@ -9,7 +9,7 @@ export class WorkBudget {
   readonly #now: () => number;
   readonly #burst_ms: number;
   /** Monotonic ms at which past work is paid off. Work is charged double, which leaves half the time for other work. */
-  #busyUntil = Number.NEGATIVE_INFINITY;
+  #debtPaidAt = Number.NEGATIVE_INFINITY;
 
   /** `burst_ms` is how long requests can run back to back before the budget is exhausted. */
   constructor(now: () => number, burst_ms: number) {
@@ -19,7 +19,7 @@ export class WorkBudget {
 
   /** True if the work budget is used up, so that the caller must reject or defer an expensive request. */
   get isExhausted(): boolean {
-    return this.#busyUntil - this.#now() > this.#burst_ms;
+    return this.#debtPaidAt - this.#now() > this.#burst_ms;
   }
 
   /** Runs `work` and charges its duration to the budget. */
@@ -29,7 +29,7 @@ export class WorkBudget {
       return work();
     } finally {
       const end = this.#now();
-      this.#busyUntil = Math.min(Math.max(this.#busyUntil, start) + 2 * (end - start), end + DEBT_MS_MAX);
+      this.#debtPaidAt = Math.min(Math.max(this.#debtPaidAt, start) + 2 * (end - start), end + DEBT_MS_MAX);
     }
   }
 }

@@ -10,16 +10,16 @@
 import { type EventLoopUtilization, performance } from 'node:perf_hooks';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
-const CHECK_INTERVAL_MS = 4000;
+const HEAP_CHECK_INTERVAL_MS = 4000;
 /** The heap counts as large above this fraction of the memory budget, until it falls below `SMALL_HEAP_FRACTION`. */
 const LARGE_HEAP_FRACTION = 5 / 8;
 const SMALL_HEAP_FRACTION = 1 / 2;
 /** A node counts as busy while its event loop utilization exceeds this fraction. */
-const BUSY_UTILIZATION = 1 / 5;
+const BUSY_LOOP_UTILIZATION = 1 / 5;
 /** Allowed heap growth between garbage collections, as a percentage of live data. */
 const HEAP_GROWTH_PERCENT = { idle: 30, busy: 300 } as const;
 /** A busy node allows faster heap growth only while its heap is smaller than this. */
-const FAST_GROWTH_BYTES_MAX = 64 << 20;
+const FAST_GROWTH_HEAP_BYTES_MAX = 64 << 20;
 
 /** Must be called before compiling any code, because the V8 code cache is valid only for identical flags. */
 export function limitHeapGrowth(): void {
@@ -33,10 +33,10 @@ export function watchHeap(memory_budget: number): void {
   const check = () => {
     const { total_heap_size } = getHeapStatistics();
     const now = performance.eventLoopUtilization();
-    const isBusy = performance.eventLoopUtilization(now, previous).utilization > BUSY_UTILIZATION;
+    const isBusy = performance.eventLoopUtilization(now, previous).utilization > BUSY_LOOP_UTILIZATION;
     previous = now;
     const targetGrowth =
-      isBusy && total_heap_size < FAST_GROWTH_BYTES_MAX ? HEAP_GROWTH_PERCENT.busy : HEAP_GROWTH_PERCENT.idle;
+      isBusy && total_heap_size < FAST_GROWTH_HEAP_BYTES_MAX ? HEAP_GROWTH_PERCENT.busy : HEAP_GROWTH_PERCENT.idle;
     if (targetGrowth !== currentGrowth) setFlagsFromString(growthFlag(targetGrowth));
     currentGrowth = targetGrowth;
     const fraction = isLarge ? SMALL_HEAP_FRACTION : LARGE_HEAP_FRACTION;
@@ -44,7 +44,7 @@ export function watchHeap(memory_budget: number): void {
     isLarge = !isLarge;
     setFlagsFromString(isLarge ? '--optimize-for-size' : '--no-optimize-for-size');
   };
-  setInterval(check, CHECK_INTERVAL_MS).unref();
+  setInterval(check, HEAP_CHECK_INTERVAL_MS).unref();
 }
 
 function growthFlag(percent: number): string {

@@ -5,7 +5,7 @@
 import { performance } from 'node:perf_hooks';
 import { setFlagsFromString } from 'node:v8';
 
-const POLL_INTERVAL_MS = 250;
+const STARTUP_POLL_INTERVAL_MS = 250;
 /** Startup counts as finished once the event loop has been active for this long. */
 const STARTUP_ACTIVE_MS = 800;
 
@@ -20,7 +20,7 @@ export function optimizeAfterStart(): void {
     if (performance.eventLoopUtilization().active < STARTUP_ACTIVE_MS) return;
     clearInterval(timer);
     setFlagsFromString('--opt');
-  }, POLL_INTERVAL_MS).unref();
+  }, STARTUP_POLL_INTERVAL_MS).unref();
 }
 
 /**

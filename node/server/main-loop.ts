@@ -18,12 +18,12 @@ const TIMER_DUE_SOON_MS = 10;
 
 export class MainLoop {
   /** Durations of loop iterations, from the first input to the end of the output. */
-  readonly durations = new DurationHistogram();
+  readonly iterationDurations = new DurationHistogram();
   readonly #scheduler: Scheduler;
   readonly #handlers: MainLoopHandlers;
-  #isEndScheduled = false;
-  #responsesOnly = true;
-  #startedAt = 0;
+  #isIterationEndScheduled = false;
+  #hasOnlyResponses = true;
+  #iterationStartedAt = 0;
   #isStopped = false;
   #timer: Timer | null = null;
   #timerDueAt = Number.POSITIVE_INFINITY;
@@ -37,14 +37,14 @@ export class MainLoop {
 
   /** Schedules the end of the loop iteration. Called after each input; repeated calls are coalesced. */
   wake(): void {
-    this.#responsesOnly = false;
+    this.#hasOnlyResponses = false;
     this.wakeForResponses();
   }
 
   wakeForResponses(): void {
-    if (this.#isEndScheduled || this.#isStopped) return;
-    this.#isEndScheduled = true;
-    this.#startedAt = this.#scheduler.now();
+    if (this.#isIterationEndScheduled || this.#isStopped) return;
+    this.#isIterationEndScheduled = true;
+    this.#iterationStartedAt = this.#scheduler.now();
     this.#scheduler.defer(() => this.#endIteration());
   }
 
@@ -54,13 +54,13 @@ export class MainLoop {
   }
 
   #endIteration(): void {
-    this.#isEndScheduled = false;
+    this.#isIterationEndScheduled = false;
     if (this.#isStopped) return;
-    const startedAt = this.#startedAt;
-    const responsesOnly = this.#responsesOnly;
-    this.#responsesOnly = true;
+    const startedAt = this.#iterationStartedAt;
+    const responsesOnly = this.#hasOnlyResponses;
+    this.#hasOnlyResponses = true;
     this.#armTimer(this.#handlers.endIteration(this.#scheduler.now(), responsesOnly));
-    this.durations.recordMs(this.#scheduler.now() - startedAt);
+    this.iterationDurations.recordMs(this.#scheduler.now() - startedAt);
   }
 
   // Most deadlines move later with every heartbeat, and resetting the timer in each iteration is expensive. So a timer

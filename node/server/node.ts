@@ -28,8 +28,8 @@ const LEADERSHIP_TRANSFER_MS_MAX = 2000;
  * A stopping node rejects cache writes until none has arrived for `WRITE_IDLE_MS`, for at most `WRITE_DRAIN_MS_MAX`. If
  * it closed its connections earlier, clients would not learn the outcome of their in-flight writes.
  */
-const WRITE_IDLE_MS = 50;
-const WRITE_DRAIN_MS_MAX = 500;
+const CACHE_WRITE_IDLE_MS = 50;
+const CACHE_DRAIN_MS_MAX = 500;
 
 export class Node {
   /** The Raft groups. Public for tests and the simulator, like `integrity`, `cache` and `files`. */
@@ -102,7 +102,8 @@ export class Node {
     const poll = () => {
       const now = this.#subsystems.now();
       if (this.#subsystems.isHalted) return;
-      const hasRecentWrites = now < Math.min(this.#lastCacheWriteAt + WRITE_IDLE_MS, startedAt + WRITE_DRAIN_MS_MAX);
+      const hasRecentWrites =
+        now < Math.min(this.#lastCacheWriteAt + CACHE_WRITE_IDLE_MS, startedAt + CACHE_DRAIN_MS_MAX);
       const mustWait =
         (this.groups.transferLeaderships(now, isStaying) && now < startedAt + LEADERSHIP_TRANSFER_MS_MAX) ||
         hasRecentWrites;
@@ -129,18 +130,18 @@ export class Node {
     this.#isBootstrapped = true;
     handlers.event('member', { cluster, incarnation });
     const now = this.#subsystems.now();
-    for (const peer of network.peers.connected()) this.#notifyConnected(peer, now);
+    for (const peer of network.peers.connected()) this.#onPeerConnected(peer, now);
     wake();
   }
 
   #onPeerUp(peer: string): void {
     const { handlers, network, now } = this.#subsystems;
     handlers.event('peer up', { peer, address: network.peers.addressOf(peer) });
-    if (this.#isBootstrapped) this.#notifyConnected(peer, now());
+    if (this.#isBootstrapped) this.#onPeerConnected(peer, now());
     this.#onPeersChanged();
   }
 
-  #notifyConnected(peer: string, now: number): void {
+  #onPeerConnected(peer: string, now: number): void {
     this.integrity.sendSkippedEntries(peer);
     this.groups.multiRaft.onConnected(peer, now, this.#subsystems.network.members.features.electionTimeoutOf(peer));
   }
@@ -154,7 +155,7 @@ export class Node {
   #onPeersChanged(): void {
     this.cache.onPeersChanged();
     this.#subsystems.placement.requestCheck();
-    this.#subsystems.notifyChanged();
+    this.#subsystems.notifyStatusChanged();
   }
 
   #onPeerMessage(peer: string, message: WireMessage): void {
@@ -214,7 +215,7 @@ export class Node {
     const error = this.#notReadyError();
     if (error !== null) return error;
     const { gossip } = this.#subsystems.network.members;
-    if (this.files.isOpen && !(gossip.isBehind && gossip.readyPeers().length > 0)) return null;
+    if (this.files.isOpen && !(gossip.isBehind && gossip.peersReadyToLead().length > 0)) return null;
     return new ConcordError('NO_LEADER', `${this.#subsystems.options.id} has just started and is catching up`);
   }
 

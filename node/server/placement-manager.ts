@@ -53,7 +53,7 @@ export class PlacementManager {
       initialMembers: () => network.members.initialMembers(),
       isConnected: (id) => id === self || network.peers.isUp(id),
       repairDuration: (id) => stateStorage.repairDuration_ms(id),
-      requiredStay: (leaving, staying) => lastCopies.requiredStay(leaving, staying),
+      remainingStay_ms: (leaving, staying) => lastCopies.remainingStay_ms(leaving, staying),
     });
     this.#mover = new ShardMover({
       self,
@@ -61,7 +61,7 @@ export class PlacementManager {
       map,
       canLead: (id) =>
         id === self ||
-        (network.members.gossip.readyPeers().includes(id) &&
+        (network.members.gossip.peersReadyToLead().includes(id) &&
           !cache.isStopping(id) &&
           !integrity.recovery.hasStoppedReplica(id) &&
           !groups.coordination.raft.isCutOff(id, now())),

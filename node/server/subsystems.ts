@@ -47,7 +47,7 @@ import { MainLoop, type MainLoopHandlers } from './main-loop.js';
 import { PlacementManager } from './placement-manager.js';
 
 /** The first log entry format version whose nodes support the cache shutdown messages `stopping` and `needed`. */
-const CACHE_SHUTDOWN_VERSION = 3;
+const CACHE_SHUTDOWN_SINCE = 3;
 const FILE_HOLDS_OPERATION = FILE_SERVICE.operations['file.holds'].number;
 /** Maximum time that an admin request waits for this node to apply the entries committed before the request. */
 const READ_INDEX_WAIT_MS_MAX = 1000;
@@ -152,7 +152,7 @@ export class Subsystems {
   readonly now = (): number => this.env.scheduler.now();
   readonly wake = (): void => this.loop.wake();
   readonly replica = (group: string): Replica | undefined => this.groups.replica(group);
-  readonly notLeaderError = (replica: Replica): ConcordError => this.redirects.notLeader(replica);
+  readonly notLeaderError = (replica: Replica): ConcordError => this.redirects.notLeaderError(replica);
   readonly reportException = (source: string, error: unknown): ConcordError =>
     this.integrity.reportException(source, error);
   readonly #isLowOnSpace = (): boolean => this.log.spaceStatus() !== 'ok' || this.#store.isDiskFull;
@@ -163,7 +163,7 @@ export class Subsystems {
   };
 
   /** Schedules a loop iteration that also checks the node's status for changes. */
-  readonly notifyChanged = (): void => {
+  readonly notifyStatusChanged = (): void => {
     this.status.markChanged();
     this.loop.wake();
   };
@@ -189,7 +189,7 @@ export class Subsystems {
       random: env.random,
       recoveredLog,
       checkpointMetadata,
-      repairing: options.identity.repairing,
+      groupsUnderRepair: options.identity.repairing,
       memory_budget: options.budgets.memory_budget,
       hasLogins: env.certificate !== undefined,
       limits: { ...fileLimitsFor(options.files ?? FILE_SETTINGS), ...options.limits },
@@ -197,9 +197,10 @@ export class Subsystems {
     return new Groups(groupsOptions, {
       now: this.now,
       wake: this.wake,
-      wall: ({ configuration }) => this.#members.clocks.time(configuration),
-      spread: ({ configuration }) => this.#members.clocks.spread(configuration),
-      findOutdated: (raft, version) => this.#members.features.findOutdated(version, (id) => raft.hasVoter(id)),
+      majorityWallTime: ({ configuration }) => this.#members.clocks.majorityWallTime(configuration),
+      uncertainty_ms: ({ configuration }) => this.#members.clocks.uncertainty_ms(configuration),
+      findOutdatedMember: (raft, version) =>
+        this.#members.features.findOutdatedMember(version, (id) => raft.hasVoter(id)),
       readBatch: (location, done) => this.#readEntryBatch(location, done),
       onFileVersionRemoved: (version) => this.files.onVersionRemoved(version),
       readRow: (group, key) => store.get(spaceOf(group), key),
@@ -241,7 +242,7 @@ export class Subsystems {
       groups: this.groups,
       storage: this.stateStorage,
       now: this.now,
-      notifyChanged: this.notifyChanged,
+      notifyChanged: this.notifyStatusChanged,
       logEvent: this.handlers.event,
       peers: () => this.network.peers.connected().filter(isCurrent),
       isOutdated: (peer) => this.network.peers.isUp(peer) && !isCurrent(peer),
@@ -255,13 +256,13 @@ export class Subsystems {
     const { now, notLeaderError, groups, audit, sessionAddresses } = this;
     const host: CommandHost = {
       now,
-      notLeader: notLeaderError,
+      notLeaderError,
       lacksSpace: ({ raft }) => this.diskGuard.mustRejectCommands(raft, now()),
       checkPermissions: (user, envelope) =>
         checkPermissions(accessStateOf(groups), user, requiredAccessOf({ kind: 'command', correlation: 0, envelope })),
-      verify: (command, done) => this.files.verifyChunksExist(command, done),
-      watch: (client, command) =>
-        audit.watchCommand(command.session === 0 ? sessionAddresses.watchOpen(client) : client, command),
+      verifyPreconditions: (command, done) => this.files.verifyChunksExist(command, done),
+      observeOutcome: (client, command) =>
+        audit.watchCommand(command.session === 0 ? sessionAddresses.watchSessionOpen(client) : client, command),
     };
     return new CommandHandler(host, groups);
   }
@@ -279,12 +280,12 @@ export class Subsystems {
       reportException,
       loadBatch: (batch, done) => this.#readEntryBatch(batch.location, done, () => done(null)),
       checkpointIndex: (group) => stateStorage.checkpoints.indexOf(group),
-      compare: (target, deadline, done) => integrity.comparer.requestComparison(target, deadline, done),
+      compareReplicas: (target, deadline, done) => integrity.comparer.requestComparison(target, deadline, done),
       skip: (target, index, force, done) => integrity.skip(target, index, force, done),
       status: () => buildNodeState(this),
-      sessions: (after) => listSessions(groups, options.id, after, this.sessionAddresses),
+      listSessions: (after) => listSessions(groups, options.id, after, this.sessionAddresses),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
-      ring: (name) => buildRingReport(groups.clusterMap, name),
+      describePlacement: (name) => buildRingReport(groups.clusterMap, name),
       handleCache: (command, argument, deadline_ms, done) =>
         this.cache.runAdminRequest(command, argument, deadline_ms, done),
       // Wait until earlier file commits are applied on this node. Without a leader, the request uses the local state.
@@ -299,7 +300,7 @@ export class Subsystems {
       onFaultsChanged: (command) => {
         if (command !== 'faults')
           this.handlers.event('fault', { word: command, faults: options.faults?.activeFaults() });
-        this.notifyChanged();
+        this.notifyStatusChanged();
       },
     });
   }
@@ -308,7 +309,7 @@ export class Subsystems {
     const { groups, options } = this;
     return new NodeCache(options.id, this.env, options.cache ?? DEFAULT_CACHE_SETTINGS, {
       nodes: () => [this.network.localAddress],
-      onStatusChanged: this.notifyChanged,
+      onStatusChanged: this.notifyStatusChanged,
       isLowOnSpace: () => this.#isLowOnSpace() && this.#members.gossip.peersWithSpace().length === 0,
       peers: {
         self: options.id,
@@ -318,7 +319,7 @@ export class Subsystems {
         connected: () => this.network.peers.connected().sort(),
         isUp: (id) => this.network.peers.isUp(id),
         messagesReceivedFrom: (id) => this.#members.messageCountFrom(id),
-        supportsShutdownQuery: (id) => this.#members.features.supports(id, CACHE_SHUTDOWN_VERSION),
+        supportsShutdownQuery: (id) => this.#members.features.supports(id, CACHE_SHUTDOWN_SINCE),
         zoneOf: (id) => groups.clusterMap.zoneOf(id),
         isQuorum: (ids) => groups.isQuorum(ids),
         send: (to, message) => this.network.peers.send(to, message),
@@ -334,7 +335,7 @@ export class Subsystems {
         else if (this.#members.features.supports(leader, RULES_V4))
           this.network.peers.send(leader, { kind: 'overdue', sessions });
       },
-      reclaim: (group, session, asBackup, done) => this.cache.host.reclaimLines(group, session, asBackup, done),
+      reclaimLines: (group, session, asBackup, done) => this.cache.host.reclaimLines(group, session, asBackup, done),
     });
   }
 
@@ -366,17 +367,17 @@ export class Subsystems {
       ...input,
       audit: this.audit,
       stop: this.fatal,
-      onLinkFailureChanged: this.notifyChanged,
+      onLinkFailureChanged: this.notifyStatusChanged,
       saveIdentity: (identity, onSaved) =>
         handlers.saveIdentity(identity, () => {
           onSaved();
-          this.groupCommit.release();
+          this.groupCommit.releaseDeferredReport();
         }),
       onRejection: (peer, { code, message }) => handlers.event('peer refused', { peer, code, message }),
       onUnreachable: (peer, failure) => handlers.event('peer unreachable', { peer, ...failure }),
       onClockJump: () => {
         groups.markAllDue();
-        this.notifyChanged();
+        this.notifyStatusChanged();
       },
       onClientConnected: (client) => client.push(this.redirects.leadersMessage()),
       authenticate: (secret, done) => {

@@ -40,7 +40,7 @@ export function isMachineSetUp(): boolean {
   return existsSync(NODE_CONFIG_FILE);
 }
 
-export function isWrittenBySetup(): boolean {
+export function isConfigWrittenBySetup(): boolean {
   return readFileSync(NODE_CONFIG_FILE, 'utf8').startsWith(SETUP_HEADER);
 }
 

@@ -10,9 +10,9 @@ import { type Identity, identityPath, readIdentity } from '../storage/identity.j
 import type { FileOwner } from './config-files.js';
 
 /** Matches the names of the directories that hold a node's state, including quarantined ones. */
-const STATE_DIRECTORY_NAME = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;
+const STATE_DIRECTORY_PATTERN = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;
 /** Matches the names of the files that a node creates in its data directory, other than its state directories. */
-const OTHER_NODE_FILE_NAME =
+const NON_STATE_FILE_PATTERN =
   /^(identity\.json(\.tmp|\.deleted)?|node\.log(\.old)?|node\.\w+\.(lock|draft|lock\.draft)|room|second-cluster|\.backup-\w+)$/;
 const LOST_AND_FOUND = 'lost+found';
 
@@ -34,8 +34,8 @@ export function checkDirectoryUnused(data: string): void {
   if (!existsSync(data)) return;
   const conflict = readdirSync(data, { withFileTypes: true }).find((entry) => {
     const { name } = entry;
-    if (STATE_DIRECTORY_NAME.test(name)) return !entry.isDirectory() || readdirSync(join(data, name)).length > 0;
-    return name !== LOST_AND_FOUND && !OTHER_NODE_FILE_NAME.test(name);
+    if (STATE_DIRECTORY_PATTERN.test(name)) return !entry.isDirectory() || readdirSync(join(data, name)).length > 0;
+    return name !== LOST_AND_FOUND && !NON_STATE_FILE_PATTERN.test(name);
   })?.name;
   if (conflict !== undefined)
     throw usageError(`${data} already contains ${conflict}: name a new or empty directory with --data`);
@@ -62,7 +62,7 @@ export function isNodeDirectory(data: string, isClaimed: boolean): boolean {
   if ([identityPath(data), deletedIdentityPath(data)].some(isIdentityFile)) return true;
   if (existsSync(restoreMarkerPath(data))) return true;
   const names = readdirSync(data).filter((name) => name !== LOST_AND_FOUND);
-  return names.every((name) => isClaimed && (STATE_DIRECTORY_NAME.test(name) || OTHER_NODE_FILE_NAME.test(name)));
+  return names.every((name) => isClaimed && (STATE_DIRECTORY_PATTERN.test(name) || NON_STATE_FILE_PATTERN.test(name)));
 }
 
 /** Deletes only the node's files. Setup must have claimed the directory, or `isNodeDirectory` must accept it. */
@@ -89,6 +89,6 @@ function isIdentityFile(path: string): boolean {
 
 function listNodeEntries(data: string) {
   return readdirSync(data, { withFileTypes: true }).filter(
-    ({ name }) => STATE_DIRECTORY_NAME.test(name) || OTHER_NODE_FILE_NAME.test(name),
+    ({ name }) => STATE_DIRECTORY_PATTERN.test(name) || NON_STATE_FILE_PATTERN.test(name),
   );
 }

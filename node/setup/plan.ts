@@ -49,7 +49,11 @@ export async function planFirstNode(options: SetupOptions): Promise<SetupPlan> {
     .then(() => checkCredentials(parseCredentials(certificate, '')))
     .catch((error: Error) => Promise.reject(badName(error.message)));
   const advertise = options.advertise || chooseAddress(options.listen, readHostEnvironment().addresses);
-  const config = validateOptions({ ...options, advertise, listen: options.listen ?? (await wildcardFor(advertise)) });
+  const config = validateOptions({
+    ...options,
+    advertise,
+    listen: options.listen ?? (await wildcardAddressFor(advertise)),
+  });
   await withHttpPort(config, () => checkAdvertisedAddress(config));
   const settings = { ...settingsOf(config, options), peers: { [config.id]: advertise }, bootstrap: false };
   return { config, settings, certificate };
@@ -73,7 +77,7 @@ export async function planJoiningNode(invitation: string, options: SetupOptions)
   const grant = (await cluster.admin(INVITED_COMMAND, options.id === undefined ? {} : { id: options.id }))
     .value as JoinGrant;
   const advertise = options.advertise || chooseAddress(options.listen, [await findSourceAddress(nodes[0] ?? '')]);
-  const listen = options.listen ?? (await wildcardFor(advertise));
+  const listen = options.listen ?? (await wildcardAddressFor(advertise));
   const config = validateOptions({ id: grant.id, ...options, cluster: grant.cluster, advertise, listen });
   await withHttpPort(config, async () => {
     const close = await listenWithTls(new TlsNetwork(parseCredentials(grant, grant.tls_name)), listen);
@@ -123,7 +127,7 @@ export function chooseAddress(listen: string | undefined, hosts: readonly string
 }
 
 /** Returns the wildcard listen address for the IP version of `advertise`. `::` accepts both versions. */
-async function wildcardFor(advertise: string): Promise<string> {
+async function wildcardAddressFor(advertise: string): Promise<string> {
   const { host } = parseAddress(advertise);
   const found = await lookup(host, { all: true }).catch(() => []);
   return formatAddress(found.some(({ family }) => family === 6) ? '::' : '0.0.0.0', DEFAULT_PORT);
@@ -156,7 +160,7 @@ async function checkAdvertisedAddress({ listen, advertise }: NodeConfig): Promis
 async function openPort(address: string, flag: string): Promise<net.Server> {
   const server = net.createServer((socket) => socket.destroy());
   await once(server.listen({ ...parseAddress(address), exclusive: true }), 'listening').catch((error: Error) => {
-    throw portError(address, flag, error);
+    throw portTakenError(address, flag, error);
   });
   return server;
 }
@@ -165,7 +169,7 @@ function listenWithTls(network: TlsNetwork, address: string): Promise<() => void
   return new Promise((resolve, reject) => {
     const ignore = () => ({ open() {}, data() {}, drain() {}, close() {} });
     network.listen(address, ignore, (error, listener) => {
-      if (listener === null) reject(portError(address, '--listen', error));
+      if (listener === null) reject(portTakenError(address, '--listen', error));
       else resolve(() => listener.close(() => {}));
     });
   });
@@ -179,7 +183,7 @@ async function findSourceAddress(address: string): Promise<string> {
   return host;
 }
 
-function portError(address: string, flag: string, error: Error | null): ConcordError {
+function portTakenError(address: string, flag: string, error: Error | null): ConcordError {
   const advice = `free the port, or name another address with ${flag}`;
   return new ConcordError('PORT_TAKEN', `cannot listen on ${address} (${error?.message}): ${advice}`);
 }

@@ -11,7 +11,7 @@ import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { type NodeConfig, readConfig, readHostEnvironment } from '../config/config.js';
 import { usageError } from '../startup/load-identity.js';
-import { isMachineSetUp, isWrittenBySetup } from './config-files.js';
+import { isConfigWrittenBySetup, isMachineSetUp } from './config-files.js';
 import { checkNodeStopped, isNodeDirectory, readStoredIdentity } from './data-directory.js';
 import { invokingUser, removeOperatorSecret } from './operator.js';
 import { DEFAULT_DATA, parseCommand } from './options.js';
@@ -34,7 +34,7 @@ export async function resetMachine(args: readonly string[]): Promise<void> {
     process.stdout.write('this machine is not set up: nothing was changed\n');
     return;
   }
-  if (record === null && !isWrittenBySetup())
+  if (record === null && !isConfigWrittenBySetup())
     throw usageError(
       `${NODE_CONFIG_FILE} was not written by \`concord-node setup\`: remove this node's files yourself`,
     );
@@ -47,7 +47,7 @@ export async function resetMachine(args: readonly string[]): Promise<void> {
     data === configuredData
       ? ''
       : `Nothing in ${configuredData} is deleted, because it has no identity.json of a node. `;
-  const warning = config === null || force ? '' : await checkRemoved(config);
+  const warning = config === null || force ? '' : await checkMemberRemoved(config);
   if (configuredData !== null && !hasSystemd()) await checkNodeStopped(configuredData);
   if (!yes) {
     const targets = `the node's service, settings and certificate${data === null ? '' : `, and its data in ${data}`}`;
@@ -71,7 +71,7 @@ function readSettings(): NodeConfig {
 }
 
 /** Returns a warning to show before a reset, or ''. @throws ConcordError USAGE if the cluster may need the data */
-async function checkRemoved(config: NodeConfig): Promise<string> {
+async function checkMemberRemoved(config: NodeConfig): Promise<string> {
   const { id, data } = config;
   const identity = await readStoredIdentity(data).catch((error: Error) => {
     throw usageError(

@@ -23,25 +23,25 @@ import { decodeAsciiText } from '../../protocol/secrets/secret-text.js';
 import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { type NodeConfig, readHostEnvironment, resolveConfig } from '../config/config.js';
-import { isComplete } from '../network/bootstrap.js';
+import { hasMembersDigest } from '../network/bootstrap.js';
 import { checkBootstrap, lostDataError } from '../startup/bootstrap-guard.js';
 import { readCertificates } from '../startup/certificate-reloader.js';
 import { usageError } from '../startup/load-identity.js';
-import { isMachineSetUp, isWrittenBySetup } from './config-files.js';
+import { isConfigWrittenBySetup, isMachineSetUp } from './config-files.js';
 import { checkNodeStopped, readStoredIdentity } from './data-directory.js';
 import { install } from './install.js';
 import { checkCanStoreSecret, createOperator, invokingUser } from './operator.js';
 import { parseSetupOptions, SETTING_OPTIONS, type SetupOptions } from './options.js';
 import { planFirstNode, planJoiningNode, validateOptions } from './plan.js';
 import { readSetupRecord, type SetupRecord, undoSetup, writeSetupRecord } from './record.js';
-import { hasSystemd, planService, SERVICE_NAME, startService, UNIT_FILE, writeUnit } from './systemd-service.js';
+import { buildServiceUnit, hasSystemd, SERVICE_NAME, startService, UNIT_FILE, writeUnit } from './systemd-service.js';
 
 /** Maximum wait for the node's first response. The node may have to read its log first. */
-const START_TIMEOUT_MS = 60_000;
+const NODE_START_TIMEOUT_MS = 60_000;
 /** Maximum wait for shard replicas to move to a node that has joined. */
 const REPLICATION_TIMEOUT_MS = 60_000;
 /** Maximum wait for an invitation on a machine that is already set up. A supervisor can leave standard input open. */
-const INVITATION_TIMEOUT_MS = 2000;
+const INVITATION_READ_TIMEOUT_MS = 2000;
 const POLL_INTERVAL_MS = 500;
 const NODE_ARGS = ['--config', NODE_CONFIG_FILE];
 const RESET_ADVICE = "run `concord-node reset`, which deletes this machine's node and its data";
@@ -54,20 +54,20 @@ export async function setUp(args: readonly string[], run: RunNode): Promise<void
   const options = parseSetupOptions(args);
   if (options.updateService) return updateService();
   const record = readSetupRecord();
-  if (isMachineSetUp() && !isUnfinished(record)) return await handleExistingSetup(options, run);
+  if (isMachineSetUp() && !isSetupUnfinished(record)) return await handleExistingSetup(options, run);
   if (process.getuid?.() !== 0) throw usageError('setup writes to /etc: run it with sudo');
   // The service user must be able to read the settings, whatever the caller's umask is.
   process.umask(0o022);
   checkCanStoreSecret(invokingUser());
   const requested = validateOptions(options);
-  if (record !== null && !record.isFinished && (await canStartOver())) await undoSetup(record);
+  if (record !== null && !record.isFinished && (await canUndoSetup())) await undoSetup(record);
   if (isMachineSetUp()) {
     checkSameSettings(options, requested);
-    await readIgnoredInvitation(options);
+    await consumePipedInvitation(options);
   } else {
     const invitation = STDIN_PATH_PATTERN.test(options.from ?? '') ? '' : await readInvitationLine(process.stdin);
     const plan = invitation === '' ? await planFirstNode(options) : await planJoiningNode(invitation, options);
-    if (hasSystemd()) planService(plan.config);
+    if (hasSystemd()) buildServiceUnit(plan.config);
     await install(plan, options.from);
   }
   await finishSetup(run);
@@ -88,16 +88,16 @@ function readSettings() {
 }
 
 /** True if setup was interrupted. Release 0.2.0 kept no setup record, so a missing systemd unit is its sign. */
-function isUnfinished(record: SetupRecord | null): boolean {
-  return record === null ? hasSystemd() && !existsSync(UNIT_FILE) && isWrittenBySetup() : !record.isFinished;
+function isSetupUnfinished(record: SetupRecord | null): boolean {
+  return record === null ? hasSystemd() && !existsSync(UNIT_FILE) && isConfigWrittenBySetup() : !record.isFinished;
 }
 
 /** True if the node of an unfinished setup has never run, so that nothing is lost by undoing that setup. */
-async function canStartOver(): Promise<boolean> {
+async function canUndoSetup(): Promise<boolean> {
   if (!isMachineSetUp()) return true;
   const { config } = readSettings();
   const identity = await readStoredIdentity(config.data);
-  return config.peers.has(config.id) && identity !== null && !isComplete(identity);
+  return config.peers.has(config.id) && identity !== null && !hasMembersDigest(identity);
 }
 
 function checkSameSettings(options: SetupOptions, requested: NodeConfig): void {
@@ -109,11 +109,11 @@ function checkSameSettings(options: SetupOptions, requested: NodeConfig): void {
 }
 
 async function handleExistingSetup(options: SetupOptions, run: RunNode): Promise<void> {
-  const isInvited = await readIgnoredInvitation(options);
-  if (process.getuid?.() === 0 && isWrittenBySetup()) {
+  const isInvited = await consumePipedInvitation(options);
+  if (process.getuid?.() === 0 && isConfigWrittenBySetup()) {
     const { config } = readSettings();
     const identity = await readStoredIdentity(config.data);
-    if (identity === null || !isComplete(identity)) throw lostDataError(config, 'this machine is already set up');
+    if (identity === null || !hasMembersDigest(identity)) throw lostDataError(config, 'this machine is already set up');
   }
   printLine(`this machine is already set up (see ${NODE_CONFIG_FILE}): nothing was changed`);
   if (isInvited || options.from !== undefined)
@@ -132,9 +132,9 @@ async function isNodeRunning(): Promise<boolean> {
  * Returns true if an invitation was piped to a machine that is already set up, as when its setup is repeated.
  * @throws ConcordError USAGE if the invitation is from another cluster
  */
-async function readIgnoredInvitation({ from }: SetupOptions): Promise<boolean> {
+async function consumePipedInvitation({ from }: SetupOptions): Promise<boolean> {
   if (STDIN_PATH_PATTERN.test(from ?? '') || process.stdin.isTTY) return false;
-  const timer = setTimeout(() => process.stdin.destroy(), INVITATION_TIMEOUT_MS);
+  const timer = setTimeout(() => process.stdin.destroy(), INVITATION_READ_TIMEOUT_MS);
   const invitation = await readInvitationLine(process.stdin).catch(() => '');
   clearTimeout(timer);
   if (invitation === '') return false;
@@ -160,7 +160,7 @@ function updateService(): void {
   if (process.getuid?.() !== 0) throw usageError('setup writes to /etc: run it with sudo');
   if (!isMachineSetUp() || !existsSync(UNIT_FILE))
     throw usageError('this machine has no service to update: run `concord-node setup` without the flag');
-  writeUnit(planService(readSettings().config));
+  writeUnit(buildServiceUnit(readSettings().config));
   printLine(`✓ ${UNIT_FILE} is up to date. It applies from the next start: sudo systemctl restart ${SERVICE_NAME}`);
 }
 
@@ -170,7 +170,7 @@ async function finishSetup(run: RunNode): Promise<void> {
   const { config } = resolved;
   checkBootstrap(resolved);
   if (hasSystemd()) {
-    writeUnit(planService(config));
+    writeUnit(buildServiceUnit(config));
     startService();
   } else {
     await checkNodeStopped(config.data);
@@ -249,8 +249,8 @@ async function waitForReplicas(cluster: Cluster): Promise<string> {
 
 async function connectWhenJoined(credentials: Credentials, address: string): Promise<Cluster> {
   const env = { ...realEnv(), network: new TlsNetwork(credentials) };
-  const cluster = await connect({ nodes: [address], env, timeout_ms: START_TIMEOUT_MS });
+  const cluster = await connect({ nodes: [address], env, timeout_ms: NODE_START_TIMEOUT_MS });
   // The node can respond to this query only after it has joined.
-  await listMembers(cluster, { timeout_ms: START_TIMEOUT_MS });
+  await listMembers(cluster, { timeout_ms: NODE_START_TIMEOUT_MS });
   return cluster;
 }

@@ -23,7 +23,7 @@ export function hasSystemd(): boolean {
 }
 
 /** Returns the text of the node's systemd unit. @throws ConcordError USAGE if the service user cannot run the node */
-export function planService(config: NodeConfig): string {
+export function buildServiceUnit(config: NodeConfig): string {
   const program = [process.execPath, realpathSync(process.argv[1] ?? '')];
   const logs = isAbsolute(config.log_file) && !config.log_file.startsWith('/dev/') ? [dirname(config.log_file)] : [];
   const ports = [config.listen, config.http]
@@ -36,12 +36,12 @@ export function planService(config: NodeConfig): string {
     readableFiles: [config.data, config.cert, config.key, config.ca].flatMap((path) => [path, resolveLinks(path)]),
     hasPrivilegedPort: ports.some((port) => port <= PRIVILEGED_PORT_MAX),
   });
-  checkAccess(program, [dirname(config.data), dirname(NODE_CONFIG_FILE)].map(nearestExistingPath));
+  checkServiceUserAccess(program, [dirname(config.data), dirname(NODE_CONFIG_FILE)].map(nearestExistingPath));
   return unit;
 }
 
 /** Runs the program as the service user, which also covers ACLs, `noexec` mounts and every module that it loads. */
-function checkAccess([node = '', main = '']: readonly string[], directories: readonly string[]): void {
+function checkServiceUserAccess([node = '', main = '']: readonly string[], directories: readonly string[]): void {
   const { uid, gid } = findUser(SERVICE_USER) ?? UNPRIVILEGED_USER;
   const run = (program: string, args: string[], cwd = '/') =>
     spawnSync(program, args, { uid, gid, cwd, env: {}, encoding: 'utf8', stdio: ['ignore', 'ignore', 'pipe'] });

@@ -8,14 +8,14 @@ import { domainSizes, spreadReplicas, type ZoneLookup } from '../../protocol/sch
 /** A shard can have `replicas_max` replicas per failure domain, in at most `fullDomains_max` domains. */
 export interface ZoneLimit {
   readonly replicas_max: number;
-  readonly fullDomains_max: number;
+  readonly domainsAtLimit_max: number;
 }
 
 /** Returns the zone limit that forces a shard's `replicas` to be spread as evenly as possible over the zones. */
 export function zoneLimitOf(nodes: readonly string[], zoneOf: ZoneLookup, replicas: number): ZoneLimit {
   const counts = spreadReplicas(domainSizes(nodes, zoneOf), replicas);
   const [replicas_max = 0] = counts;
-  return { replicas_max, fullDomains_max: counts.filter((count) => count === replicas_max).length };
+  return { replicas_max, domainsAtLimit_max: counts.filter((count) => count === replicas_max).length };
 }
 
 /** False if zones cannot affect the placement, because all nodes share one zone or no two nodes share a zone. */
@@ -52,8 +52,8 @@ interface FlowVertex {
   /** Lowest cost of bringing one more shard to this node, possibly by moving others. Infinity if unreachable. */
   distance: number;
   /** The last step of the shortest path assigns this edge and, unless it is the first step, frees `released`. */
-  acquired: FlowEdge | undefined;
-  released: FlowEdge | undefined;
+  acquiredEdge: FlowEdge | undefined;
+  releasedEdge: FlowEdge | undefined;
   isSettled: boolean;
   /** Subtracting the difference of potentials makes every step's cost non-negative, as Dijkstra's algorithm needs. */
   potential: number;
@@ -98,8 +98,8 @@ function createVertex(node: string): FlowVertex {
     edges: [],
     load: 0,
     distance,
-    acquired: undefined,
-    released: undefined,
+    acquiredEdge: undefined,
+    releasedEdge: undefined,
     isSettled: false,
     potential: 0,
   };
@@ -131,9 +131,9 @@ function addReplica(shard: readonly FlowEdge[], vertices: readonly FlowVertex[],
   for (const vertex of vertices) vertex.potential += Math.min(reducedDistance(vertex), bestCost - sinkCost);
 
   end.load++;
-  for (let vertex: FlowVertex | undefined = end; vertex; vertex = vertex.released?.vertex) {
-    if (vertex.acquired) vertex.acquired.isAssigned = true;
-    if (vertex.released) vertex.released.isAssigned = false;
+  for (let vertex: FlowVertex | undefined = end; vertex; vertex = vertex.releasedEdge?.vertex) {
+    if (vertex.acquiredEdge) vertex.acquiredEdge.isAssigned = true;
+    if (vertex.releasedEdge) vertex.releasedEdge.isAssigned = false;
   }
 }
 
@@ -146,12 +146,12 @@ function relaxMovesFrom(released: FlowEdge): void {
       relaxEdge(acquired, released, baseDistance + acquired.cost);
 }
 
-const ALLOW_ALL = () => true;
+const ALLOW_ANY_ZONE = () => true;
 
 /** Returns a predicate for whether the shard's zone limit allows another edge once `released` is freed. */
 function zoneFilterOf(shard: readonly FlowEdge[], released?: FlowEdge): (acquired: FlowEdge) => boolean {
   const limit = shard[0]?.limit;
-  if (limit === undefined) return ALLOW_ALL;
+  if (limit === undefined) return ALLOW_ANY_ZONE;
   const counts = new Map<string, number>();
   let fullDomains = 0;
   for (const edge of shard) {
@@ -160,14 +160,14 @@ function zoneFilterOf(shard: readonly FlowEdge[], released?: FlowEdge): (acquire
     counts.set(edge.domain, count);
     if (count === limit.replicas_max) fullDomains++;
   }
-  const allowed = fullDomains < limit.fullDomains_max ? limit.replicas_max : limit.replicas_max - 1;
+  const allowed = fullDomains < limit.domainsAtLimit_max ? limit.replicas_max : limit.replicas_max - 1;
   return ({ domain }) => (counts.get(domain) ?? 0) < allowed;
 }
 
 function relaxEdge(acquired: FlowEdge, released: FlowEdge | undefined, distance: number): void {
   acquired.vertex.distance = distance;
-  acquired.vertex.acquired = acquired;
-  acquired.vertex.released = released;
+  acquired.vertex.acquiredEdge = acquired;
+  acquired.vertex.releasedEdge = released;
 }
 
 function reducedDistance({ distance, potential }: FlowVertex): number {

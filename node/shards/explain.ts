@@ -18,14 +18,14 @@ export interface NodeVerdict {
 }
 
 export interface PlacementExplanation {
-  readonly hashed: string;
+  readonly hashedPart: string;
   readonly hash: number;
   /** The shard, which is selected by the hash modulo the number of shards. */
   readonly group: string;
   /** The nodes that follow the shard on the hash ring, in order, up to its last replica. */
-  readonly replicas: readonly NodeVerdict[];
+  readonly replicaVerdicts: readonly NodeVerdict[];
   /** The nodes that have a replica, in ring order, up to the preferred leader. */
-  readonly leader: readonly NodeVerdict[];
+  readonly leaderVerdicts: readonly NodeVerdict[];
 }
 
 /** Explains where `name` is placed. `placements` covers all shards, and `nodes` are the members it was planned for. */
@@ -43,11 +43,11 @@ export function explainPlacement(
   const replicaCountOf = (node: string) => placements.filter((placement) => placement.replicas.includes(node)).length;
   const leaderCountOf = (node: string) => placements.filter((placement) => placement.leader === node).length;
   return {
-    hashed: hashedPart(name),
+    hashedPart: hashedPart(name),
     hash: hashName(name),
     group,
-    replicas: explainChoices(ringOrder, replicaNodes, replicaCountOf, zoneOf),
-    leader: explainChoices(replicaNodes, leader === null ? [] : [leader], leaderCountOf),
+    replicaVerdicts: explainChoices(ringOrder, replicaNodes, replicaCountOf, zoneOf),
+    leaderVerdicts: explainChoices(replicaNodes, leader === null ? [] : [leader], leaderCountOf),
   };
 }
 
@@ -69,21 +69,24 @@ function explainChoices(
 }
 
 /** Formats a placement, as in `its hash selects shard s7, which the hash ring places on n3 n4 n2`. */
-export function describePlacement(name: string, { hashed, group, replicas, leader }: PlacementExplanation): string {
-  const hash = hashed === name ? 'its hash' : `the hash of ${hashed}`;
-  const placementText = `${hash} selects shard ${group}, which the hash ring places on ${listNodesWith(replicas, 'chosen')}`;
-  const full = listNodesWith(replicas, 'full');
-  const room = listNodesWith(replicas, 'room');
-  const zone = listNodesWith(replicas, 'zone');
+export function describePlacement(
+  name: string,
+  { hashedPart, group, replicaVerdicts, leaderVerdicts }: PlacementExplanation,
+): string {
+  const hash = hashedPart === name ? 'its hash' : `the hash of ${hashedPart}`;
+  const placementText = `${hash} selects shard ${group}, which the hash ring places on ${listNodesWith(replicaVerdicts, 'chosen')}`;
+  const full = listNodesWith(replicaVerdicts, 'full');
+  const room = listNodesWith(replicaVerdicts, 'room');
+  const zone = listNodesWith(replicaVerdicts, 'zone');
   const skipped = [
     ...(zone === '' ? [] : [`skipping ${zone} (zone already has a replica)`]),
     ...(full === '' ? [] : [`skipping ${full} (enough replicas already)`]),
     ...(room === '' ? [] : [`skipping ${room} (to avoid moving a replica)`]),
   ];
-  const preferredLeader = leader.at(-1)?.node;
+  const preferredLeader = leaderVerdicts.at(-1)?.node;
   const leaderText =
-    leader.length > 1
-      ? [`; ${preferredLeader} is the preferred leader, because ${leader[0]?.node} leads enough shards`]
+    leaderVerdicts.length > 1
+      ? [`; ${preferredLeader} is the preferred leader, because ${leaderVerdicts[0]?.node} leads enough shards`]
       : [];
   return [[placementText, ...skipped].join(', '), ...leaderText].join('');
 }

@@ -10,7 +10,7 @@ export class SnapshotChunker {
   readonly #reader: RowReader;
   readonly #packer = new RowPacker(CHUNK_BYTES);
   /** The buffer of packed rows. `next` has already returned the bytes before `#offset`. */
-  #packed: Buffer = Buffer.alloc(0);
+  #packedRows: Buffer = Buffer.alloc(0);
   #offset = 0;
 
   constructor(reader: RowReader) {
@@ -19,13 +19,13 @@ export class SnapshotChunker {
 
   /** Returns the next snapshot chunk, or null at the end. @throws StorageError ROT */
   next(): Buffer | null {
-    if (this.#offset === this.#packed.length) {
+    if (this.#offset === this.#packedRows.length) {
       for (const { key, value } of this.#reader.next(CHUNK_BYTES)) this.#packer.put(key, value);
       if (this.#packer.length === 0) return null;
-      this.#packed = this.#packer.take();
+      this.#packedRows = this.#packer.take();
       this.#offset = 0;
     }
-    const chunk = this.#packed.subarray(this.#offset, this.#offset + CHUNK_BYTES);
+    const chunk = this.#packedRows.subarray(this.#offset, this.#offset + CHUNK_BYTES);
     this.#offset += chunk.length;
     return chunk;
   }

@@ -15,12 +15,12 @@ export const REBUILD_TERM = 0;
 export const UNACKED_CHUNKS_MAX = 8;
 export const CONCURRENT_SNAPSHOTS_MAX = 2;
 /** Limits the rate at which a node sends snapshots, so that they do not slow down commands. */
-const BYTES_PER_S_MAX = 24 << 20;
+const SEND_BYTES_PER_S_MAX = 24 << 20;
 /** After an idle period, the sender can send a burst worth this much time at the maximum rate. */
-const BURST_MS = 20;
+const SEND_BURST_MS = 20;
 /** If a receiver stops responding, a message may be lost, so the sender probes it with exponential backoff. */
-const PROBE_MS_MIN = 1000;
-const PROBE_MS_MAX = 8000;
+const PROBE_BACKOFF_MS_MIN = 1000;
+const PROBE_BACKOFF_MS_MAX = 8000;
 /** Timeout for an unresponsive receiver, whose snapshot transfer holds a slot and blocks log compaction. */
 const RECEIVER_TIMEOUT_MS = 30_000;
 /** Limits on a snapshot transfer's duration and on state store growth, as its reader retains overwritten rows. */
@@ -95,7 +95,7 @@ export class SnapshotSender {
   }
 
   /** Returns the index after which active snapshot transfers still need the group's log, or Infinity if none do. */
-  retainedIndex(group: GroupId): number {
+  logNeededAfter(group: GroupId): number {
     let index = Number.POSITIVE_INFINITY;
     for (const transfer of this.#transfersByKey.values())
       if (transfer.group === group) index = Math.min(index, transfer.metadata.index);
@@ -129,8 +129,8 @@ export class SnapshotSender {
       ackedChunks: 0,
       sentBytes: 0,
       isFullySent: false,
-      nextProbeAt: now + PROBE_MS_MIN,
-      probeBackoff_ms: PROBE_MS_MIN,
+      nextProbeAt: now + PROBE_BACKOFF_MS_MIN,
+      probeBackoff_ms: PROBE_BACKOFF_MS_MIN,
       lastAckAt: now,
     };
     this.#transfersByKey.set(transferKey(group, to), transfer);
@@ -157,8 +157,8 @@ export class SnapshotSender {
     }
     transfer.lastAckAt = this.#host.now();
     if (newlyAcked > 0 || !transfer.isOfferAccepted) {
-      transfer.probeBackoff_ms = PROBE_MS_MIN;
-      transfer.nextProbeAt = transfer.lastAckAt + PROBE_MS_MIN;
+      transfer.probeBackoff_ms = PROBE_BACKOFF_MS_MIN;
+      transfer.nextProbeAt = transfer.lastAckAt + PROBE_BACKOFF_MS_MIN;
     }
     transfer.isOfferAccepted = true;
     transfer.ackedChunks = received;
@@ -176,10 +176,10 @@ export class SnapshotSender {
   onIterationEnd(): number {
     if (this.#transfersByKey.size === 0) return Number.POSITIVE_INFINITY;
     const now = this.#host.now();
-    const earned = (now - this.#refilledAt) * (BYTES_PER_S_MAX / 1000);
+    const earned = (now - this.#refilledAt) * (SEND_BYTES_PER_S_MAX / 1000);
     this.#rateLimitAllowanceBytes = Math.min(
       this.#rateLimitAllowanceBytes + earned,
-      BURST_MS * (BYTES_PER_S_MAX / 1000),
+      SEND_BURST_MS * (SEND_BYTES_PER_S_MAX / 1000),
     );
     this.#refilledAt = now;
     let next = Number.POSITIVE_INFINITY;
@@ -192,11 +192,11 @@ export class SnapshotSender {
         continue;
       }
       if (now >= transfer.nextProbeAt) {
-        transfer.probeBackoff_ms = Math.min(2 * transfer.probeBackoff_ms, PROBE_MS_MAX);
+        transfer.probeBackoff_ms = Math.min(2 * transfer.probeBackoff_ms, PROBE_BACKOFF_MS_MAX);
         transfer.nextProbeAt = now + transfer.probeBackoff_ms;
         this.#sendOffer(transfer);
       }
-      next = Math.min(next, this.#sendChunks(transfer) ? now + BURST_MS / 2 : transfer.nextProbeAt);
+      next = Math.min(next, this.#sendChunks(transfer) ? now + SEND_BURST_MS / 2 : transfer.nextProbeAt);
     }
     return next;
   }

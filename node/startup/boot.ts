@@ -5,7 +5,7 @@ import type { Damage } from '../../protocol/schema/node-state.js';
 import { allGroupNames } from '../../protocol/schema/routing.js';
 import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
 import type { Callback, Environment, FileError } from '../environment/environment.js';
-import { isComplete } from '../network/bootstrap.js';
+import { hasMembersDigest } from '../network/bootstrap.js';
 import { Node } from '../server/node.js';
 import { bootIdsAfterRollback } from '../storage/boot-ids.js';
 import type { StoreOpenAttempt } from '../storage/crash-guard.js';
@@ -88,7 +88,7 @@ function openNode(
       });
     const corruptions = [...(options.damaged ?? []), ...opened.corruptions];
     try {
-      const initialMembers = isComplete(identity) ? identity.firstMembers : [...options.members.keys()];
+      const initialMembers = hasMembersDigest(identity) ? identity.firstMembers : [...options.members.keys()];
       const shards = identity.shards || options.shards;
       const nodeOptions = { ...options, identity, initialMembers, shards };
       node = new Node(
@@ -151,7 +151,7 @@ function checkInitialMembers(
 ): Error | null {
   const firstMembers = [...storedMembers].sort().join(', ');
   const configured = [...members.keys()].sort().join(', ');
-  if (!isComplete({ cluster }))
+  if (!hasMembersDigest({ cluster }))
     return configured === ''
       ? startError(`${data} is empty: list the initial members with --peers, or an existing member with --join`)
       : null;

@@ -28,7 +28,7 @@ export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config
     throw lostDataError(config, 'its cluster was already bootstrapped by `concord-node setup`');
   if (!config.bootstrap) throw lostDataError(config, 'the setting `bootstrap` is false');
   if (config.from !== '' && wasRestored(config)) {
-    const advice = `To restore the backup again as a new cluster, delete ${restoreRecordPath(config.from)}.`;
+    const advice = `To restore the backup again as a new cluster, delete ${restoreLogPath(config.from)}.`;
     throw lostDataError(config, `${config.from} was already restored there`, advice);
   }
 }
@@ -59,7 +59,7 @@ export function recordRestore(config: NodeIdAndDirectory & Pick<NodeConfig, 'fro
     // A pipe cannot be restored twice by accident, and a deleted backup cannot be restored at all.
     const isFile = statSync(config.from, { throwIfNoEntry: false })?.isFile() === true;
     if (!isFile || /^\/(dev\/(stdin|fd\/)|proc\/)/.test(config.from) || wasRestored(config)) return true;
-    appendFileSync(restoreRecordPath(config.from), restoreRecordLine(config), { flush: true });
+    appendFileSync(restoreLogPath(config.from), restoreLogLine(config), { flush: true });
     return true;
   } catch {
     return false;
@@ -67,14 +67,14 @@ export function recordRestore(config: NodeIdAndDirectory & Pick<NodeConfig, 'fro
 }
 
 function wasRestored(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): boolean {
-  return readIfPossible(restoreRecordPath(config.from)).includes(restoreRecordLine(config));
+  return readIfPossible(restoreLogPath(config.from)).includes(restoreLogLine(config));
 }
 
-function restoreRecordPath(backup: string): string {
+function restoreLogPath(backup: string): string {
   return `${backup}.restored`;
 }
 
-function restoreRecordLine({ id, data }: NodeIdAndDirectory): string {
+function restoreLogLine({ id, data }: NodeIdAndDirectory): string {
   return `${JSON.stringify({ id, data })}\n`;
 }
 

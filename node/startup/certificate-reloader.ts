@@ -23,9 +23,9 @@ import type { ActiveCertificate } from '../environment/environment.js';
 import { isInvitation, type User } from '../services/users/users.js';
 
 const RELOAD_INTERVAL_MS = 60_000;
-const CLOCK_MARGIN_MS = 100;
+const RELOAD_MARGIN_MS = 100;
 /** Delay after a certificate replacement before untrusted connections are closed, so that the response is sent. */
-const DISCONNECT_DELAY_MS = 1000;
+const DISCONNECT_UNTRUSTED_DELAY_MS = 1000;
 /** The certificate files, in the replacement order that keeps them consistent with each other at every moment. */
 const PEM_FILE_NAMES = ['ca', 'cert', 'key'] as const;
 
@@ -140,7 +140,7 @@ export class CertificateReloader implements ActiveCertificate {
   #scheduleReload(time: number): void {
     clearTimeout(this.#timer);
     // OpenSSL's clock has a resolution of one second, and can lag behind `Date.now`.
-    const delay_ms = Math.min(RELOAD_INTERVAL_MS, Math.max(0, time - Date.now()) + CLOCK_MARGIN_MS);
+    const delay_ms = Math.min(RELOAD_INTERVAL_MS, Math.max(0, time - Date.now()) + RELOAD_MARGIN_MS);
     this.#timer = setTimeout(() => void this.reload(), delay_ms).unref();
   }
 
@@ -159,7 +159,7 @@ export class CertificateReloader implements ActiveCertificate {
       () => {
         done(null);
         // Let the response go out first, because the caller may have connected with the certificate just replaced.
-        setTimeout(() => this.#network.disconnectUntrustedPeers(), DISCONNECT_DELAY_MS).unref();
+        setTimeout(() => this.#network.disconnectUntrustedPeers(), DISCONNECT_UNTRUSTED_DELAY_MS).unref();
       },
       (error: unknown) => done(error instanceof ConcordError ? error : this.#toWriteError(error)),
     );

@@ -9,7 +9,7 @@ import { FieldError } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import type { Environment } from '../environment/environment.js';
-import { isComplete } from '../network/bootstrap.js';
+import { hasMembersDigest } from '../network/bootstrap.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
 import { type IdentityOptions, type LoadedIdentity, loadIdentity, persistIdentity } from './load-identity.js';
 
@@ -37,7 +37,7 @@ export async function join(env: Environment, options: JoinOptions): Promise<void
   if (loaded.stored === null)
     await fromCallback<Identity | null>((done) => persistIdentity(env.files, options.data, loaded, done));
   // An existing member must not wait for the cluster, which may need it for a quorum. It reports a new address later.
-  if (!isComplete(identity)) await requestAdmission(env, options, identity);
+  if (!hasMembersDigest(identity)) await requestAdmission(env, options, identity);
 }
 
 async function requestAdmission(env: Environment, options: JoinOptions, identity: Identity): Promise<void> {

@@ -34,7 +34,7 @@ export function loadIdentity(env: Environment, options: IdentityOptions, done: C
   });
   readIdentity(files, data, (error, onDisk) => {
     if (error !== null) done(error, null);
-    else if (onDisk !== null) done(checkOwnership(onDisk, options), withBootId(onDisk, onDisk));
+    else if (onDisk !== null) done(checkDirectoryOwner(onDisk, options), withBootId(onDisk, onDisk));
     else
       files.list(`${data}/log`, (_, names) => {
         if ((names ?? []).length > 0) {
@@ -85,7 +85,7 @@ export function usageError(message: string): ConcordError {
   return new ConcordError('USAGE', message);
 }
 
-function checkOwnership(onDisk: Identity, { id, cluster, data }: IdentityOptions): Error | null {
+function checkDirectoryOwner(onDisk: Identity, { id, cluster, data }: IdentityOptions): Error | null {
   if (onDisk.node !== id)
     return new ConcordError(
       'BAD_CONFIG',

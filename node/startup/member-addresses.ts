@@ -14,7 +14,7 @@ export class MemberAddressWriter {
   readonly #addresses: () => readonly string[];
   #lastWritten = '';
   #timer: NodeJS.Timeout | undefined;
-  #queue = Promise.resolve();
+  #writeQueue = Promise.resolve();
 
   /** Writes nothing unless the node's certificate is in the directory of `file`, as after `concord-node setup`. */
   constructor(cert: string, addresses: () => readonly string[], file = MEMBER_ADDRESSES_FILE) {
@@ -27,7 +27,7 @@ export class MemberAddressWriter {
     if (!this.#isEnabled || !MEMBERSHIP_EVENTS.has(event)) return;
     this.#timer ??= setTimeout(() => {
       this.#timer = undefined;
-      this.#queue = this.#queue.then(() => this.write());
+      this.#writeQueue = this.#writeQueue.then(() => this.write());
     }, WRITE_DELAY_MS).unref();
   }
 

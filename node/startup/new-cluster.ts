@@ -19,7 +19,7 @@ import { SESSION_ROW } from '../services/sessions/sessions.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 
 /** A restore adds this to log indexes and counters. At 50,000 per second, the old cluster would need about 250 days. */
-export const RESTORE_JUMP = 2 ** 40;
+export const RESTORE_COUNTER_OFFSET = 2 ** 40;
 
 export interface RestoredCluster {
   /** The cluster's name, including its digest. */
@@ -43,7 +43,7 @@ export function newCheckpointMetadata(
   return {
     ...metadata,
     space,
-    index: metadata.index + RESTORE_JUMP,
+    index: metadata.index + RESTORE_COUNTER_OFFSET,
     configuration: { voters: [node], outgoing: [], learners: [] },
     // A restore writes a `floor` row (the minimum for new IDs and versions), which needs the newest row version.
     rows: ROWS_VERSION.newest,
@@ -56,12 +56,12 @@ export function* initialRows(
   { node, address, incarnation, lowestToken }: RestoredCluster,
 ): IterableIterator<EncodedRow> {
   if (group === COORDINATION_GROUP) {
-    const member = { id: node, address, incarnation, state: 'member', since: RESTORE_JUMP } as const;
+    const member = { id: node, address, incarnation, state: 'member', since: RESTORE_COUNTER_OFFSET } as const;
     yield tableRow('cluster.members', stringKey.encode(node), encode(MEMBER_ROW.pack(member)));
-    yield tableRow('files.changes', stringKey.encode('last'), encode(RESTORE_JUMP));
+    yield tableRow('files.changes', stringKey.encode('last'), encode(RESTORE_COUNTER_OFFSET));
     return;
   }
-  yield tableRow('floor', stringKey.encode('floor'), encode(RESTORE_JUMP));
+  yield tableRow('floor', stringKey.encode('floor'), encode(RESTORE_COUNTER_OFFSET));
   yield tableRow('fences.numbers', stringKey.encode('floor'), encode(lowestToken));
 }
 
@@ -80,8 +80,8 @@ export function createRowTransform(
   index: number,
 ): (key: Buffer, value: Buffer) => EncodedRow | null {
   const { node, lowestToken } = cluster;
-  const jumpByName = mapRowValue(stringKey, numberRow, (number) => number + RESTORE_JUMP);
-  const jumpByNumber = mapRowValue(numberKey, numberRow, (number) => number + RESTORE_JUMP);
+  const jumpByName = mapRowValue(stringKey, numberRow, (number) => number + RESTORE_COUNTER_OFFSET);
+  const jumpByNumber = mapRowValue(numberKey, numberRow, (number) => number + RESTORE_COUNTER_OFFSET);
   const transforms: Readonly<Record<string, RowTransform>> = {
     cluster: mapRowValue(stringKey, CLUSTER_INFO_ROW, (facts) => ({
       ...facts,
@@ -101,18 +101,25 @@ export function createRowTransform(
     // lock's current token. Neither must depend on how soon the old sessions expire.
     locks: mapRowValue(stringKey, LOCK_ROW, (lock) => ({ ...lock, token: lowestToken })),
     'fences.numbers': mapRowValue(stringKey, numberRow, () => lowestToken),
-    files: mapRowValue(stringKey, FILE_ROW, ({ versions, removed, removedAt }) => ({
-      versions: versions.map((version) => ({ ...version, number: version.number + RESTORE_JUMP, nodes: node })),
-      removed: removed === 0 ? 0 : removed + RESTORE_JUMP,
+    files: mapRowValue(stringKey, FILE_ROW, ({ versions, deletionNumber, removedAt }) => ({
+      versions: versions.map((version) => ({
+        ...version,
+        number: version.number + RESTORE_COUNTER_OFFSET,
+        nodes: node,
+      })),
+      deletionNumber: deletionNumber === 0 ? 0 : deletionNumber + RESTORE_COUNTER_OFFSET,
       removedAt,
     })),
     'files.changes': jumpByName,
-    'files.descriptions': (key, value) => [numberKey.encode(numberKey.decode(key) + RESTORE_JUMP), value],
+    'files.descriptions': (key, value) => [numberKey.encode(numberKey.decode(key) + RESTORE_COUNTER_OFFSET), value],
     'files.holders': () => null,
     floor: jumpByName,
     'queues.ids': jumpByNumber,
-    'cache.versions': mapRowValue(numberKey, VERSION_ROW, (version) => version + RESTORE_JUMP),
-    'cache.keys': mapRowValue(stringKey, KEY_ROW, (entry) => ({ ...entry, version: entry.version + RESTORE_JUMP })),
+    'cache.versions': mapRowValue(numberKey, VERSION_ROW, (version) => version + RESTORE_COUNTER_OFFSET),
+    'cache.keys': mapRowValue(stringKey, KEY_ROW, (entry) => ({
+      ...entry,
+      version: entry.version + RESTORE_COUNTER_OFFSET,
+    })),
   };
   return (key, value) => {
     const nameEnd = key.indexOf(0);

@@ -6,7 +6,7 @@ import type { Node } from '../server/node.js';
 import { type BootHandlers, type BootOptions, bootNode, isCorruptOrRolledBack } from './boot.js';
 
 /** Maximum number of boots of a node in one process. If more are needed, repairs are not helping. */
-const BOOTS_MAX = 4;
+const BOOTS_PER_PROCESS_MAX = 4;
 
 export interface NodeRunnerHandlers extends Pick<NodeHandlers, 'event'> {
   /** Called after each boot, with the node's listen address. */
@@ -64,7 +64,7 @@ export class NodeRunner {
 
   #onFatal(error: Error, damaged: readonly Damage[]): void {
     this.#node = null;
-    if (!isCorruptOrRolledBack(error) || this.#bootCount === BOOTS_MAX || this.#isStopping) {
+    if (!isCorruptOrRolledBack(error) || this.#bootCount === BOOTS_PER_PROCESS_MAX || this.#isStopping) {
       this.#handlers.fatal(error);
       return;
     }

@@ -50,17 +50,17 @@ export function openData(
 }
 
 /** Maximum number of quarantines in one start: one for the state store and one for the log. */
-const QUARANTINES_MAX = 2;
+const QUARANTINES_PER_START_MAX = 2;
 
 class DataOpener {
   readonly #env: Environment;
   readonly #options: OpenDataOptions;
   readonly #done: Callback<OpenedData | null>;
-  readonly #quarantined: Damage[] = [];
+  readonly #quarantinedParts: Damage[] = [];
   #identity: Identity;
   /** Result of persisting the identity and creating a new log while the store opens. Undefined until complete. */
   #persistError: FileError | null | undefined;
-  #onPersisted: (() => void) | null = null;
+  #onIdentityPersisted: (() => void) | null = null;
   #newlyCreatedLog: OpenedLog<RecoveredEntryBatch> | null = null;
 
   constructor(env: Environment, loaded: LoadedIdentity, options: OpenDataOptions, done: Callback<OpenedData | null>) {
@@ -70,7 +70,7 @@ class DataOpener {
     this.#done = done;
     const onPersisted: Callback = (error) => {
       this.#persistError = error;
-      this.#onPersisted?.();
+      this.#onIdentityPersisted?.();
     };
     persistIdentity(env.files, options.data, loaded, (error, identity) => {
       this.#identity = identity ?? this.#identity;
@@ -85,8 +85,8 @@ class DataOpener {
   }
 
   /** Calls `next` once the node's identity is durable, because all further steps depend on it. */
-  #afterPersisted(next: () => void, fail: (error: FileError) => void): void {
-    if (this.#persistError === undefined) this.#onPersisted = () => this.#afterPersisted(next, fail);
+  #afterIdentityPersisted(next: () => void, fail: (error: FileError) => void): void {
+    if (this.#persistError === undefined) this.#onIdentityPersisted = () => this.#afterIdentityPersisted(next, fail);
     else if (this.#persistError === null) next();
     else fail(this.#persistError);
   }
@@ -110,7 +110,7 @@ class DataOpener {
   #openStore(directory: string, openAttempt: StoreOpenAttempt): void {
     this.#env.stores.open(directory, (error, store) => {
       if (error === null && store !== null)
-        this.#afterPersisted(
+        this.#afterIdentityPersisted(
           () => this.#openLog(store, openAttempt),
           (persistError) => store.close(() => openAttempt.finish(() => this.#fail(persistError))),
         );
@@ -171,7 +171,7 @@ class DataOpener {
           store,
           checkpointMetadata: checkpoints,
           ...openedLog,
-          corruptions: this.#quarantined,
+          corruptions: this.#quarantinedParts,
           identity: this.#identity,
           openAttempt,
         });
@@ -182,7 +182,7 @@ class DataOpener {
   }
 
   #startRepair(part: Damage['part'], error: FileError, openAttempt: StoreOpenAttempt): void {
-    this.#afterPersisted(
+    this.#afterIdentityPersisted(
       () => this.#quarantine(part, error, openAttempt),
       (persistError) => this.#fail(persistError),
     );
@@ -192,7 +192,7 @@ class DataOpener {
     const { data, event } = this.#options;
     // No repair is possible for a node that has never been a member, or that has no peers to resync from.
     const hasNoPeers = Object.keys(this.#identity.members).length === 0;
-    if (!this.#identity.bootstrapped || hasNoPeers || this.#quarantined.length === QUARANTINES_MAX) {
+    if (!this.#identity.bootstrapped || hasNoPeers || this.#quarantinedParts.length === QUARANTINES_PER_START_MAX) {
       this.#fail(error);
       return;
     }
@@ -201,7 +201,7 @@ class DataOpener {
       if (writeError !== null) return this.#fail(writeError);
       const aside: Callback<string | null> = (quarantineError, path) => {
         if (quarantineError !== null) return this.#fail(quarantineError);
-        this.#quarantined.push({ part, aside: path === null ? '' : basename(path) });
+        this.#quarantinedParts.push({ part, aside: path === null ? '' : basename(path) });
         event('damaged', { part, error: error.message, aside: path });
         openAttempt.finish((endError) => (endError === null ? this.start() : this.#fail(endError)));
       };

@@ -10,33 +10,33 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';
 import type { NodeConfig } from '../config/config.js';
 import type { Environment } from '../environment/environment.js';
-import { isComplete } from '../network/bootstrap.js';
+import { hasMembersDigest } from '../network/bootstrap.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
 import { lostDataError } from './bootstrap-guard.js';
 import { fromCallback } from './join.js';
 
 /** Timeout for each step of querying the members. It delays the very first start, when no cluster exists yet. */
-const FIRST_QUERY_TIMEOUT_MS = 3000;
+const FIRST_MEMBER_QUERY_TIMEOUT_MS = 3000;
 /** Timeout for querying the members if an earlier start left an incomplete identity, perhaps due to a slow cluster. */
-const RETRY_QUERY_TIMEOUT_MS = 15_000;
-const ID_LENGTH_MAX = 32;
+const MEMBER_QUERY_RETRY_TIMEOUT_MS = 15_000;
+const NODE_ID_LENGTH_MAX = 32;
 
 type MemberRows = ResultOf<'member.list'>;
 
 /** Returns the configuration with the ID that the node must use. @throws ConcordError BAD_CONFIG */
 export async function resolveRejoin(env: Environment, config: NodeConfig): Promise<NodeConfig> {
   const stored = await fromCallback<Identity | null>((done) => readIdentity(env.files, config.data, done));
-  if (stored !== null && generationOf(stored.node, config.id) === 0) return config;
+  if (stored !== null && rejoinGenerationOf(stored.node, config.id) === 0) return config;
   const peerAddresses = [...config.peers.values(), ...config.join].filter(
     (address) => address !== config.peers.get(config.id) && address !== (config.advertise || config.listen),
   );
   let id = stored?.node ?? config.id;
-  if ((stored === null || !isComplete(stored)) && peerAddresses.length > 0) {
+  if ((stored === null || !hasMembersDigest(stored)) && peerAddresses.length > 0) {
     const members = await queryMembers(
       env,
       peerAddresses,
       config,
-      stored === null ? FIRST_QUERY_TIMEOUT_MS : RETRY_QUERY_TIMEOUT_MS,
+      stored === null ? FIRST_MEMBER_QUERY_TIMEOUT_MS : MEMBER_QUERY_RETRY_TIMEOUT_MS,
     );
     if (members !== null) id = chooseRejoinId(config, members, stored?.incarnation);
     // A node with an incomplete identity has never voted, so the identity can be deleted.
@@ -64,7 +64,7 @@ export function chooseRejoinId(
       id,
       knownIncarnation,
       state,
-      generation: generationOf(id, location.id),
+      generation: rejoinGenerationOf(id, location.id),
     }))
     .filter(({ generation }) => generation > 0);
   const current = generations.find(({ state }) => state === 'member');
@@ -78,12 +78,12 @@ function idForGeneration(configured: string, generation: number): string {
   if (generation === 1) return configured;
   const suffix = `-r${generation}`;
   // Truncate a long ID after its first character, because pod names differ at their end.
-  const excess = Math.max(0, configured.length + suffix.length - ID_LENGTH_MAX);
+  const excess = Math.max(0, configured.length + suffix.length - NODE_ID_LENGTH_MAX);
   return configured.slice(0, 1) + configured.slice(1 + excess) + suffix;
 }
 
 /** Returns 1 for the configured ID, 2 or more for its successors, and 0 for any other ID. */
-function generationOf(id: string, configured: string): number {
+function rejoinGenerationOf(id: string, configured: string): number {
   if (id === configured) return 1;
   const generation = Number(/-r(\d{1,6})$/.exec(id)?.[1] ?? 0);
   return generation > 1 && idForGeneration(configured, generation) === id ? generation : 0;

@@ -37,14 +37,14 @@ import {
   emptyShardRows,
   initialRows,
   newCheckpointMetadata,
-  RESTORE_JUMP,
+  RESTORE_COUNTER_OFFSET,
   type RestoredCluster,
 } from './new-cluster.js';
 import { discardRestore, markRestoring, requireRestorable, unmarkRestoring } from './restore-marker.js';
 
 const TRANSACTION_BYTES = 4 << 20;
 const CONCURRENT_CHUNK_WRITES_MAX = 16;
-const USERS_PREFIX = keyPrefixOf('users');
+const USER_ROW_PREFIX = keyPrefixOf('users');
 
 const GROUP_RECORD_SCHEMA = tuple(text(LIMITS.group_length_max), bytes(LIMITS.frame_bytes_max));
 
@@ -93,7 +93,7 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
     await markRestoring(files, data);
     const identity = bootstrapIdentity(env, options, summary.shards);
     const { cluster, node, incarnation } = identity;
-    const lowestToken = summary.coordination.index + RESTORE_JUMP;
+    const lowestToken = summary.coordination.index + RESTORE_COUNTER_OFFSET;
     const newCluster = { cluster, node, incarnation, address: options.advertisedAddress, lowestToken };
     const users: string[] = [];
     try {
@@ -214,7 +214,7 @@ class RestoredGroupWriter {
   readonly #rowAssembler = new RowAssembler();
   readonly #packer = new RowPacker(TRANSACTION_BYTES);
 
-  readonly #users: string[];
+  readonly #userNames: string[];
 
   constructor(
     store: StateStore,
@@ -224,7 +224,7 @@ class RestoredGroupWriter {
     users: string[],
     initial: Iterable<EncodedRow>,
   ) {
-    this.#users = users;
+    this.#userNames = users;
     this.#store = store;
     this.#group = group;
     this.#metadata = metadata;
@@ -236,8 +236,8 @@ class RestoredGroupWriter {
     forEachPackedRow(this.#rowAssembler.add(packed), (key, value) => {
       const row = value && this.#transform(key, value);
       if (row !== null) this.#packer.put(...row);
-      if (key.subarray(0, USERS_PREFIX.length).equals(USERS_PREFIX))
-        this.#users.push(stringKey.decode(key.subarray(USERS_PREFIX.length)));
+      if (key.subarray(0, USER_ROW_PREFIX.length).equals(USER_ROW_PREFIX))
+        this.#userNames.push(stringKey.decode(key.subarray(USER_ROW_PREFIX.length)));
     });
     if (this.#packer.isFull) await this.#commit(null);
   }

@@ -15,7 +15,7 @@ import type { Identity } from '../storage/identity.js';
 import { lostDataError } from './bootstrap-guard.js';
 
 /** How long after startup a second cluster is stopped. Later it may hold data, so former peers are only rejected. */
-const DETECTION_WINDOW_MS = 60_000;
+const SECOND_CLUSTER_WINDOW_MS = 60_000;
 const FRAME_LENGTH_BYTES = 4;
 export const SECOND_CLUSTER_FILE = 'second-cluster';
 
@@ -36,7 +36,7 @@ export function watchForFormerCluster(
   stop: (error: Error) => void,
 ): Environment {
   const { network, scheduler } = env;
-  const deadline = scheduler.now() + DETECTION_WINDOW_MS;
+  const deadline = scheduler.now() + SECOND_CLUSTER_WINDOW_MS;
   const inspect = (chunk: Buffer) => {
     const hello = tryDecodeHello(chunk);
     const identity = getIdentity();

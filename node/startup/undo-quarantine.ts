@@ -90,10 +90,10 @@ class QuarantineUndo {
       const checkpoints = await this.#readCheckpoints(store);
       if (current === null || checkpoints === null || checkpoints.size === 0) return false;
       if (logs.length > 0) {
-        const { recovered } = await this.#readLog('log', new Map());
-        if (current.size > 0 || [...recovered.values()].some(({ batches }) => batches.length > 0)) return false;
+        const { recoveredGroups } = await this.#readLog('log', new Map());
+        if (current.size > 0 || [...recoveredGroups.values()].some(({ batches }) => batches.length > 0)) return false;
       }
-      return (await this.#readLog(logs[0] ?? 'log', checkpoints)).starts.length === 0;
+      return (await this.#readLog(logs[0] ?? 'log', checkpoints)).startRecords.length === 0;
     } catch (error) {
       if ((error as FileError).code === 'ROT') return false;
       throw error;
@@ -117,7 +117,7 @@ class QuarantineUndo {
     const { files, scheduler } = this.#env;
     const options = { files, scheduler, directory: this.#path(name), checkpoints, decodeHeader: describeEntryBatch };
     const recovery = await fromCallbackNonNull<LogRecovery<RecoveredEntryBatch>>((done) => recoverLog(options, done));
-    for (const segment of [recovery.current, recovery.preallocated])
+    for (const segment of [recovery.currentSegment, recovery.preallocated])
       if (segment !== null) await fromCallback<void>((done) => segment.file.close(done));
     return recovery;
   }

@@ -30,7 +30,7 @@ export interface MachineLimits {
   readonly locks?: LockLimits;
   readonly semaphores?: SemaphoreLimits;
   readonly members?: MemberLimits;
-  readonly lines?: CacheLineLimits;
+  readonly cacheLines?: CacheLineLimits;
   readonly files?: FileLimits;
   readonly users?: UserLimits;
 }
@@ -38,7 +38,7 @@ export interface MachineLimits {
 /** The services' counters for metrics, since the node started. Installing a snapshot does not reset them. */
 export class ServiceCounts {
   readonly locks = new LockCounts();
-  readonly lines = new CacheLineCounts();
+  readonly cacheLines = new CacheLineCounts();
   readonly queues = new ShardQueueCounts();
 }
 
@@ -86,6 +86,6 @@ export function createShardMachine(
 ): GroupMachine {
   const fences = new FencingTokens(tables, limits.fence_marks_max);
   const queues = new ShardQueueService(tables, messages, limits.queue, counts.queues);
-  const lines = new CoherenceService(tables, values, limits.lines, counts.lines);
+  const lines = new CoherenceService(tables, values, limits.cacheLines, counts.cacheLines);
   return new GroupMachine(group, tables, [queues, lines], undefined, limits.lanes, fences);
 }

@@ -8,20 +8,20 @@ import { decode, encodeBorrowed } from '../../protocol/encoding/codec.js';
 import type { Tables } from '../engine/tables/tables.js';
 import { MessageStore } from '../services/messages/message-store.js';
 import { BodiesRow, decodeStatesRow, PAGE_KEY, ROW_KIND } from '../services/messages/row-formats.js';
-import { NEW_BITS, REMOVED_BITS } from '../services/messages/state-bits.js';
+import { NEW_MESSAGE_BITS, REMOVED_BITS } from '../services/messages/state-bits.js';
 
 /** Increment this if the digest of an unchanged logical state changes. Only equal versions are compared. */
 export const DIGEST_VERSION = 1;
 
 export type TableHashes = readonly (readonly [table: string, hash: string])[];
 
-const HASH_LENGTH = 32;
+const HASH_HEX_LENGTH = 32;
 
 /** A stored page of message bodies. The page's message states, if it has any, are in the next row. */
 interface StoredMessagePage {
   readonly table: string;
   readonly backlog: string;
-  readonly base: number;
+  readonly baseId: number;
   readonly row: BodiesRow;
 }
 
@@ -48,8 +48,12 @@ export class StateDigest {
       if (store instanceof MessageStore) this.#addMessages(table, key, value);
       else if (codec === undefined) this.#hashFields(table, key, value);
       else {
-        const { logical = codec.row.pack } = codec.row;
-        this.#hashFields(table, key, encodeBorrowed(logical(codec.row.unpack(decode(value), codec.key.decode(key)))));
+        const { packForDigest = codec.row.pack } = codec.row;
+        this.#hashFields(
+          table,
+          key,
+          encodeBorrowed(packForDigest(codec.row.unpack(decode(value), codec.key.decode(key)))),
+        );
       }
     } catch {
       // A row that does not decode has no logical value, but its bytes still show whether the replicas differ.
@@ -60,34 +64,34 @@ export class StateDigest {
   finish(): TableHashes {
     this.#hashPage();
     return [...this.#hashByTable]
-      .map(([table, hash]) => [table, hash.digest('hex').slice(0, HASH_LENGTH)] as const)
+      .map(([table, hash]) => [table, hash.digest('hex').slice(0, HASH_HEX_LENGTH)] as const)
       .sort(([a], [b]) => (a < b ? -1 : 1));
   }
 
   #addMessages(table: string, key: Buffer, value: Buffer): void {
-    const [backlog, base, kind] = PAGE_KEY.decode(key);
+    const [backlog, baseId, kind] = PAGE_KEY.decode(key);
     if (kind === ROW_KIND.states) {
       this.#hashPage(value);
       return;
     }
     this.#hashPage();
-    this.#pendingPage = { table, backlog, base, row: new BodiesRow(value) };
+    this.#pendingPage = { table, backlog, baseId, row: new BodiesRow(value) };
   }
 
   /** Hashes each message of the pending page. Without `states`, all its messages are new (`NEW_BITS`). */
   #hashPage(states?: Buffer): void {
     if (this.#pendingPage === undefined) return;
-    const { table, backlog, base, row } = this.#pendingPage;
+    const { table, backlog, baseId, row } = this.#pendingPage;
     this.#pendingPage = undefined;
     let offset = 0;
     const visit = (slot: number, bits: number, ...state: [due: number, holder: number, end: number]) => {
       const body = row.bodies.subarray(offset, offset + row.bodyLengthAt(slot));
       offset += body.length;
       if (bits !== REMOVED_BITS)
-        this.#hashFields(table, encodeBorrowed([backlog, base + row.idOffsetAt(slot), bits, ...state]), body);
+        this.#hashFields(table, encodeBorrowed([backlog, baseId + row.idOffsetAt(slot), bits, ...state]), body);
     };
     if (states !== undefined) decodeStatesRow(states, row.count, visit);
-    else for (let slot = 0; slot < row.count; slot++) visit(slot, NEW_BITS, 0, 0, 0);
+    else for (let slot = 0; slot < row.count; slot++) visit(slot, NEW_MESSAGE_BITS, 0, 0, 0);
   }
 
   #hashFields(table: string, ...fields: readonly Buffer[]): void {

@@ -13,7 +13,7 @@ export interface EntryDescription {
   readonly bytes: number;
 }
 
-const COMMAND_LENGTH_MAX = 80;
+const COMMAND_TEXT_LENGTH_MAX = 80;
 
 /** Describes any log entry, even a malformed one. */
 export function explainEntry(bytes: Buffer): EntryDescription {
@@ -121,6 +121,6 @@ function formatMove([group, , replicas, leader]: ShardMove): string {
 /** Truncates the text, and replaces characters that could move the cursor, or hide or reorder text. */
 function toPrintable(text: string): string {
   const characters = [...text.replace(/[\p{Cc}\p{Cf}\p{Cs}\p{Co}\p{Zl}\p{Zp}]/gu, '\ufffd')];
-  if (characters.length <= COMMAND_LENGTH_MAX) return characters.join('');
-  return `${characters.slice(0, COMMAND_LENGTH_MAX - 1).join('')}…`;
+  if (characters.length <= COMMAND_TEXT_LENGTH_MAX) return characters.join('');
+  return `${characters.slice(0, COMMAND_TEXT_LENGTH_MAX - 1).join('')}…`;
 }

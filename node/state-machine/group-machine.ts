@@ -14,10 +14,10 @@ import {
 import { NULL_VALUE } from '../engine/fast-codec.js';
 import { FencedWaits } from '../engine/fenced-waits.js';
 import { FencingTokens, rejectStaleToken } from '../engine/fences.js';
-import { type LaneLimits, Lanes, VOIDED } from '../engine/lanes.js';
+import { CANCELLED, type LaneLimits, Lanes } from '../engine/lanes.js';
 import { decodeEntry, type InternalEntry, type Revocation } from '../engine/log-entries.js';
 import { OperationDispatcher } from '../engine/operation-dispatcher.js';
-import { RULES_V4, Rules } from '../engine/rules.js';
+import { RULES_V4, StateMachineRules } from '../engine/rules.js';
 import {
   type CacheNotice,
   type CacheNotices,
@@ -64,13 +64,13 @@ export interface ApplyResult {
   readonly notices: readonly CacheNotice[];
 }
 
-const VOID_OPERATION = OPERATIONS['lane.void'].number;
-const CONFIRM_OPERATION = OPERATIONS['lane.confirm'].number;
-const OPEN_OPERATION = OPERATIONS['session.open'].number;
-const CLOSE_OPERATION = OPERATIONS['session.close'].number;
+const LANE_VOID_OPERATION = OPERATIONS['lane.void'].number;
+const LANE_CONFIRM_OPERATION = OPERATIONS['lane.confirm'].number;
+const SESSION_OPEN_OPERATION = OPERATIONS['session.open'].number;
+const SESSION_CLOSE_OPERATION = OPERATIONS['session.close'].number;
 
 const SESSION_EXPIRED = rejection('SESSION_EXPIRED');
-const SKIPPED_REJECTION = rejection(
+const SKIPPED_ENTRY_REJECTION = rejection(
   'INTERNAL',
   'the command hit a bug in Concord and an operator skipped it: it had no effect; do not retry it until the bug is fixed',
   { skipped: true },
@@ -89,26 +89,26 @@ export class GroupMachine {
   readonly #operations: OperationDispatcher;
   readonly #reservations: Reservations | undefined;
   /** Defined only in group `c`, which stores the sessions. */
-  readonly #sessionTable: SessionService | undefined;
+  readonly #sessionService: SessionService | undefined;
   readonly #lanes: Lanes;
-  readonly #sweepTable: Table<string, number>;
+  readonly #sweptIndexTable: Table<string, number>;
   readonly timeline: WallClockTimeline;
-  readonly rules: Rules;
+  readonly rules: StateMachineRules;
   readonly #effects: Effects;
   readonly #laneOperations: OperationProvider<typeof LANE_SERVICE> = {
     declaration: LANE_SERVICE,
     // `lane.void` cancels a command, and must never be rejected because of its argument.
     readers: { 'lane.void': () => [] },
     handlers: {
-      'lane.void': () => VOIDED,
+      'lane.void': () => CANCELLED,
       'lane.confirm': ([sequences], { session }, at) => this.#confirmOutcomesReceived(session, sequences, at),
     },
   };
   /** Cluster time of the last applied entry, in ms. */
   time = 0;
   /** `#settled`, `#ended` and `#notices` collect the effects of the log entry that is being applied. */
-  #settled: SettledCommand[] = [];
-  #ended: number[] = [];
+  #settledCommands: SettledCommand[] = [];
+  #endedSessions: number[] = [];
   #notices: CacheNotice[] = [];
 
   constructor(
@@ -124,13 +124,13 @@ export class GroupMachine {
     this.#services = services;
     this.#operations = new OperationDispatcher([this.#laneOperations, ...services]);
     this.#reservations = services.find(({ reservations }) => reservations !== undefined)?.reservations;
-    this.#sessionTable = sessionTable;
+    this.#sessionService = sessionTable;
     this.#lanes = new Lanes(tables, limits, () => this.rules.version);
     this.fences = fences;
     this.#fencedWaits = new FencedWaits(tables);
-    this.#sweepTable = tables.open('marks', stringKey, numberRow);
+    this.#sweptIndexTable = tables.open('marks', stringKey, numberRow);
     this.timeline = new WallClockTimeline(tables);
-    this.rules = new Rules(tables);
+    this.rules = new StateMachineRules(tables);
     this.#effects = {
       settle: (session, lane, outcome) => this.#settleWaitingCommand(session, lane, outcome),
       endSession: (session) => this.#endSession(session),
@@ -165,20 +165,20 @@ export class GroupMachine {
    * decrease. An exception indicates a bug, and leaves the state unusable.
    */
   applyEntry(bytes: Buffer, position: LogPosition): ApplyResult {
-    this.#settled = [];
-    this.#ended = [];
+    this.#settledCommands = [];
+    this.#endedSessions = [];
     this.#notices = [];
     const lastEntryTime = this.time;
     this.time = position.time;
     const entry = decodeEntry(bytes);
-    const rules = this.rules.advance(position);
+    const rulesVersion = this.rules.advance(position);
     // Apply a timestamp first, so that work which is due at the new wall-clock time runs in this same entry.
     if (entry?.kind === 'date')
-      this.timeline.applyTimestamp(entry.wall, entry.isClockReset, lastEntryTime, position, entry.spread, rules);
+      this.timeline.applyTimestamp(entry.wall, entry.isClockReset, lastEntryTime, position, entry.spread, rulesVersion);
     // Built field by field because this is the hot path: spreading two objects would cost more than all the rest.
     const { timeline } = this;
     const { index, term, time, version = Number.POSITIVE_INFINITY } = position;
-    const { hasTimestamp, lastJump } = timeline;
+    const { hasTimestamp, lastJumpIndex } = timeline;
     const at: Position = {
       index,
       term,
@@ -187,11 +187,11 @@ export class GroupMachine {
       date: timeline.dateAt(time),
       wall: timeline.wallAt(time),
       hasTimestamp,
-      lastJump,
-      rules,
+      lastJumpIndex,
+      rulesVersion,
     };
     // End waits whose permission was revoked before time advances, so that they get no message or lock that is due.
-    if (entry?.kind === 'revoke' && rules >= RULES_V4)
+    if (entry?.kind === 'revoke' && rulesVersion >= RULES_V4)
       this.#endForbiddenWaits(new RevocationCheck(entry.revocations), at);
     const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
     if (!isDeferred)
@@ -205,10 +205,17 @@ export class GroupMachine {
     } else if (entry === undefined || !this.#applyInternalEntry(entry, at)) {
       this.ignoredEntries++;
     }
-    if (this.#ended.length > 0) {
-      for (const service of this.#services) service.onSessionsEnded?.(this.#ended, at, this.#effects);
+    if (this.#endedSessions.length > 0) {
+      for (const service of this.#services) service.onSessionsEnded?.(this.#endedSessions, at, this.#effects);
     }
-    return { session, lane, outcome, settled: this.#settled, ended: this.#ended, notices: this.#notices };
+    return {
+      session,
+      lane,
+      outcome,
+      settled: this.#settledCommands,
+      ended: this.#endedSessions,
+      notices: this.#notices,
+    };
   }
 
   /**
@@ -222,7 +229,7 @@ export class GroupMachine {
     const empty = { session: 0, lane: 0, outcome: undefined, settled: [], ended: [], notices: [] };
     if (entry === undefined || !('envelope' in entry)) return empty;
     const { session, lane: sequence, confirmed } = entry.envelope;
-    if (session === 0 || sequence === 0) return { ...empty, outcome: SKIPPED_REJECTION };
+    if (session === 0 || sequence === 0) return { ...empty, outcome: SKIPPED_ENTRY_REJECTION };
     const existing = this.#lanes.find(session);
     const rejected = existing
       ? undefined
@@ -230,11 +237,11 @@ export class GroupMachine {
     if (rejected !== undefined) return { ...empty, session, lane: sequence, outcome: rejected };
     const lane = existing ?? this.#lanes.create(session);
     const cached = this.#lanes.admit(lane, sequence, confirmed, true);
-    if (cached === undefined) this.#lanes.cacheResponse(lane, SKIPPED_REJECTION);
+    if (cached === undefined) this.#lanes.cacheResponse(lane, SKIPPED_ENTRY_REJECTION);
     // The queue service, not the lane, caches a delivery's response, so the client must retry once more to get it.
     const outcome =
       cached === undefined
-        ? SKIPPED_REJECTION
+        ? SKIPPED_ENTRY_REJECTION
         : rejection('RETRY', 'an operator skipped this attempt of the command: retry it');
     return { ...empty, session, lane: sequence, outcome };
   }
@@ -255,7 +262,13 @@ export class GroupMachine {
   read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0): Outcome {
     const { hasTimestamp } = this.timeline;
     const date = this.timeline.previewDate(time, this.time, wall, spread);
-    const now = { time, date, wall: wall || this.timeline.wallAt(time), hasTimestamp, rules: this.rules.version };
+    const now = {
+      time,
+      date,
+      wall: wall || this.timeline.wallAt(time),
+      hasTimestamp,
+      rulesVersion: this.rules.version,
+    };
     const outcome = this.#operations.read({ operation, body, name }, now, this.#effects);
     this.afterOperation?.(operation);
     return outcome;
@@ -269,7 +282,7 @@ export class GroupMachine {
 
   /** True if the session has sequence numbers here. If not, its next command must be a `firstCommand` entry. */
   hasLane(session: number): boolean {
-    return this.#sessionTable?.isOpen(session) ?? this.#lanes.find(session) !== undefined;
+    return this.#sessionService?.isOpen(session) ?? this.#lanes.find(session) !== undefined;
   }
 
   /** Counts the session's commands that are waiting, or that waited and whose outcome is not yet confirmed. */
@@ -292,8 +305,8 @@ export class GroupMachine {
   }
 
   /** The log index of group `c` up to which ended sessions have been removed from this shard. */
-  get sweptIndex(): number {
-    return this.#sweepTable.get('horizon') ?? 0;
+  get sessionSweepIndex(): number {
+    return this.#sweptIndexTable.get('horizon') ?? 0;
   }
 
   /** Maps each cache's session to the number of requests that wait for that cache to relinquish a cache line. */
@@ -394,16 +407,16 @@ export class GroupMachine {
       case 'date':
         return true;
       case 'sweep':
-        if (this.#sessionTable !== undefined) return false;
+        if (this.#sessionService !== undefined) return false;
         this.#sweepEndedSessions(entry.horizon, entry.sessions);
         return true;
       case 'revoke':
-        if (at.rules < RULES_V4) return false;
+        if (at.rulesVersion < RULES_V4) return false;
         for (const hold of this.#findForbiddenHolds(new RevocationCheck(entry.revocations)))
           hold.end(at, this.#effects);
         return true;
       case 'fences':
-        if (this.#sessionTable !== undefined) return false;
+        if (this.#sessionService !== undefined) return false;
         this.fences.raiseFloor(entry.floor);
         return true;
       default:
@@ -423,13 +436,17 @@ export class GroupMachine {
       if (reason !== undefined) return reason;
       lane = this.#lanes.create(session);
     }
-    const freesSpace = operation === VOID_OPERATION || operation === CONFIRM_OPERATION || operation === CLOSE_OPERATION;
+    const freesSpace =
+      operation === LANE_VOID_OPERATION ||
+      operation === LANE_CONFIRM_OPERATION ||
+      operation === SESSION_CLOSE_OPERATION;
     const cached = this.#lanes.admit(lane, sequence, envelope.confirmed, freesSpace);
     this.#reservations?.confirmUpTo(session, lane.responses.confirmed, at);
-    if (cached !== undefined) return this.#respondToRetry(session, sequence, operation === VOID_OPERATION, cached, at);
+    if (cached !== undefined)
+      return this.#respondToRetry(session, sequence, operation === LANE_VOID_OPERATION, cached, at);
     const outcome = this.#runFenced(envelope, at);
     // A session that has just closed itself no longer has a lane to cache the response in.
-    if (!this.#ended.includes(session)) this.#lanes.cacheResponse(lane, outcome);
+    if (!this.#endedSessions.includes(session)) this.#lanes.cacheResponse(lane, outcome);
     return outcome;
   }
 
@@ -440,19 +457,19 @@ export class GroupMachine {
       return isVoid && cached.form === 'pending' ? this.#cancelWait(session, sequence, at) : cached;
     if (!isVoid || reserved.form !== 'result') return reserved;
     this.#reservations?.cancel(session, sequence, at, this.#effects);
-    this.#lanes.settle(session, sequence, VOIDED);
-    return VOIDED;
+    this.#lanes.settle(session, sequence, CANCELLED);
+    return CANCELLED;
   }
 
   /** Returns the rejection for a session that has no lane here, or undefined if a lane can be created for it. */
   #checkNewLane(session: number, openAtIndex: number | undefined): Outcome | undefined {
-    if (this.#sessionTable !== undefined) {
-      if (!this.#sessionTable.isOpen(session)) return SESSION_EXPIRED;
+    if (this.#sessionService !== undefined) {
+      if (!this.#sessionService.isOpen(session)) return SESSION_EXPIRED;
     } else {
       // A session without a lane can be new or ended, and only group `c` knows which. The leader saw it open at
       // `openAtIndex` of `c`, which must not be older than this shard's last removal of ended sessions.
       if (openAtIndex === undefined) return SESSION_EXPIRED;
-      if (openAtIndex < this.sweptIndex)
+      if (openAtIndex < this.sessionSweepIndex)
         return rejection('RETRY', 'the shard must check again that the session is still open: retry the command');
       if (this.#lanes.isFull)
         return rejection('RETRY', 'this Raft group has reached its limit of sessions: retry later');
@@ -462,7 +479,7 @@ export class GroupMachine {
 
   /** `session.open` is the only command without a session. It is not deduplicated: a retry opens another session. */
   #openSession(envelope: Envelope, at: Position): Outcome {
-    if (this.#sessionTable === undefined || envelope.operation !== OPEN_OPERATION || envelope.lane !== 0) {
+    if (this.#sessionService === undefined || envelope.operation !== SESSION_OPEN_OPERATION || envelope.lane !== 0) {
       return rejection('INVALID', 'a command must be sent in a session: open one first');
     }
     const fence = this.#applyFence(envelope, at);
@@ -474,7 +491,7 @@ export class GroupMachine {
     if (isOutcome(fence)) return fence;
     const outcome = this.#execute(envelope, at, fence !== undefined);
     if (fence !== undefined && outcome.form === 'pending')
-      this.#fencedWaits.add({ ...fence, session: envelope.session, lane: envelope.lane });
+      this.#fencedWaits.add({ ...fence, session: envelope.session, sequence: envelope.lane });
     return outcome;
   }
 
@@ -507,16 +524,16 @@ export class GroupMachine {
     const superseded = this.#fencedWaits.findSuperseded(fence);
     if (superseded.length > 0) this.#removeWaiters(superseded, at);
     for (const wait of superseded)
-      this.#settleWaitingCommand(wait.session, wait.lane, rejectStaleToken(wait, fence.token));
+      this.#settleWaitingCommand(wait.session, wait.sequence, rejectStaleToken(wait, fence.token));
     return fence;
   }
 
   /** Cancels a waiting command. Its outcome is cached until confirmed, because the cancellation can be retried too. */
   #cancelWait(session: number, sequence: number, at: Position): Outcome {
-    this.#removeWaiters([{ session, lane: sequence }], at);
+    this.#removeWaiters([{ session, sequence }], at);
     this.#fencedWaits.remove(session, sequence);
-    this.#lanes.settle(session, sequence, VOIDED);
-    return VOIDED;
+    this.#lanes.settle(session, sequence, CANCELLED);
+    return CANCELLED;
   }
 
   #removeWaiters(commands: readonly CommandId[], at: Position): void {
@@ -534,10 +551,12 @@ export class GroupMachine {
   }
 
   #endForbiddenWaits(check: RevocationCheck, at: Position): void {
-    const byCommand = new Map(this.#findForbiddenWaits(check).map((wait) => [`${wait.session} ${wait.lane}`, wait]));
-    const waits = [...byCommand.values()].sort((a, b) => a.session - b.session || a.lane - b.lane);
+    const byCommand = new Map(
+      this.#findForbiddenWaits(check).map((wait) => [`${wait.session} ${wait.sequence}`, wait]),
+    );
+    const waits = [...byCommand.values()].sort((a, b) => a.session - b.session || a.sequence - b.sequence);
     if (waits.length > 0) this.#removeWaiters(waits, at);
-    for (const wait of waits) this.#settleWaitingCommand(wait.session, wait.lane, rejectRevokedWait(wait));
+    for (const wait of waits) this.#settleWaitingCommand(wait.session, wait.sequence, rejectRevokedWait(wait));
   }
 
   #sweepEndedSessions(horizon: number, sessions: readonly number[]): void {
@@ -548,7 +567,7 @@ export class GroupMachine {
       watched.delete(session);
       this.#endSession(session);
     }
-    if (horizon > this.sweptIndex) this.#sweepTable.put('horizon', horizon);
+    if (horizon > this.sessionSweepIndex) this.#sweptIndexTable.put('horizon', horizon);
   }
 
   *#watchedSessions(): IterableIterator<number> {
@@ -557,13 +576,13 @@ export class GroupMachine {
 
   #settleWaitingCommand(session: number, lane: number, outcome: Outcome): void {
     this.#fencedWaits.remove(session, lane);
-    if (this.#lanes.settle(session, lane, outcome)) this.#settled.push({ session, lane, outcome });
+    if (this.#lanes.settle(session, lane, outcome)) this.#settledCommands.push({ session, lane, outcome });
   }
 
   #endSession(session: number): void {
     this.#lanes.drop(session);
     this.#fencedWaits.removeSession(session);
-    this.#ended.push(session);
+    this.#endedSessions.push(session);
   }
 }
 

@@ -15,7 +15,7 @@ export class ReplicaCounts {
   proposedBytes = 0;
   rejectedProposals = 0;
   /** Commands rejected for their fencing tokens, including commands that had waited. Counted on the leader. */
-  fencedCommands = 0;
+  fenceRejections = 0;
   appliedEntries = 0;
 
   constructor(commands: RequestCounts, elections: ElectionCounts) {

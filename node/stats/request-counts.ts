@@ -9,11 +9,11 @@ const OPERATIONS_MAX = 256;
 const OUTCOME_COUNT = Object.keys(REQUEST_OUTCOMES).length;
 
 /** Protocol overhead that no application requested: clients' bookkeeping, and the commands of the nodes' caches. */
-const OVERHEAD_OPERATIONS = /^(?:session|lane|line)\.|^lock\.news$/;
+const OVERHEAD_OPERATION_PATTERN = /^(?:session|lane|line)\.|^lock\.news$/;
 const APPLICATION_OPERATIONS: readonly number[] = Array.from({ length: OPERATIONS_MAX }, (_, number) => number).filter(
   (number) => {
     const name = findOperation(number)?.name;
-    return name !== undefined && !OVERHEAD_OPERATIONS.test(name);
+    return name !== undefined && !OVERHEAD_OPERATION_PATTERN.test(name);
   },
 );
 

@@ -2,8 +2,8 @@
 
 /** The number of slowest items that are reported, and that each time bucket holds. */
 export const SLOWEST_ITEMS_MAX = 20;
-const BUCKET_COUNT = 12;
-const BUCKET_MS = 3_600_000 / BUCKET_COUNT;
+const BUCKETS_PER_HOUR = 12;
+const BUCKET_MS = 3_600_000 / BUCKETS_PER_HOUR;
 
 interface TimedItem<T> {
   readonly ms: number;
@@ -40,8 +40,8 @@ export class SlowestItems<T> {
   #rotateBuckets(now: number): void {
     if (now < this.#bucketEndsAt) return;
     const elapsedBuckets = this.#bucketEndsAt === 0 ? 1 : Math.floor((now - this.#bucketEndsAt) / BUCKET_MS) + 1;
-    const newBuckets = Array.from({ length: Math.min(elapsedBuckets, BUCKET_COUNT) }, (): TimedItem<T>[] => []);
-    this.#bucketsNewestFirst = [...newBuckets, ...this.#bucketsNewestFirst].slice(0, BUCKET_COUNT);
+    const newBuckets = Array.from({ length: Math.min(elapsedBuckets, BUCKETS_PER_HOUR) }, (): TimedItem<T>[] => []);
+    this.#bucketsNewestFirst = [...newBuckets, ...this.#bucketsNewestFirst].slice(0, BUCKETS_PER_HOUR);
     this.#bucketEndsAt = this.#bucketEndsAt === 0 ? now + BUCKET_MS : this.#bucketEndsAt + elapsedBuckets * BUCKET_MS;
     this.#threshold_ms = 0;
   }

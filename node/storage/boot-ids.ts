@@ -4,15 +4,15 @@
  * that the data directory lacks, the node has forgotten its votes and acknowledgements since the copy.
  */
 
-import { ENTRIES_VERSION } from '../raft/entry-batch.js';
+import { NEWEST_ENTRY_VERSION } from '../raft/entry-batch.js';
 
 export const BOOT_IDS_MAX = 32;
 
 /** Every release that generates boot IDs supports log entries of this version. */
-const FIRST_BOOT_ID_VERSION = 2;
+const BOOT_ID_ENTRY_VERSION_MIN = 2;
 
 /** An upper bound on the number of times that a node can have started since its data directory was copied. */
-const LOST_BOOTS_MAX = 1_000_000;
+const BOOTS_SINCE_COPY_MAX = 1_000_000;
 
 /**
  * Returns the recent boot IDs plus a new one. An ID consists of a counter, a random part that distinguishes copies of
@@ -22,14 +22,14 @@ export function withNewBootId(bootIds: readonly string[], random: { uint32(): nu
   const parts = [
     bootCounterOf(bootIds.at(-1) ?? '') + 1,
     random.uint32().toString(16).padStart(8, '0'),
-    ENTRIES_VERSION,
+    NEWEST_ENTRY_VERSION,
   ];
   return [...bootIds.slice(1 - BOOT_IDS_MAX), parts.join('-')];
 }
 
 /** Returns the newest log entry version that the node with this boot ID supports. The oldest boot IDs omit it. */
 export function versionOfBootId(bootId: string): number {
-  return Number(bootId.split('-')[2]) || FIRST_BOOT_ID_VERSION;
+  return Number(bootId.split('-')[2]) || BOOT_ID_ENTRY_VERSION_MIN;
 }
 
 /**
@@ -37,7 +37,7 @@ export function versionOfBootId(bootId: string): number {
  * reconnects later does not report a rollback again because of a forgotten boot ID.
  */
 export function bootIdsAfterRollback(bootIds: readonly string[], random: { uint32(): number }): string[] {
-  return withNewBootId([`${bootCounterOf(bootIds.at(-1) ?? '') + LOST_BOOTS_MAX}-`], random).slice(1);
+  return withNewBootId([`${bootCounterOf(bootIds.at(-1) ?? '') + BOOTS_SINCE_COPY_MAX}-`], random).slice(1);
 }
 
 /**

@@ -23,8 +23,8 @@ export interface CheckpointMetadata {
 
 const FORMAT_VERSION = 1;
 
-const nodeIds = list(text(LIMITS.id_length_max), LIMITS.members_max);
-const METADATA_SCHEMA = tuple(u32, u53, u53, u53, u53, tuple(nodeIds, nodeIds, nodeIds), u32);
+const NODE_IDS_FIELD = list(text(LIMITS.id_length_max), LIMITS.members_max);
+const METADATA_SCHEMA = tuple(u32, u53, u53, u53, u53, tuple(NODE_IDS_FIELD, NODE_IDS_FIELD, NODE_IDS_FIELD), u32);
 
 export function encodeCheckpointMetadata({
   space,

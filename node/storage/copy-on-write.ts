@@ -2,7 +2,7 @@
 import fs from 'node:fs';
 import { resolve } from 'node:path';
 import { LMDB_DATA_FILE } from './lmdb.js';
-import { LOCK_BYTES, LOCK_FILE } from './lmdb-preflight.js';
+import { LOCK_FILE, LOCK_FILE_BYTES } from './lmdb-preflight.js';
 
 /** The Linux statfs types of btrfs, ZFS and bcachefs. */
 const COPY_ON_WRITE_TYPES: ReadonlySet<number> = new Set([0x9123683e, 0x2fc12fc1, 0xca451a4e]);
@@ -31,7 +31,7 @@ export function withLockInMemory<T>(directory: string, open: (directory: string)
   try {
     try {
       temporary = fs.mkdtempSync('/dev/shm/concord-');
-      fs.writeFileSync(`${temporary}/${LOCK_FILE}`, Buffer.alloc(LOCK_BYTES), { mode: 0o600 });
+      fs.writeFileSync(`${temporary}/${LOCK_FILE}`, Buffer.alloc(LOCK_FILE_BYTES), { mode: 0o600 });
       fs.symlinkSync(resolve(directory, LMDB_DATA_FILE), `${temporary}/${LMDB_DATA_FILE}`);
     } catch {
       return open(directory);

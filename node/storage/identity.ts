@@ -42,16 +42,16 @@ const FORMAT_VERSION = 4;
 const IDENTITY_BYTES_MAX = 128 << 10;
 const BOOT_ID_LENGTH_MAX = 32;
 
-const nodeId = text(LIMITS.id_length_max);
-const INITIAL_MEMBERS_FIELD = list(nodeId, LIMITS.members_max);
+const NODE_ID_FIELD = text(LIMITS.id_length_max);
+const INITIAL_MEMBERS_FIELD = list(NODE_ID_FIELD, LIMITS.members_max);
 const GROUPS_FIELD = list(text(LIMITS.group_length_max), LIMITS.shards_max + 1);
-const MEMBERS_FIELD = list(tuple(nodeId, text(LIMITS.incarnation_length_max)), LIMITS.members_max);
-const ADDRESSES_FIELD = list(tuple(nodeId, text(LIMITS.address_length_max)), LIMITS.members_max);
+const MEMBERS_FIELD = list(tuple(NODE_ID_FIELD, text(LIMITS.incarnation_length_max)), LIMITS.members_max);
+const ADDRESSES_FIELD = list(tuple(NODE_ID_FIELD, text(LIMITS.address_length_max)), LIMITS.members_max);
 
 const BOOT_IDS_FIELD = list(text(BOOT_ID_LENGTH_MAX), BOOT_IDS_MAX);
-const PEER_BOOT_IDS_FIELD = list(tuple(nodeId, text(BOOT_ID_LENGTH_MAX)), LIMITS.members_max);
+const PEER_BOOT_IDS_FIELD = list(tuple(NODE_ID_FIELD, text(BOOT_ID_LENGTH_MAX)), LIMITS.members_max);
 
-const SKIPPED_FIELD = list(tuple(text(LIMITS.group_length_max), u53, u53), SKIPPED_ENTRIES_MAX);
+const SKIPPED_ENTRIES_FIELD = list(tuple(text(LIMITS.group_length_max), u53, u53), SKIPPED_ENTRIES_MAX);
 
 /** The identity in its file format, in which two fields keep their names from the first release. */
 type StoredIdentity = Omit<Identity, 'bootstrapped' | 'firstMembers'> & {
@@ -158,7 +158,7 @@ function parseIdentity(value: RawIdentity): Identity | FieldError {
       repairing: checkField('repairing', GROUPS_FIELD, value.repairing),
       starts: checkField('starts', BOOT_IDS_FIELD, value.starts ?? []),
       met: Object.fromEntries(checkField('met', PEER_BOOT_IDS_FIELD, Object.entries(Object(value.met)))),
-      ...(value.skipped !== undefined && { skipped: checkField('skipped', SKIPPED_FIELD, value.skipped) }),
+      ...(value.skipped !== undefined && { skipped: checkField('skipped', SKIPPED_ENTRIES_FIELD, value.skipped) }),
     };
   } catch (error) {
     if (error instanceof FieldError) return error;

@@ -9,7 +9,7 @@ import { LMDB_DATA_FILE } from './lmdb.js';
 
 /** LMDB maps this file to coordinate transactions. If it is sparse and the disk is full, a write kills the process. */
 export const LOCK_FILE = 'lock.mdb';
-export const LOCK_BYTES = 16 << 10;
+export const LOCK_FILE_BYTES = 16 << 10;
 
 /** A temporary file that tests whether there is space for a new database's first writes, plus a margin. */
 const SPACE_PROBE_FILE = 'room.tmp';
@@ -21,7 +21,7 @@ const PAGE_BYTES_MIN = 512;
 const PAGE_BYTES_MAX = 64 << 10;
 
 /** Field offsets in an LMDB meta page (`MDB_page_header` and `MDB_meta` in mdb.c of lmdb 3.5.6; little-endian). */
-const META_PAGE = { flags: 18, magic: 24, version: 28, page_bytes: 48, bytes: 168 } as const;
+const META_PAGE_OFFSETS = { flags: 18, magic: 24, version: 28, page_bytes: 48, bytes: 168 } as const;
 const META_PAGE_FLAG = 0x08;
 const LMDB_MAGIC = 0xbeefc0de;
 const LMDB_VERSION = 2;
@@ -56,15 +56,15 @@ function prepareDataFile(files: FileSystem, directory: string, done: Callback): 
 }
 
 function checkMetaPages(metaPages: Buffer, path: string): StorageError | null {
-  if (metaPages.length < META_PAGE.bytes) return new StorageError('ROT', path, 0, 'the file is truncated');
-  const page_bytes = metaPages.readUInt32LE(META_PAGE.page_bytes);
+  if (metaPages.length < META_PAGE_OFFSETS.bytes) return new StorageError('ROT', path, 0, 'the file is truncated');
+  const page_bytes = metaPages.readUInt32LE(META_PAGE_OFFSETS.page_bytes);
   for (const offset of [0, page_bytes]) {
-    const page = metaPages.subarray(offset, offset + META_PAGE.bytes);
-    if (page.length < META_PAGE.bytes || (page.readUInt16LE(META_PAGE.flags) & META_PAGE_FLAG) === 0)
+    const page = metaPages.subarray(offset, offset + META_PAGE_OFFSETS.bytes);
+    if (page.length < META_PAGE_OFFSETS.bytes || (page.readUInt16LE(META_PAGE_OFFSETS.flags) & META_PAGE_FLAG) === 0)
       return new StorageError('ROT', path, offset, 'expected an LMDB meta page');
-    if (page.readUInt32LE(META_PAGE.magic) !== LMDB_MAGIC)
+    if (page.readUInt32LE(META_PAGE_OFFSETS.magic) !== LMDB_MAGIC)
       return new StorageError('ROT', path, offset, 'the file is not an LMDB database');
-    const version = page.readUInt32LE(META_PAGE.version) & 0xffff;
+    const version = page.readUInt32LE(META_PAGE_OFFSETS.version) & 0xffff;
     if (version !== LMDB_VERSION) return unsupportedFormatError(path, offset, 'database', version, LMDB_VERSION);
     if (page_bytes < PAGE_BYTES_MIN || page_bytes > PAGE_BYTES_MAX)
       return new StorageError('ROT', path, offset, `invalid page size of ${page_bytes} bytes`);
@@ -76,8 +76,8 @@ function preallocateLockFile(files: FileSystem, directory: string, done: Callbac
   files.open(`${directory}/${LOCK_FILE}`, { create: true }, (openError, file) => {
     if (openError) return done(openError);
     file.size((sizeError, size) => {
-      if (sizeError || size >= LOCK_BYTES) return file.close((closeError) => done(sizeError ?? closeError));
-      fillWithZeros(file, LOCK_BYTES, done);
+      if (sizeError || size >= LOCK_FILE_BYTES) return file.close((closeError) => done(sizeError ?? closeError));
+      fillWithZeros(file, LOCK_FILE_BYTES, done);
     });
   });
 }

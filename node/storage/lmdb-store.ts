@@ -109,7 +109,7 @@ class LmdbStore implements StateStore {
   #hasPanicked = false;
   /** Callbacks of completed writes whose rows cannot be read until the database is reopened. */
   readonly #deferredCallbacks: Callback[] = [];
-  readonly #metadata: Map<string, Buffer>;
+  readonly #metadataByGroup: Map<string, Buffer>;
   readonly #spaces: readonly number[];
   readonly #readers = new Set<LmdbReader>();
   #isClosed = false;
@@ -119,7 +119,7 @@ class LmdbStore implements StateStore {
     this.#db = openLmdb(directory, { readOnly: true });
     try {
       checkFormat(this.#db, this.#path);
-      this.#metadata = readMetadata(this.#db, this.#path);
+      this.#metadataByGroup = readMetadata(this.#db, this.#path);
       this.#spaces = listKeySpaces(this.#db);
       this.#writer = new StoreWriter(directory, copyOnWrite, () => {
         this.#hasPanicked = true;
@@ -141,7 +141,7 @@ class LmdbStore implements StateStore {
   }
 
   allMetadata(): ReadonlyMap<string, Buffer> {
-    return this.#metadata;
+    return this.#metadataByGroup;
   }
 
   spaces(): readonly number[] {
@@ -149,7 +149,7 @@ class LmdbStore implements StateStore {
   }
 
   bytes(): number {
-    return this.#writer.bytes;
+    return this.#writer.databaseBytes;
   }
 
   get(space: number, key: Buffer): Buffer | undefined {
@@ -210,7 +210,7 @@ class LmdbStore implements StateStore {
       return;
     }
     const report: Callback = (error) => {
-      if (error === null && metadata !== null) this.#metadata.set(metadata.group, metadata.bytes);
+      if (error === null && metadata !== null) this.#metadataByGroup.set(metadata.group, metadata.bytes);
       done(error);
     };
     send((error) => {
@@ -355,7 +355,7 @@ function listKeySpaces(db: Lmdb): number[] {
   }
 }
 
-const PROBE_SCRIPT = fileURLToPath(new URL('./store-probe.js', import.meta.url));
+const STORE_PROBE_SCRIPT = fileURLToPath(new URL('./store-probe.js', import.meta.url));
 
 /**
  * Reads a closed state store completely in a child process, because a corrupt store can crash its reader. Returns false
@@ -363,7 +363,7 @@ const PROBE_SCRIPT = fileURLToPath(new URL('./store-probe.js', import.meta.url))
  */
 export function inspectStore(directory: string, done: Callback<boolean>, space?: number): void {
   const spaceArgs = space === undefined ? [] : [String(space)];
-  const probe = spawn(process.execPath, [PROBE_SCRIPT, directory, ...spaceArgs], { stdio: 'ignore' });
+  const probe = spawn(process.execPath, [STORE_PROBE_SCRIPT, directory, ...spaceArgs], { stdio: 'ignore' });
   let isDone = false;
   const finish: Callback<boolean> = (error, isIntact) => {
     if (!isDone) done(error, isIntact);

@@ -73,7 +73,7 @@ export const LMDB_DATA_FILE = 'data.mdb';
 const FILE_MODE = 0o600;
 
 /** Reserved address space, which costs nothing. If the file outgrows it, LMDB remaps and keeps the old mappings. */
-const MAP_BYTES = 16 * 2 ** 30;
+const MEMORY_MAP_BYTES = 16 * 2 ** 30;
 
 const BINARY_ENCODING = { encoding: 'binary', keyEncoding: 'binary' } as const;
 
@@ -111,7 +111,7 @@ export function openLmdb(directory: string, { readOnly }: { readonly readOnly: b
     noSubdir: false,
     ...(readOnly ? POOLED_ENCODING : BINARY_ENCODING),
     maxDbs: 1,
-    mapSize: MAP_BYTES,
+    mapSize: MEMORY_MAP_BYTES,
     overlappingSync: false,
     safeRestore: true,
     permissionsMode: FILE_MODE,

@@ -42,7 +42,7 @@ export interface EntryBatchHeader {
 }
 
 /** Restarts a Raft group's log after the last entry that a snapshot replaces. */
-export interface StartRecord {
+export interface LogStartRecord {
   readonly group: string;
   readonly index: number;
   readonly term: number;
@@ -52,27 +52,27 @@ export interface StartRecord {
 export interface WriteBatch {
   readonly hardStates: readonly GroupHardState[];
   /** Start records of durable snapshots. Each removes the entries up to its `index`, or all if the terms differ. */
-  readonly starts: readonly StartRecord[];
+  readonly starts: readonly LogStartRecord[];
   /** Each entry batch continues its group's log, or replaces the log from the batch's first index on. */
   readonly entryBatches: readonly (EntryBatchHeader & { readonly bytes: Buffer })[];
 }
 
 /** A Raft group's last log index when a segment began. Recovery needs it once older segments are deleted. */
-export interface EndMarker {
+export interface LogEndMarker {
   readonly group: string;
   readonly index: number;
 }
 
 /** A start record (which restarts a group's log after a snapshot), and whether it keeps the later entries. */
-export interface ResolvedStartRecord extends StartRecord {
+export interface ResolvedLogStart extends LogStartRecord {
   readonly keepsSuffix: boolean;
 }
 
 /** A write batch with the records that the write-ahead log itself adds. */
 export interface ResolvedWriteBatch extends WriteBatch {
   /** In the first write batch of a segment, one end marker per Raft group that has entries. Otherwise empty. */
-  readonly endMarkers: readonly EndMarker[];
-  readonly starts: readonly ResolvedStartRecord[];
+  readonly endMarkers: readonly LogEndMarker[];
+  readonly starts: readonly ResolvedLogStart[];
 }
 
 /** The position of a record in the write-ahead log. `length` includes the record's header and group name. */
@@ -104,7 +104,7 @@ const BATCH_HEADER_BYTES = 28;
 const RECORD_HEADER_BYTES = 12;
 const TERM_BYTES = 6;
 const INDEX_BYTES = 6;
-const START_BODY_BYTES = INDEX_BYTES + TERM_BYTES + 1;
+const START_RECORD_BODY_BYTES = INDEX_BYTES + TERM_BYTES + 1;
 const ZEROS = Buffer.alloc(1 << 20);
 
 function recordOverhead(group: string): number {
@@ -117,7 +117,7 @@ export function writeBatchLength(batch: ResolvedWriteBatch): number {
   for (const { group, vote } of batch.hardStates)
     length += recordOverhead(group) + TERM_BYTES + Buffer.byteLength(vote);
   for (const { group } of batch.endMarkers) length += recordOverhead(group) + INDEX_BYTES;
-  for (const { group } of batch.starts) length += recordOverhead(group) + START_BODY_BYTES;
+  for (const { group } of batch.starts) length += recordOverhead(group) + START_RECORD_BODY_BYTES;
   for (const { group, bytes } of batch.entryBatches) length += recordOverhead(group) + bytes.length;
   return roundUpToSectors(length);
 }
@@ -152,7 +152,7 @@ export function encodeWriteBatch(
   for (const { group, index } of batch.endMarkers)
     addRecord(RECORD_KIND.endMarker, group, INDEX_BYTES, (bodyAt) => target.writeUIntBE(index, bodyAt, INDEX_BYTES));
   for (const { group, index, term, keepsSuffix } of batch.starts)
-    addRecord(RECORD_KIND.start, group, START_BODY_BYTES, (bodyAt) => {
+    addRecord(RECORD_KIND.start, group, START_RECORD_BODY_BYTES, (bodyAt) => {
       const flagAt = target.writeUIntBE(term, target.writeUIntBE(index, bodyAt, INDEX_BYTES), TERM_BYTES);
       target.writeUInt8(keepsSuffix ? 1 : 0, flagAt);
     });
@@ -227,11 +227,11 @@ export function decodeHardState({ group, body }: LogRecord): GroupHardState {
   return { group, term: body.readUIntBE(0, TERM_BYTES), vote: body.toString('utf8', TERM_BYTES) };
 }
 
-export function decodeEndMarker({ group, body }: LogRecord): EndMarker {
+export function decodeEndMarker({ group, body }: LogRecord): LogEndMarker {
   return { group, index: body.readUIntBE(0, INDEX_BYTES) };
 }
 
-export function decodeStartRecord({ group, body }: LogRecord): ResolvedStartRecord {
+export function decodeStartRecord({ group, body }: LogRecord): ResolvedLogStart {
   const index = body.readUIntBE(0, INDEX_BYTES);
   const term = body.readUIntBE(INDEX_BYTES, TERM_BYTES);
   return { group, index, term, keepsSuffix: body[INDEX_BYTES + TERM_BYTES] === 1 };

@@ -4,7 +4,7 @@ import { type AsyncStep, forEachLimited } from '../environment/callbacks.js';
 import { type Callback, type FileError, type FileSystem, isOutOfSpace } from '../environment/environment.js';
 import { makeDurableDirectory } from './durable-directory.js';
 import { StorageError } from './errors.js';
-import type { EntryBatchHeader, LogRecord, StartRecord } from './log-format.js';
+import type { EntryBatchHeader, LogRecord, LogStartRecord } from './log-format.js';
 import { type CheckpointEntry, LogReplay, type RecoveredGroups } from './log-replay.js';
 import {
   openSegment,
@@ -21,16 +21,16 @@ const DISK_FULL_RETRY_MS = 250;
 
 /** The state of the write-ahead log after recovery. Any torn write is cleared, and the log is durable. */
 export interface LogRecovery<Header extends EntryBatchHeader> {
-  readonly recovered: RecoveredGroups<Header>;
+  readonly recoveredGroups: RecoveredGroups<Header>;
   /** The segment to append to, or null if there is no log yet. */
-  readonly current: Segment | null;
+  readonly currentSegment: Segment | null;
   readonly nextBatchOffset: number;
   readonly nextBatchNumber: number;
   /** The preallocated segment that follows `current`, if any. */
   readonly preallocated: Segment | null;
   readonly inventory: SegmentInventory;
   /** Start records for checkpoints that the log does not continue. Write them before their groups' next records. */
-  readonly starts: readonly StartRecord[];
+  readonly startRecords: readonly LogStartRecord[];
 }
 
 export interface LogRecoveryOptions<Header extends EntryBatchHeader> {
@@ -67,12 +67,12 @@ class LogRecoverer<Header extends EntryBatchHeader> {
   readonly #done: Callback<LogRecovery<Header> | null>;
   readonly #replay: LogReplay<Header>;
   /** The last segment that contains a write batch, or else the first segment. */
-  #current: ScannedSegment | null = null;
+  #currentSegment: ScannedSegment | null = null;
   /** Segments after `current` that have no complete write batch. They can contain a torn one. */
   #emptySegments: ScannedSegment[] = [];
   /** Null until the first write batch is read, if the log's oldest segments were deleted. */
   #nextBatchNumber: number | null = 1;
-  #hasWaited = false;
+  #hasWaitedForSpace = false;
 
   constructor(options: LogRecoveryOptions<Header>, done: Callback<LogRecovery<Header> | null>) {
     this.#options = options;
@@ -126,26 +126,26 @@ class LogRecoverer<Header extends EntryBatchHeader> {
 
   /** Registers a segment with `LogReplay`. Called at its first write batch, or for an empty first segment. */
   #beginSegment(segment: Segment): void {
-    this.#replay.beginSegment(segment.id, this.#current?.scan.end ?? 0);
+    this.#replay.beginSegment(segment.id, this.#currentSegment?.scan.endOffset ?? 0);
   }
 
   #scanContext(): ScanContext {
-    const current = this.#current;
+    const current = this.#currentSegment;
     const nextBatchNumber = this.#nextBatchNumber;
     return {
       nextBatchNumber,
-      previousEnd: current === null ? null : { path: current.segment.path, offset: current.scan.end },
+      previousEnd: current === null ? null : { path: current.segment.path, offset: current.scan.endOffset },
     };
   }
 
   #classifyAsCurrentOrEmpty(segment: Segment, scan: SegmentScan, next: () => void): void {
-    const current = this.#current;
+    const current = this.#currentSegment;
     const reject = (path: string, offset: number, problem: string) =>
       segment.file.close(() => this.#fail(new StorageError('ROT', path, offset, problem)));
-    const isUnused = scan.batchCount === 0 && scan.tornEnd === scan.end;
-    if (!isUnused && current !== null && current.scan.tornEnd > current.scan.end) {
+    const isUnused = scan.batchCount === 0 && scan.tornEndOffset === scan.endOffset;
+    if (!isUnused && current !== null && current.scan.tornEndOffset > current.scan.endOffset) {
       // A later segment is used only after this one is durable, so the bad batch cannot be a torn write.
-      reject(current.segment.path, current.scan.end, 'a write batch is corrupt');
+      reject(current.segment.path, current.scan.endOffset, 'a write batch is corrupt');
       return;
     }
     if (current === null && scan.batchCount === 0 && segment.id > 1) {
@@ -160,29 +160,29 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     }
     const previous = this.#listOpenSegments();
     this.#beginSegment(segment);
-    this.#current = { segment, scan };
+    this.#currentSegment = { segment, scan };
     this.#emptySegments = [];
     closeSegments(previous, next);
   }
 
   /** Validates the replay and repairs any torn write, after all segments have been read. */
   #finishRecovery(): void {
-    const current = this.#current;
-    const { recovered, inventory, starts } = this.#replay;
+    const current = this.#currentSegment;
+    const { recoveredGroups, inventory, startRecords } = this.#replay;
     const nextBatchNumber = this.#nextBatchNumber ?? 1;
     const [empty, secondEmpty] = this.#emptySegments;
     const finish = () => {
       const segment = current?.segment ?? null;
-      const nextBatchOffset = current?.scan.end ?? 0;
+      const nextBatchOffset = current?.scan.endOffset ?? 0;
       const preallocated = this.#emptySegments[0]?.segment ?? null;
       this.#done(null, {
-        recovered,
-        current: segment,
+        recoveredGroups,
+        currentSegment: segment,
         nextBatchOffset,
         nextBatchNumber,
         preallocated,
         inventory,
-        starts,
+        startRecords,
       });
     };
     const replayError = this.#replay.finish(this.#options.directory);
@@ -197,7 +197,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
         ),
       );
     else if (current === null) finish();
-    else if (empty !== undefined && empty.scan.tornEnd > empty.scan.end)
+    else if (empty !== undefined && empty.scan.tornEndOffset > empty.scan.endOffset)
       this.#deleteTornSegment(empty, () => this.#repairTail(current, finish));
     else this.#repairTail(current, finish);
   }
@@ -216,7 +216,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
    * start, those zeros may exist only in the page cache, and a power failure would bring the torn data back.
    */
   #zeroTail({ segment, scan }: ScannedSegment, done: () => void): void {
-    this.#retryUntilSpace((next) => writeZeros(segment.file, scan.end, segment.size, this.#options, next), done);
+    this.#retryUntilSpace((next) => writeZeros(segment.file, scan.endOffset, segment.size, this.#options, next), done);
   }
 
   /**
@@ -229,9 +229,9 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     const { files, directory } = this.#options;
     const syncDirectory = () => this.#retryUntilSpace((next) => files.syncDirectory(directory, next), done);
     const rewrite = this.#orFail((bytes: Buffer) =>
-      this.#retryUntilSpace((next) => file.write(scan.lastBatchAt, bytes, next), syncDirectory),
+      this.#retryUntilSpace((next) => file.write(scan.lastBatchOffset, bytes, next), syncDirectory),
     );
-    this.#zeroTail(scanned, () => file.read(scan.lastBatchAt, scan.end - scan.lastBatchAt, rewrite));
+    this.#zeroTail(scanned, () => file.read(scan.lastBatchOffset, scan.endOffset - scan.lastBatchOffset, rewrite));
   }
 
   /**
@@ -243,8 +243,8 @@ class LogRecoverer<Header extends EntryBatchHeader> {
     const retry = () => void scheduler.after(DISK_FULL_RETRY_MS, () => this.#retryUntilSpace(step, done));
     step((error) => {
       if (!isOutOfSpace(error)) return error ? this.#fail(error) : done();
-      if (!this.#hasWaited) onWaitForSpace?.();
-      this.#hasWaited = true;
+      if (!this.#hasWaitedForSpace) onWaitForSpace?.();
+      this.#hasWaitedForSpace = true;
       const preallocated = this.#emptySegments.pop()?.segment;
       if (preallocated === undefined) retry();
       else preallocated.file.close(() => files.remove(preallocated.path, retry));
@@ -252,7 +252,9 @@ class LogRecoverer<Header extends EntryBatchHeader> {
   }
 
   #listOpenSegments(): Segment[] {
-    return [...(this.#current === null ? [] : [this.#current]), ...this.#emptySegments].map(({ segment }) => segment);
+    return [...(this.#currentSegment === null ? [] : [this.#currentSegment]), ...this.#emptySegments].map(
+      ({ segment }) => segment,
+    );
   }
 
   /** Returns a callback that calls `next` on success, and fails the recovery on an error. */

@@ -8,8 +8,8 @@ import {
   type EntryBatchHeader,
   type LogLocation,
   type LogRecord,
+  type LogStartRecord,
   RECORD_KIND,
-  type StartRecord,
 } from './log-format.js';
 import { SEGMENT_HEADER_BYTES, type Segment, segmentPath } from './segment.js';
 import { SegmentInventory } from './segment-inventory.js';
@@ -39,10 +39,10 @@ const NO_CHECKPOINT: CheckpointEntry = { index: 0, term: 0 };
 
 /** Call `beginSegment` for each segment and `applyRecords` for each write batch, in order. Then call `finish`. */
 export class LogReplay<Header extends EntryBatchHeader> {
-  readonly recovered: RecoveredGroups<Header> = new Map();
+  readonly recoveredGroups: RecoveredGroups<Header> = new Map();
   readonly inventory = new SegmentInventory();
   /** Start records for the Raft groups whose log conflicts with their checkpoint or ends before it. */
-  readonly starts: StartRecord[] = [];
+  readonly startRecords: LogStartRecord[] = [];
   readonly #checkpoints: ReadonlyMap<string, CheckpointEntry>;
   readonly #decodeHeader: (bytes: Buffer) => Header;
 
@@ -66,20 +66,20 @@ export class LogReplay<Header extends EntryBatchHeader> {
   /** Keeps the entry batches after each group's checkpoint, or none if the log conflicts with it or ends before it. */
   finish(directory: string): StorageError | null {
     const path = segmentPath(directory, this.inventory.oldestSegment);
-    for (const group of new Set([...this.recovered.keys(), ...this.#checkpoints.keys()])) {
+    for (const group of new Set([...this.recoveredGroups.keys(), ...this.#checkpoints.keys()])) {
       const checkpoint = this.#checkpointOf(group);
       const extent = this.inventory.extentOf(group);
       const { index, term } = checkpoint;
-      if (extent.floor > index) {
-        const problem = `entries of ${group} from ${index + 1} to ${extent.floor} are missing`;
+      if (extent.floorIndex > index) {
+        const problem = `entries of ${group} from ${index + 1} to ${extent.floorIndex} are missing`;
         return new StorageError('ROT', path, SEGMENT_HEADER_BYTES, problem);
       }
       const recoveredGroup = this.#recoveredGroupOf(group);
       // An unknown term means that the entry was compacted. It was then committed, so it matches the checkpoint.
-      if (extent.last >= index && (extent.termAt(index) ?? term) === term) dropUpTo(recoveredGroup.batches, index);
+      if (extent.lastIndex >= index && (extent.termAt(index) ?? term) === term) dropUpTo(recoveredGroup.batches, index);
       else {
         recoveredGroup.batches = [];
-        this.starts.push({ group, index, term });
+        this.startRecords.push({ group, index, term });
       }
     }
     return null;
@@ -100,10 +100,10 @@ export class LogReplay<Header extends EntryBatchHeader> {
       case RECORD_KIND.endMarker: {
         const { index } = decodeEndMarker(record);
         if (segment.id === this.inventory.oldestSegment) extent.resetTo(index);
-        else if (extent.last !== index)
+        else if (extent.lastIndex !== index)
           return makeError(
             'ROT',
-            `the log of ${record.group} ends at entry ${extent.last}, but the next log segment expects it to end at entry ${index}`,
+            `the log of ${record.group} ends at entry ${extent.lastIndex}, but the next log segment expects it to end at entry ${index}`,
           );
         return null;
       }
@@ -135,7 +135,7 @@ export class LogReplay<Header extends EntryBatchHeader> {
     if (group !== record.group)
       return makeError('ROT', `an entry batch of ${group} is stored in a record of ${record.group}`);
     const checkpoint = this.#checkpointOf(group);
-    if (first > Math.max(this.inventory.extentOf(group).last, checkpoint.index) + 1)
+    if (first > Math.max(this.inventory.extentOf(group).lastIndex, checkpoint.index) + 1)
       return makeError('ROT', `entries of ${group} before ${first} are missing`);
     this.inventory.applyEntryBatch(header);
     truncateFrom(batches, first);
@@ -149,7 +149,7 @@ export class LogReplay<Header extends EntryBatchHeader> {
   }
 
   #recoveredGroupOf(name: string): RecoveredGroup<Header> {
-    return getOrInsert(this.recovered, name, () => ({ term: 0, vote: '', batches: [] }));
+    return getOrInsert(this.recoveredGroups, name, () => ({ term: 0, vote: '', batches: [] }));
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import { getOrInsert } from '../../protocol/util/maps.js';
 import { LogExtent } from './log-extent.js';
-import type { EndMarker, EntryBatchHeader, ResolvedStartRecord, StartRecord } from './log-format.js';
+import type { EntryBatchHeader, LogEndMarker, LogStartRecord, ResolvedLogStart } from './log-format.js';
 
 interface SegmentContents {
   readonly segment: number;
@@ -22,7 +22,7 @@ export interface SegmentPin {
   /** The Raft group stops blocking the segment's deletion once its entries up to this index are released. */
   readonly index: number;
   /** Size of the log from the pinned segment on. */
-  readonly bytes: number;
+  readonly pinnedBytes: number;
 }
 
 export class SegmentInventory {
@@ -54,17 +54,17 @@ export class SegmentInventory {
     return getOrInsert(this.#extentByGroup, group, () => new LogExtent());
   }
 
-  endMarkers(): EndMarker[] {
-    const markers = [...this.#extentByGroup].map(([group, { last }]) => ({ group, index: last }));
+  endMarkers(): LogEndMarker[] {
+    const markers = [...this.#extentByGroup].map(([group, { lastIndex }]) => ({ group, index: lastIndex }));
     return markers.filter(({ index }) => index > 0);
   }
 
   /** Determines whether a start record keeps the log entries after its index, which it does if the terms match. */
-  resolveStart(start: StartRecord): ResolvedStartRecord {
+  resolveStart(start: LogStartRecord): ResolvedLogStart {
     return { ...start, keepsSuffix: this.extentOf(start.group).termAt(start.index) === start.term };
   }
 
-  applyStart(start: ResolvedStartRecord): void {
+  applyStart(start: ResolvedLogStart): void {
     const { group, index, keepsSuffix } = start;
     this.extentOf(group).applyStart(start);
     for (const { lastIndexByGroup } of this.#segments)
@@ -74,9 +74,9 @@ export class SegmentInventory {
   applyEntryBatch(batch: EntryBatchHeader): void {
     const { group, first } = batch;
     const extent = this.extentOf(group);
-    if (first <= extent.last) this.#truncateGroup(group, first - 1);
+    if (first <= extent.lastIndex) this.#truncateGroup(group, first - 1);
     extent.applyEntryBatch(batch);
-    this.#segments.at(-1)?.lastIndexByGroup.set(group, extent.last);
+    this.#segments.at(-1)?.lastIndexByGroup.set(group, extent.lastIndex);
   }
 
   release(group: string, index: number): void {
@@ -97,23 +97,24 @@ export class SegmentInventory {
     let remaining_bytes = this.sealed_bytes + bytes;
     for (const contents of this.#segments.slice(0, -1)) {
       const pinning = this.#pinningGroup(contents);
-      if (pinning !== null) return { ...pinning, bytes: remaining_bytes };
+      if (pinning !== null) return { ...pinning, pinnedBytes: remaining_bytes };
       remaining_bytes -= contents.bytes;
     }
     return null;
   }
 
   #truncateGroup(group: string, last: number): void {
-    const { floor } = this.extentOf(group);
+    const { floorIndex } = this.extentOf(group);
     for (const { lastIndexByGroup } of this.#segments)
       if ((lastIndexByGroup.get(group) ?? 0) > last) {
-        if (last > floor) lastIndexByGroup.set(group, last);
+        if (last > floorIndex) lastIndexByGroup.set(group, last);
         else lastIndexByGroup.delete(group);
       }
   }
 
   #pinningGroup({ lastIndexByGroup }: SegmentContents): { group: string; index: number } | null {
-    for (const [group, index] of lastIndexByGroup) if (index > this.extentOf(group).released) return { group, index };
+    for (const [group, index] of lastIndexByGroup)
+      if (index > this.extentOf(group).releasedIndex) return { group, index };
     return null;
   }
 }

@@ -6,7 +6,7 @@ import { createSegment, type Segment } from './segment.js';
 
 const DISK_FULL_RETRY_MS = 1000;
 /** On a copy-on-write file system, a new segment must leave this much free space, or its own size if less. */
-const HEADROOM_BYTES = 4 << 20;
+const FREE_SPACE_BYTES_MIN = 4 << 20;
 
 interface PreallocatorOptions {
   readonly files: FileSystem;
@@ -114,7 +114,7 @@ export class SegmentPreallocator {
     this.#state = 'making';
     const { files, directory, segment_bytes } = this.#options;
     files.freeBytes(directory, (error, free_bytes) => {
-      const hasSpace = error !== null || free_bytes >= segment_bytes + Math.min(segment_bytes, HEADROOM_BYTES);
+      const hasSpace = error !== null || free_bytes >= segment_bytes + Math.min(segment_bytes, FREE_SPACE_BYTES_MIN);
       if (hasSpace || this.#state === 'closed') return this.#createNextSegment();
       this.#isDiskFull = true;
       this.#scheduleRetry();

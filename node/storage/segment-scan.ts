@@ -16,11 +16,11 @@ export interface SegmentScan {
   readonly batchCount: number;
   /** Number of the next write batch, or null if it is unknown. */
   readonly nextBatchNumber: number | null;
-  readonly lastBatchAt: number;
+  readonly lastBatchOffset: number;
   /** Offset at which the next write batch goes. */
-  readonly end: number;
+  readonly endOffset: number;
   /** End offset of a torn, and therefore unacknowledged, write batch. Equal to `end` if there is none. */
-  readonly tornEnd: number;
+  readonly tornEndOffset: number;
 }
 
 const READ_WINDOW_BYTES = 1 << 20;
@@ -46,12 +46,13 @@ export function scanSegment(
   const window = new ReadWindow(segment.file);
   let { nextBatchNumber } = context;
   let batchCount = 0;
-  let lastBatchAt = SEGMENT_HEADER_BYTES;
+  let lastBatchOffset = SEGMENT_HEADER_BYTES;
   let position = SEGMENT_HEADER_BYTES;
 
-  const finish = (tornEnd: number) => done(null, { batchCount, nextBatchNumber, lastBatchAt, end: position, tornEnd });
+  const finish = (tornEndOffset: number) =>
+    done(null, { batchCount, nextBatchNumber, lastBatchOffset, endOffset: position, tornEndOffset });
   const fail = (error: Error) =>
-    done(error, { batchCount, nextBatchNumber, lastBatchAt, end: position, tornEnd: position });
+    done(error, { batchCount, nextBatchNumber, lastBatchOffset, endOffset: position, tornEndOffset: position });
   const failCorrupt = (offset: number, problem: string) => fail(new StorageError('ROT', path, offset, problem));
 
   /** Scans write batches until the next one is not in the read window, and then loads more of the segment. */
@@ -86,7 +87,7 @@ export function scanSegment(
         fail(visitError);
         return;
       }
-      lastBatchAt = position;
+      lastBatchOffset = position;
       position += header.length;
       nextBatchNumber = header.batchNumber + 1;
       batchCount++;

@@ -9,8 +9,8 @@ const KEY_SPACE_MAX = 2 ** 48 - 1;
 /** The first byte of a stored key. */
 const KEY_KIND = { format: 1, metadata: 2, row: 3 } as const;
 
-const SPACE_BYTES = 6;
-const ROW_PREFIX_BYTES = 1 + SPACE_BYTES;
+const KEY_SPACE_ID_BYTES = 6;
+const ROW_PREFIX_BYTES = 1 + KEY_SPACE_ID_BYTES;
 const CRC_BYTES = 4;
 
 export const FORMAT_KEY = Buffer.from([KEY_KIND.format]);
@@ -39,13 +39,13 @@ export function groupOfMetadataKey(storedKey: Buffer): string {
 export function rowKey(space: number, key: Buffer): Buffer {
   const storedKey = Buffer.allocUnsafe(ROW_PREFIX_BYTES + key.length);
   storedKey[0] = KEY_KIND.row;
-  storedKey.writeUIntBE(space, 1, SPACE_BYTES);
+  storedKey.writeUIntBE(space, 1, KEY_SPACE_ID_BYTES);
   key.copy(storedKey, ROW_PREFIX_BYTES);
   return storedKey;
 }
 
 export function spaceOfRowKey(storedKey: Buffer): number {
-  return storedKey.readUIntBE(1, SPACE_BYTES);
+  return storedKey.readUIntBE(1, KEY_SPACE_ID_BYTES);
 }
 
 export function stripRowPrefix(storedKey: Buffer): Buffer {

@@ -30,7 +30,7 @@ const DROP_BATCH_ROWS = 4_096;
 const DISK_FULL_RETRY_MS = 250;
 
 /** On a copy-on-write file system, a transaction starts only if these bytes are free in addition to its rows. */
-const HEADROOM_BYTES = 256 << 10;
+const FREE_SPACE_BYTES_MIN = 256 << 10;
 const NO_SPACE: StoreFailure = { code: 'ENOSPC', message: 'no space left on device' };
 
 /** Thrown to roll back a transaction because the process is exiting. */
@@ -119,7 +119,7 @@ class StoreWorker {
     if (!this.#isCopyOnWrite) return true;
     const rows = job.kind === 'commit' ? job.rows : [];
     const { bavail, bsize } = statfsSync(this.#directory);
-    return bavail * bsize >= rows.reduce((sum, { packed }) => sum + packed.byteLength, HEADROOM_BYTES);
+    return bavail * bsize >= rows.reduce((sum, { packed }) => sum + packed.byteLength, FREE_SPACE_BYTES_MIN);
   }
 
   async #closeIfPanicked(): Promise<void> {

@@ -33,14 +33,14 @@ export class StoreWriter {
   #hasExited = false;
   #onClosed: () => void = () => {};
   isDiskFull = false;
-  bytes: number;
+  databaseBytes: number;
 
   /** `onPanic` is called when LMDB has panicked and the writer thread awaits `reopen`. Only if `isCopyOnWrite`. */
   constructor(directory: string, isCopyOnWrite: boolean, onPanic: () => void) {
     this.#directory = directory;
     this.#isCopyOnWrite = isCopyOnWrite;
     this.#onPanic = onPanic;
-    this.bytes = databaseSize(directory);
+    this.databaseBytes = databaseSize(directory);
   }
 
   /** Writes rows and checkpoint metadata in one transaction. The rows' buffers are transferred to the thread. */
@@ -116,7 +116,7 @@ export class StoreWriter {
     if (report.kind !== 'done') return;
     const done = this.#callbackByRequestId.get(report.id);
     this.#callbackByRequestId.delete(report.id);
-    this.bytes = report.bytes;
+    this.databaseBytes = report.bytes;
     this.bufferPool.recycle(report.memory);
     done?.(report.failure && toFileError(report.failure, this.#directory));
   }

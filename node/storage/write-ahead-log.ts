@@ -25,10 +25,10 @@ import {
   encodeWriteBatch,
   type GroupHardState,
   type LogLocation,
+  type LogStartRecord,
   RECORD_KIND,
   type ResolvedWriteBatch,
   roundUpToSectors,
-  type StartRecord,
   type WriteBatch,
   writeBatchLength,
 } from './log-format.js';
@@ -40,7 +40,7 @@ import { SegmentFiles } from './segment-files.js';
 import type { SegmentInventory, SegmentPin } from './segment-inventory.js';
 import { SegmentPreallocator } from './segment-preallocator.js';
 
-export type { EntryBatchHeader, GroupHardState, LogLocation, StartRecord, WriteBatch } from './log-format.js';
+export type { EntryBatchHeader, GroupHardState, LogLocation, LogStartRecord, WriteBatch } from './log-format.js';
 export type { CheckpointEntry, RecoveredBatch, RecoveredGroup, RecoveredGroups } from './log-replay.js';
 export type { SegmentPin } from './segment-inventory.js';
 
@@ -48,7 +48,7 @@ const DEFAULT_SEGMENT_BYTES = 64 << 20;
 /** A new node's first segment is small, so that creating it does not delay startup. */
 const FIRST_SEGMENT_BYTES = 1 << 20;
 /** `spaceStatus` is 'full' if no next segment can be created and the current one has fewer free bytes than this. */
-const RESERVE_BYTES = 256 << 10;
+const SEGMENT_RESERVE_BYTES = 256 << 10;
 const WRITE_BATCH_BYTES_MAX = 1 << 30;
 const REUSED_BUFFER_BYTES_MAX = 4 << 20;
 const DISK_FULL_RETRY_MS = 100;
@@ -82,9 +82,9 @@ export function openLog<Header extends EntryBatchHeader>(
     if (error || recovery === null) return done(error, null);
     const onOpened = (current: Segment, position: number) => {
       const log = new WriteAheadLog(options, recovery, current, position);
-      done(null, { log, recoveredLog: recovery.recovered });
+      done(null, { log, recoveredLog: recovery.recoveredGroups });
     };
-    if (recovery.current !== null) return onOpened(recovery.current, recovery.nextBatchOffset);
+    if (recovery.currentSegment !== null) return onOpened(recovery.currentSegment, recovery.nextBatchOffset);
     const size = Math.min(FIRST_SEGMENT_BYTES, roundUpToSectors(options.segment_bytes ?? DEFAULT_SEGMENT_BYTES));
     createSegment({ ...options, id: 1, size }, (createError, segment) => {
       if (createError || segment === null) done(createError, null);
@@ -107,7 +107,7 @@ export class WriteAheadLog {
   #nextBatchNumber: number;
   readonly #inventory: SegmentInventory;
   /** Start records that recovery requires. They are written with the next write batch. */
-  #pendingStarts: readonly StartRecord[];
+  #pendingStartRecords: readonly LogStartRecord[];
   readonly #deleter: SegmentDeleter;
   #reusedBuffer: Buffer = Buffer.alloc(0);
   #appendState: 'no' | 'waiting' | 'writing' = 'no';
@@ -133,9 +133,9 @@ export class WriteAheadLog {
     this.#writeOffset = position;
     this.#nextBatchNumber = recovery.nextBatchNumber;
     this.#inventory = recovery.inventory;
-    this.#pendingStarts = recovery.starts;
+    this.#pendingStartRecords = recovery.startRecords;
     if (this.#inventory.newestSegment === 0) this.#inventory.beginSegment(current.id, 0);
-    for (const [group, { term, vote }] of recovery.recovered) this.#hardStates.set(group, { group, term, vote });
+    for (const [group, { term, vote }] of recovery.recoveredGroups) this.#hardStates.set(group, { group, term, vote });
     this.#segmentFiles = new SegmentFiles(files, directory);
     this.#segmentFiles.add(current.id, current.file);
     const segment_bytes = options.segment_bytes ?? DEFAULT_SEGMENT_BYTES;
@@ -197,7 +197,7 @@ export class WriteAheadLog {
   spaceStatus(): LogSpaceStatus {
     if (this.#writeFailures > 0) return this.#writeFailures < WRITE_FAILURES_UNTIL_FULL ? 'low' : 'full';
     if (!this.#preallocator.isOutOfSpace) return 'ok';
-    const reserve = Math.min(RESERVE_BYTES, this.#segment.size / 4);
+    const reserve = Math.min(SEGMENT_RESERVE_BYTES, this.#segment.size / 4);
     return this.#appendState === 'waiting' || this.#segment.size - this.#writeOffset < reserve ? 'full' : 'low';
   }
 
@@ -211,7 +211,7 @@ export class WriteAheadLog {
   }
 
   /** Returns the group and entry that prevent deleting the oldest segment, or null if no sealed one is needed. */
-  findPin(): SegmentPin | null {
+  findSegmentPin(): SegmentPin | null {
     return this.#inventory.findPin(this.#writeOffset);
   }
 
@@ -230,7 +230,9 @@ export class WriteAheadLog {
 
   /** Adds the pending start records from recovery to a write batch, and resolves all its start records. */
   #resolveBatch({ hardStates, starts, entryBatches }: WriteBatch): ResolvedWriteBatch {
-    const resolvedStarts = [...this.#pendingStarts, ...starts].map((start) => this.#inventory.resolveStart(start));
+    const resolvedStarts = [...this.#pendingStartRecords, ...starts].map((start) =>
+      this.#inventory.resolveStart(start),
+    );
     return { hardStates, endMarkers: [], starts: resolvedStarts, entryBatches };
   }
 
@@ -294,7 +296,7 @@ export class WriteAheadLog {
   #onBatchDurable({ starts, entryBatches }: ResolvedWriteBatch, length: number, done: () => void): void {
     this.#writeOffset += length;
     this.#nextBatchNumber++;
-    this.#pendingStarts = [];
+    this.#pendingStartRecords = [];
     for (const start of starts) this.#inventory.applyStart(start);
     for (const entryBatch of entryBatches) this.#inventory.applyEntryBatch(entryBatch);
     // Preallocate only now, so that at most one segment ever follows a segment without a durable batch.

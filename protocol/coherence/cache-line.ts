@@ -8,7 +8,7 @@ export interface LineRecord {
   /** Increases with every write of the key, even if the key was deleted in between. */
   readonly version: number;
   /** The monotonic time until which the value can be served, or Infinity if it never expires. */
-  readonly until_ms: number;
+  readonly expiresAt_ms: number;
   /** Set if the shard supplied the expiry: the value then expires between `until_ms` and this monotonic time. */
   readonly latest_ms?: number;
 }
@@ -20,7 +20,7 @@ export interface UnconfirmedWrite<R> {
   readonly isConflict: boolean;
 }
 
-const ABSENT_RECORD: LineRecord = { value: null, version: 0, until_ms: Number.POSITIVE_INFINITY };
+const ABSENT_RECORD: LineRecord = { value: null, version: 0, expiresAt_ms: Number.POSITIVE_INFINITY };
 
 /** Only the cache controller and the eviction policy change a cache line's fields. */
 export class CacheLine<R = unknown> {

@@ -47,7 +47,7 @@ export class CacheController<R> {
   /** Returns the cache line if a read can use its value immediately. The caller must have checked the lease. */
   tryHit(key: string, now_ms: number): CacheLine<R> | undefined {
     const line = this.#lines.get(key);
-    if (line === undefined || line.state === 'I' || now_ms >= line.safeRecord.until_ms || !this.#hasLease)
+    if (line === undefined || line.state === 'I' || now_ms >= line.safeRecord.expiresAt_ms || !this.#hasLease)
       return undefined;
     this.history.counts.hits++;
     this.#capacity.touch(line);
@@ -128,7 +128,7 @@ export class CacheController<R> {
     if (grant === 0) {
       // The key has too many copies already, so waiting reads get the value but it is not cached.
       line.takeMode = '';
-      const record = { value, version, until_ms: now_ms };
+      const record = { value, version, expiresAt_ms: now_ms };
       for (const request of line.reads.splice(0, line.readsBeforeTake))
         this.#actions.push({ kind: 'respond', request, record, state: 'I' });
       this.#advanceLine(line, now_ms);
@@ -137,7 +137,7 @@ export class CacheController<R> {
     // The shard measured the value's remaining lifetime at some point between the request and now.
     line.sharedUntil_ms =
       expire_left_ms === 0 ? Number.POSITIVE_INFINITY : line.takeSent_ms + discountClockDrift(expire_left_ms);
-    const record = { value, version, until_ms: line.sharedUntil_ms };
+    const record = { value, version, expiresAt_ms: line.sharedUntil_ms };
     const cause = line.takeMode === 'X' ? 'write' : line.state === 'S' ? 'expire' : 'read';
     this.#untrackLine(line);
     line.takeMode = '';
@@ -284,7 +284,7 @@ export class CacheController<R> {
     for (const line of [...this.#expiringLines])
       if (line.isOwned && line.newestRecord.latest_ms === undefined) this.#deleteIfExpired(line, now_ms);
       // Evict an expired value, which is never served, so that the next cache to write the key needs no recall.
-      else if (line.takeMode === '' && now_ms >= line.newestRecord.until_ms) this.#evictLine(line, now_ms);
+      else if (line.takeMode === '' && now_ms >= line.newestRecord.expiresAt_ms) this.#evictLine(line, now_ms);
     this.#expiryScanDue_ms = this.#expiringLines.size > 0 ? now_ms + EXPIRY_SCAN_INTERVAL_MS : Number.POSITIVE_INFINITY;
   }
 
@@ -378,7 +378,7 @@ export class CacheController<R> {
   #advanceLine(line: CacheLine<R>, now_ms: number): void {
     if (line.reads.length > 0 && this.#hasLease && line.state !== 'I') {
       if (line.isOwned) this.#deleteIfExpired(line, now_ms);
-      if (now_ms < line.safeRecord.until_ms) this.#serveReads(line, line.reads.length);
+      if (now_ms < line.safeRecord.expiresAt_ms) this.#serveReads(line, line.reads.length);
     }
     if (line.isOwned && mayHaveExpired(line.newestRecord, now_ms) && line.reads.length + line.writes.length > 0) {
       // Only the shard knows whether the value has expired, so relinquish the cache line and request it again.
@@ -429,7 +429,7 @@ export class CacheController<R> {
     const record =
       expire_ms === null && line.newestRecord.value !== null
         ? { ...line.newestRecord, value, version }
-        : { value, version, until_ms: expire_ms ? now_ms + expire_ms : Number.POSITIVE_INFINITY };
+        : { value, version, expiresAt_ms: expire_ms ? now_ms + expire_ms : Number.POSITIVE_INFINITY };
     this.#capacity.accountForValue(line, value);
     line.newestRecord = record;
     line.sharedUntil_ms = Number.POSITIVE_INFINITY;
@@ -444,7 +444,7 @@ export class CacheController<R> {
   /** Deletes an expired value if this cache owns the key and set the expiry. The shard decides any other expiry. */
   #deleteIfExpired(line: CacheLine<R>, now_ms: number): void {
     if (
-      now_ms < line.newestRecord.until_ms ||
+      now_ms < line.newestRecord.expiresAt_ms ||
       line.newestRecord.latest_ms !== undefined ||
       !line.isOwned ||
       !this.#hasLease
@@ -460,7 +460,7 @@ export class CacheController<R> {
   }
 
   #trackExpiry(line: CacheLine<R>, now_ms: number): void {
-    if (line.newestRecord.until_ms === Number.POSITIVE_INFINITY) {
+    if (line.newestRecord.expiresAt_ms === Number.POSITIVE_INFINITY) {
       this.#expiringLines.delete(line);
       return;
     }
@@ -494,7 +494,7 @@ export class CacheController<R> {
     if (!hasBackup) line.backupSession = 0;
     line.flushingVersion = line.newestRecord.version;
     // After this flush, the shard times the value's expiry with its own clock, so allow for clock drift.
-    line.sharedUntil_ms = now_ms + discountClockDrift(line.newestRecord.until_ms - now_ms);
+    line.sharedUntil_ms = now_ms + discountClockDrift(line.newestRecord.expiresAt_ms - now_ms);
     this.#dirtyLines.delete(line);
     this.#emitGive(line, 'E', this.#backupSession);
   }
@@ -502,7 +502,7 @@ export class CacheController<R> {
   /** Relinquishes a recalled or evicted cache line once the shard or the backup replica has all its writes. */
   #relinquishIfDue(line: CacheLine<R>, now_ms: number): void {
     // A copy that may have expired is useless, and the shard might wait for that copy before it expires the value.
-    const keepsCopy = line.recalledTo === 'S' && now_ms < line.newestRecord.until_ms;
+    const keepsCopy = line.recalledTo === 'S' && now_ms < line.newestRecord.expiresAt_ms;
     const event = this.#isRecalled(line) ? (keepsCopy ? 'share' : 'invalidate') : 'evict';
     if (event === 'evict' && !line.isEvicting) return;
     const { does, to } = TRANSITIONS[line.state][event];
@@ -513,10 +513,13 @@ export class CacheController<R> {
       line.flushedVersion = line.newestRecord.version;
       line.backupSession = 0;
       line.flushingVersion = 0;
-      const { until_ms, ...record } = line.newestRecord;
-      const left_ms = discountClockDrift(until_ms - now_ms);
+      const { expiresAt_ms, ...record } = line.newestRecord;
+      const left_ms = discountClockDrift(expiresAt_ms - now_ms);
       if (record.latest_ms === undefined)
-        line.safeRecord = line.newestRecord = { ...record, until_ms: Math.min(line.sharedUntil_ms, now_ms + left_ms) };
+        line.safeRecord = line.newestRecord = {
+          ...record,
+          expiresAt_ms: Math.min(line.sharedUntil_ms, now_ms + left_ms),
+        };
       this.#dirtyLines.delete(line);
       this.#transition(line, 'S', event, now_ms);
       return;
@@ -612,8 +615,8 @@ export class CacheController<R> {
   }
 }
 
-function mayHaveExpired({ until_ms, latest_ms }: LineRecord, now_ms: number): boolean {
-  return latest_ms !== undefined && now_ms >= until_ms;
+function mayHaveExpired({ expiresAt_ms, latest_ms }: LineRecord, now_ms: number): boolean {
+  return latest_ms !== undefined && now_ms >= expiresAt_ms;
 }
 
 function isConditionMet(condition: WriteCondition | null, { value, version }: LineRecord): boolean {

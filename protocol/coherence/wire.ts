@@ -38,14 +38,14 @@ export function encodeGive(gives: readonly GiveAction[], now_ms: number): Buffer
 
 /** Builds a wire `record`. An expired value is sent as deleted, because a remaining time of 0 means "never". */
 function toWireRecord(record: LineRecord, now_ms: number): unknown[] {
-  const { value, version, until_ms, latest_ms } = record;
-  if (now_ms >= (latest_ms ?? until_ms)) return [null, version, 0, []];
+  const { value, version, expiresAt_ms, latest_ms } = record;
+  if (now_ms >= (latest_ms ?? expiresAt_ms)) return [null, version, 0, []];
   return [value, version, timeToExpiry(record, now_ms), latest_ms === undefined ? [] : [KEEP_EXPIRY_MARKER]];
 }
 
 /** Time until a record expires, in ms. Because 0 means "never", the result for an expired record is 1. */
 function timeToExpiry(record: LineRecord, now_ms: number): number {
-  const until_ms = record.latest_ms ?? record.until_ms;
+  const until_ms = record.latest_ms ?? record.expiresAt_ms;
   if (until_ms === Number.POSITIVE_INFINITY) return 0;
   // Times are floating-point, so rounding can push the result above the maximum that a message can carry.
   return Math.min(Math.max(1, Math.ceil(until_ms - now_ms)), Number.MAX_SAFE_INTEGER);
@@ -84,7 +84,7 @@ export function decodeBackupRecord(encoded: Buffer, now_ms: number): LineRecord 
     return {
       value: copyIfPooled(value),
       version,
-      until_ms: left_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + left_ms,
+      expiresAt_ms: left_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + left_ms,
     };
   } catch {
     return undefined;

@@ -60,7 +60,7 @@ export function derivedStateOf(machine: GroupMachine): unknown {
     sessions: [...machine.sessions()],
     holdings: machine.resourceUsage(),
     unplanned: [...machine.unplannedSchedules()],
-    planned: [...(machine.service(ShardQueueService)?.schedules.planned() ?? [])],
+    planned: [...(machine.service(ShardQueueService)?.schedules.plannedCrons() ?? [])],
     waitedFor: machine.blockedRequests(),
     rules: machine.rules.version,
   };

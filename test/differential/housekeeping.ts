@@ -2,18 +2,18 @@
 
 import {
   encodeBootstrapEntry,
+  encodeCronPlanEntry,
   encodeDigestEntry,
   encodeExpireEntry,
-  encodeFencesEntry,
   encodePlaceEntry,
   encodePlanEntry,
   encodeRemovalEntry,
   encodeRevokeEntries,
-  encodeSettledEntry,
+  encodeShardsSettledEntry,
   encodeSweepEntry,
   encodeTickEntry,
   encodeTimestampEntry,
-  encodeWallPlanEntry,
+  encodeTokenFloorEntry,
   type InternalEntry,
 } from '../../node/engine/log-entries.js';
 import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
@@ -48,7 +48,7 @@ export class HousekeepingGenerator {
         .map((kind) => ({ level: this.#random.pick(['read', 'write'] as const), kind, names: '*' }));
       return encodeRevokeEntries([{ rights, sessions: this.#pickSessions() }])[0] ?? encodeTickEntry();
     },
-    fences: () => encodeFencesEntry(this.#random.below(this.#pair.index + 1)),
+    fences: () => encodeTokenFloorEntry(this.#random.below(this.#pair.index + 1)),
     date: () => {
       this.#wallClockOffset = Math.max(1, this.#wallClockOffset + this.#random.pick(CLOCK_STEPS_MS));
       return encodeTimestampEntry(this.#random.chance(0.1) ? 0 : this.#wallClock, this.#random.chance(0.1));
@@ -67,26 +67,26 @@ export class HousekeepingGenerator {
       const unplanned = [...this.#pair.machine.unplannedSchedules()].slice(0, 100);
       return encodePlanEntry(
         wallClock,
-        unplanned.map(({ queue, name, made }) => [queue, name, made, next()]),
+        unplanned.map(({ queue, name, timingIndex }) => [queue, name, timingIndex, next()]),
       );
     },
     wallPlan: () => {
       const random = this.#random;
       const wallClock = this.#wallClock;
       const schedules = this.#pair.machine.service(ShardQueueService)?.schedules;
-      const planned = [...(schedules?.planned() ?? [])].map(([, state]) => state).filter(() => random.chance(0.3));
-      return encodeWallPlanEntry(
-        [...(schedules?.unplanned() ?? []), ...planned]
+      const planned = [...(schedules?.plannedCrons() ?? [])].map(([, state]) => state).filter(() => random.chance(0.3));
+      return encodeCronPlanEntry(
+        [...(schedules?.unplannedCrons() ?? []), ...planned]
           .slice(0, 100)
-          .map(({ queue, name, made, last }) => [
+          .map(({ queue, name, timingIndex, lastRunAt }) => [
             queue,
             name,
-            made,
-            random.chance(0.1) ? wallClock : last,
+            timingIndex,
+            random.chance(0.1) ? wallClock : lastRunAt,
             random.pick([
               0,
               1,
-              last,
+              lastRunAt,
               wallClock - 1,
               wallClock + 1,
               wallClock + 1000,
@@ -109,7 +109,7 @@ export class HousekeepingGenerator {
       });
       return encodePlaceEntry(moves);
     },
-    settled: () => encodeSettledEntry(this.#pickPlacements().map(({ group, epoch }) => [group, epoch])),
+    settled: () => encodeShardsSettledEntry(this.#pickPlacements().map(({ group, epoch }) => [group, epoch])),
     gone: () => encodeRemovalEntry(this.#members().map(({ id, since }) => [id, since])),
   };
 

@@ -22,7 +22,7 @@ export function pickLowLimits(random: RandomChoices): MachineLimits {
     queue: lower(QUEUE_LIMITS),
     locks: lower(LOCK_LIMITS),
     semaphores: lower(SEMAPHORE_LIMITS),
-    lines: lower(CACHE_LINE_LIMITS),
+    cacheLines: lower(CACHE_LINE_LIMITS),
     files: lower(FILE_LIMITS),
     fence_marks_max: random.pick([1, 1000]),
   };

@@ -5,7 +5,7 @@
 
 import { RULES_V3 } from '../../node/engine/rules.js';
 import type { Outcome } from '../../node/engine/service.js';
-import { createRowTransform, initialRows, RESTORE_JUMP } from '../../node/startup/new-cluster.js';
+import { createRowTransform, initialRows, RESTORE_COUNTER_OFFSET } from '../../node/startup/new-cluster.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import type { DeclaredOperation } from '../../protocol/schema/operations.js';
@@ -122,7 +122,7 @@ export class ReplicaPair {
   /** Replaces both replicas with those of a new cluster that is restored from a backup of the current state. */
   restoreBackup(): void {
     this.#recordEvent(() => 'backup restored');
-    this.index += RESTORE_JUMP;
+    this.index += RESTORE_COUNTER_OFFSET;
     const cluster = { cluster: 'restored', node: 'n1', address: 'host:1', incarnation: 'a', lowestToken: this.index };
     const change = createRowTransform(cluster, this.index);
     const rows: Row[] = [...initialRows(this.group, cluster)];

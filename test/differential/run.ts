@@ -1,7 +1,7 @@
 /** Runs one seed of the differential test. A run is determined by its seed and the operation declarations. */
 
 import { RULES_V3 } from '../../node/engine/rules.js';
-import { ENTRIES_VERSION } from '../../node/raft/entry-batch.js';
+import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { type DeclaredOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { sendBoundaryValues } from './boundaries.js';
@@ -66,14 +66,14 @@ export function runSequence(seed: number): Iterable<string> {
   ]);
   const restoreStep = random.chance(0.1) ? random.below(STEPS_PER_RUN) : -1;
   withFailureReport(`--seed ${seed} --mode sequence`, pair, () => {
-    pair.version = upgradeStep === 0 ? ENTRIES_VERSION : RULES_V3;
+    pair.version = upgradeStep === 0 ? NEWEST_ENTRY_VERSION : RULES_V3;
     if (random.chance(0.9)) workload.proposeHousekeeping('found');
     if (random.chance(0.8)) workload.proposeHousekeeping('date');
     // Send some commands before the random steps, because a settings change is only exercised if it comes early.
     for (const declared of random.subset(sameServiceCommands(focus), 0.5)) workload.findAcceptedRequest(declared, 3);
     pair.restartRebuilt(true);
     for (let step = 0; step < STEPS_PER_RUN; step++) {
-      if (step === upgradeStep) pair.version = ENTRIES_VERSION;
+      if (step === upgradeStep) pair.version = NEWEST_ENTRY_VERSION;
       if (step === restoreStep) pair.restoreBackup();
       workload.step();
     }
@@ -91,7 +91,7 @@ export function runBoundaries(seed: number): void {
   withFailureReport(`--seed ${seed} --mode boundaries`, pair, () => {
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
-    for (const version of [RULES_V3, ENTRIES_VERSION]) {
+    for (const version of [RULES_V3, NEWEST_ENTRY_VERSION]) {
       pair.version = version;
       for (let step = 0; step < 10; step++) workload.step();
       sendBoundaryValues(declared, pair, workload);
@@ -114,7 +114,7 @@ export function runBulk(seed: number): boolean {
   const bulk = new BulkLoader(random, pair, workload, targetLimit);
   return withFailureReport(`--seed ${seed} --mode bulk`, pair, () => {
     // Under the old rules, a result can have more rows than declared.
-    pair.version = targetLimit === 'rows' ? ENTRIES_VERSION : random.pick([RULES_V3, ENTRIES_VERSION]);
+    pair.version = targetLimit === 'rows' ? NEWEST_ENTRY_VERSION : random.pick([RULES_V3, NEWEST_ENTRY_VERSION]);
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
     const filled = pair.withoutComparing(() => bulk.growState(declared));

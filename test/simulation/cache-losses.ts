@@ -9,7 +9,7 @@ import { numberKey, stringKey } from '../../node/engine/tables/table-keys.js';
 import { Tables } from '../../node/engine/tables/tables.js';
 import { ValueStore } from '../../node/services/cache/key-store.js';
 import { KEY_ROW, LINE_ROW } from '../../node/services/cache/rows.js';
-import { counterOf } from '../../node/services/messages/message-ids.js';
+import { counterIndexOf } from '../../node/services/messages/message-ids.js';
 import { MessageStore } from '../../node/services/messages/message-store.js';
 import { createShardMachine, ServiceCounts } from '../../node/state-machine/create-machines.js';
 import type { CommittedEntry } from './log-replay.js';
@@ -51,11 +51,11 @@ export function findCacheLosses(group: string, entries: readonly CommittedEntry[
         if (owner > 0 && backup > 0)
           owned.push({ key, index: at.index, value: copyValue(values, position), version, owner, backup });
       }
-    const before = counts.lines.losses;
+    const before = counts.cacheLines.lostLines;
     machine.applyEntry(entry, at);
     // A key without a value has no row, so its version comes from the version counter.
-    const versionOf = (key: string) => rows.get(key)?.version ?? counters.get(counterOf(key)) ?? 0;
-    if (counts.lines.losses > before)
+    const versionOf = (key: string) => rows.get(key)?.version ?? counters.get(counterIndexOf(key)) ?? 0;
+    if (counts.cacheLines.lostLines > before)
       losses.push(...owned.filter(({ key, version }) => versionOf(key) >= version + LOST_VERSIONS));
   }
   return losses;

@@ -114,7 +114,7 @@ export class CacheWorkload implements ClientWorkload {
   }
 
   onNodeActivity(node: Node): void {
-    const { coordination, counts, sessions } = node.groups;
+    const { coordination, serviceCounts, sessions } = node.groups;
     const now = () => this.#recorder.moment(this.#cluster.time.now());
     if (coordination.applied > this.#checkedIndex) {
       this.#checkedIndex = coordination.applied;
@@ -122,8 +122,8 @@ export class CacheWorkload implements ClientWorkload {
       for (const id of this.#openSessions) if (!open.has(id)) this.#endTimeBySession.set(id, now());
       this.#openSessions = open;
     }
-    if (counts.lines.losses === (this.#lossCountByNode.get(node) ?? 0)) return;
-    this.#lossCountByNode.set(node, counts.lines.losses);
+    if (serviceCounts.cacheLines.lostLines === (this.#lossCountByNode.get(node) ?? 0)) return;
+    this.#lossCountByNode.set(node, serviceCounts.cacheLines.lostLines);
     this.#losses.push({
       moment: now(),
       applied: new Map([...node.groups.replicas()].map(({ raft, applied }) => [raft.id, applied])),

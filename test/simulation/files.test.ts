@@ -195,7 +195,7 @@ describe('file storage', () => {
     await client.put('x', data, 'n1', 'all');
     // Wait up to 70 s, because a node reports its chunk replication progress only once a minute if its peers already
     // know it.
-    await cluster.until(() => cluster.node('n2').groups.files.reportOf('n2')?.upTo === 1, 70_000);
+    await cluster.until(() => cluster.node('n2').groups.files.reportOf('n2')?.upToVersion === 1, 70_000);
     const load = new EnqueueLoad(cluster, await cluster.result(cluster.client('a')), { pause_ms: 2 });
     const written = cluster.replica('n2', 'c')?.applied ?? 0;
     await pollUntil(async () => (cluster.machine('n2').checkpoint('c')?.index ?? 0) >= written);

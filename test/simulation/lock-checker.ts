@@ -229,7 +229,7 @@ export class LockChecker {
 
   /** True if nothing blocks the request from this lock, not even an earlier request of the same owner. */
   #isGrantable(item: RequestItem, all: readonly LockRequest[]): boolean {
-    return item.lock.delayUntil === 0 && this.#findBlockers(item, all).length === 0;
+    return item.lock.blockedUntil === 0 && this.#findBlockers(item, all).length === 0;
   }
 
   /** Returns the owners that block a request: conflicting holders, and conflicting requests ahead of it. */

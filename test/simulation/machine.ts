@@ -3,7 +3,7 @@
  */
 
 import type { Environment, FileError } from '../../node/environment/environment.js';
-import { ENTRIES_VERSION } from '../../node/raft/entry-batch.js';
+import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import type { Node } from '../../node/server/node.js';
 import { type CheckpointMetadata, decodeCheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
 import type { Identity } from '../../node/storage/identity.js';
@@ -38,7 +38,7 @@ export class SimulatedMachine {
    */
   isRolledBack = false;
   /** The highest entry format version that the node advertises. Lower it to simulate an older release. */
-  entriesVersion = ENTRIES_VERSION;
+  entriesVersion = NEWEST_ENTRY_VERSION;
   /** True if the node has ever simulated an older release, so peers may know its boot IDs in that release's format. */
   #ranOlderRelease = false;
   /** Offset of the machine's wall clock from the true time, in ms. */
@@ -180,7 +180,7 @@ export class SimulatedMachine {
   /** Creates the environment for a node process on this machine. */
   createEnvironment(process: SimulatedProcess, network: SimulatedNetwork, random: Random): Environment {
     const { disk, stores } = this;
-    this.#ranOlderRelease ||= this.entriesVersion < ENTRIES_VERSION;
+    this.#ranOlderRelease ||= this.entriesVersion < NEWEST_ENTRY_VERSION;
     return {
       scheduler: process,
       network: this.#ranOlderRelease

@@ -8,7 +8,7 @@ import { decodeEntry } from '../../node/engine/log-entries.js';
 import type { FileError } from '../../node/environment/environment.js';
 import type { StoredMetadata } from '../../node/environment/state-store.js';
 import type { FileSettings } from '../../node/files/settings.js';
-import { ENTRIES_VERSION } from '../../node/raft/entry-batch.js';
+import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import type { Node } from '../../node/server/node.js';
@@ -378,7 +378,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     const message = decodeMessage(body);
     this.raftChecker.checkMessage(from, to, message);
     const { entriesVersion } = this.machine(to);
-    if (entriesVersion < ENTRIES_VERSION && isRejectedByOlderRelease(message, entriesVersion))
+    if (entriesVersion < NEWEST_ENTRY_VERSION && isRejectedByOlderRelease(message, entriesVersion))
       this.fail(new InvariantViolation(`${from} sent ${message.kind} to ${to}, whose older release rejects it`));
     if (message.kind === 'digest') this.count('digest sent');
     if (message.kind !== 'snapshot_rows') return;

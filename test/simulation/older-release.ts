@@ -2,7 +2,7 @@
  * Makes a node look like an older release to its peers: it advertises only that release's features, and the simulator
  * fails if a peer sends it a newer entry or message.
  */
-import { decodeEntryBatch, ENTRIES_VERSION, forEachEntry } from '../../node/raft/entry-batch.js';
+import { decodeEntryBatch, forEachEntry, NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import type { Network, Socket, SocketHandlers } from '../../protocol/platform/env.js';
 import { FrameWriter } from '../../protocol/wire/frame.js';
 import { addMessage, decodeMessage } from '../../protocol/wire/message-codec.js';
@@ -78,7 +78,7 @@ function downgradeFeature(feature: string, entriesVersion: number): string[] {
  * data directory uses.
  */
 function upgradeFeature(feature: string): string[] {
-  return [feature.replace(/^met:\d+-[0-9a-f]+$/, `$&-${ENTRIES_VERSION}`)];
+  return [feature.replace(/^met:\d+-[0-9a-f]+$/, `$&-${NEWEST_ENTRY_VERSION}`)];
 }
 
 /** True if a release with the given entry format version would reject this message and close the connection. */

@@ -2,7 +2,7 @@
  * Tests a rolling upgrade: existing features keep working, and new features are enabled once all nodes support them.
  */
 import { expect } from 'chai';
-import { ENTRIES_VERSION } from '../../node/raft/entry-batch.js';
+import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { SimulatedCluster } from './cluster.js';
 import { expectFailure, makeLeader, STEP_TIMEOUT_MS, waitForLeader } from './scenario-helpers.js';
@@ -29,7 +29,7 @@ describe('a cluster with one member on the first release', () => {
 
   async function upgradeN3(): Promise<void> {
     cluster.kill('n3');
-    cluster.machine('n3').entriesVersion = ENTRIES_VERSION;
+    cluster.machine('n3').entriesVersion = NEWEST_ENTRY_VERSION;
     cluster.start('n3');
     // Wait until n1 and n2 have learned n3's supported version and recorded its boot ID.
     const hasMetN3 = (id: string) => cluster.machine(id).identity()?.met['n3'] !== undefined;
@@ -86,7 +86,7 @@ describe('a cluster with one member on an older release that supports log entry 
   const produceDelayed = (delay_ms: number) => cluster.result(client.queue('jobs').produce('job', { delay_ms }));
   const upgradeN3 = async () => {
     cluster.kill('n3');
-    cluster.machine('n3').entriesVersion = ENTRIES_VERSION;
+    cluster.machine('n3').entriesVersion = NEWEST_ENTRY_VERSION;
     cluster.start('n3');
     const latestBootId = () => cluster.machine('n3').identity()?.starts.at(-1);
     const hasMetN3 = (id: string) => cluster.machine(id).identity()?.met['n3'] === latestBootId();

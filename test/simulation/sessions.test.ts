@@ -65,7 +65,7 @@ describe('client sessions', () => {
     const session = await expireSession();
     for (const id of cluster.ids) {
       expect(cluster.node(id).groups.sessions.isOpen(session), id).to.equal(false);
-      expect(shard(id)?.sweptIndex, id).to.be.above(session);
+      expect(shard(id)?.sessionSweepIndex, id).to.be.above(session);
     }
   });
 
@@ -102,7 +102,7 @@ describe('client sessions', () => {
     );
     for (const node of cluster.ids) cluster.kill(node);
     cluster.start(...cluster.ids);
-    await cluster.until(() => cluster.ids.every((node) => (shard(node)?.sweptIndex ?? 0) > id), STEP_TIMEOUT_MS);
+    await cluster.until(() => cluster.ids.every((node) => (shard(node)?.sessionSweepIndex ?? 0) > id), STEP_TIMEOUT_MS);
     expect(sessionsInShard('n1')).to.deep.equal([]);
   });
 

@@ -24,7 +24,7 @@ const TOMBSTONE = Symbol('gone');
 interface ChangedRow<V> {
   value: V | typeof TOMBSTONE;
   /** True if an older layer or the state store has a row with this key. */
-  readonly existsBelow: boolean;
+  readonly existsInOlderLayer: boolean;
   bytes: number;
 }
 type Layer<K, V> = SortedIndex<K, ChangedRow<V>>;
@@ -38,7 +38,7 @@ export interface PagedRowCodec<K, V> extends RowCodec<K, V> {
   /** Returns the approximate memory use of the row's strings, buffers and arrays. Default: 0. */
   bytesOf?(key: K, value: V): number;
   /** Called for each loaded row if the state store has no derived tables yet, so that the caller can rebuild them. */
-  index?(key: K, value: V): void;
+  rebuildDerivedRows?(key: K, value: V): void;
   /** For a row count newer than `ROW_COUNTS_SINCE`: its row format version, and whether it can be stored now. */
   readonly rowCount?: { readonly since: number; isAllowed(): boolean };
 }
@@ -67,7 +67,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   #isStoreEmpty = true;
   #unwrittenRows: IterableIterator<[K, ChangedRow<V>]> | undefined;
   #isCountWritten = true;
-  #checkpointSize = 0;
+  #checkpointRowCount = 0;
   /** Incremented by each change, so that a running scan knows when to seek again. */
   #changeCount = 0;
   /** Caches the result of `first`. Undefined if it must be recomputed. */
@@ -113,9 +113,9 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     const change = existing ?? this.#addToRecent(key, value);
     change.value = TOMBSTONE;
     // Scans must read past a deleted row until a checkpoint removes it, so the row counts with its full size.
-    this.#setDirtyBytes(change, change.existsBelow ? this.#bytesOf(key, value) : 0);
+    this.#setDirtyBytes(change, change.existsInOlderLayer ? this.#bytesOf(key, value) : 0);
     // A row that is added and deleted between two checkpoints never reaches the state store.
-    if (!change.existsBelow) this.#recent.delete(key);
+    if (!change.existsInOlderLayer) this.#recent.delete(key);
     this.#changeCount++;
     if (this.#firstRow?.row !== undefined && this.#keyCodec.compare(key, this.#firstRow.row[0]) === 0) {
       this.#firstRow = undefined;
@@ -175,7 +175,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
       this.#recent = createIndex(this.#keyCodec.compare);
       this.#recentBytes = 0;
     }
-    this.#checkpointSize = this.size;
+    this.#checkpointRowCount = this.size;
     this.#isCountWritten = !this.#isCountEnabled || this.size === this.#storedCount;
     this.#unwrittenRows = this.#frozen.scan();
   }
@@ -183,8 +183,8 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   write(out: RowSink): boolean {
     if (!this.#isCountWritten) {
       if (out.isFull) return false;
-      out.put(COUNT_KEY, encode(this.#checkpointSize));
-      this.#storedCount = this.#checkpointSize;
+      out.put(COUNT_KEY, encode(this.#checkpointRowCount));
+      this.#storedCount = this.#checkpointRowCount;
       this.#isCountWritten = true;
     }
     while (!out.isFull) {
@@ -206,7 +206,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
           value === TOMBSTONE ? null : encode(this.#rowCodec.pack(value)),
         );
     if (frozen.size > 0) {
-      this.#isStoreEmpty = this.#checkpointSize === 0;
+      this.#isStoreEmpty = this.#checkpointRowCount === 0;
       this.#frozen = createIndex(this.#keyCodec.compare);
       this.#readCache.clear();
     }
@@ -228,7 +228,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     this.#storedRows.retain?.(key, value);
     if (this.hasStoredCount) return;
     this.size++;
-    this.#rowCodec.index?.(decoded, unpacked);
+    this.#rowCodec.rebuildDerivedRows?.(decoded, unpacked);
   }
 
   /** True while this derived table cannot be stored yet, and so is rebuilt from other tables at each startup. */
@@ -238,7 +238,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
 
   /** Adds a row to `recent`. `value` is the row's value in the older layers. */
   #addToRecent(key: K, value: V | typeof TOMBSTONE): ChangedRow<V> {
-    const change: ChangedRow<V> = { value, existsBelow: value !== TOMBSTONE, bytes: 0 };
+    const change: ChangedRow<V> = { value, existsInOlderLayer: value !== TOMBSTONE, bytes: 0 };
     this.#recent.put(key, change);
     return change;
   }

@@ -19,7 +19,7 @@ export interface RowCodec<K, V> {
   /** The inverse of `pack`. @throws if the packed value is invalid */
   unpack(packed: unknown, key: K): V;
   /** Returns the part of a value that replicas must agree on, for digests. Default: the result of `pack`. */
-  logical?(value: V): unknown;
+  packForDigest?(value: V): unknown;
   /** The row format version that introduced this table. Default: the oldest version. */
   readonly since?: number;
 }
@@ -34,12 +34,12 @@ export const numberRow: RowCodec<unknown, number> = plainRow(u53);
 /** Limits the rows and blocks that one `write` call scans. Writing a row (1 µs) costs more than scanning it (10 ns). */
 const SCANNED_ROWS_MAX = 50_000;
 const WRITTEN_ROW_COST = 50;
-const ROW_BYTES_DEFAULT = 64;
+const ESTIMATED_ROW_BYTES = 64;
 
 /** A row's mark is twice its generation, plus this bit if the state store has the row or is about to get it. */
-const IN_STORE = 1;
+const IN_STORE_BIT = 1;
 /** The change mark of a row that has not changed since it was stored. */
-const CLEAN_MARK = IN_STORE;
+const CLEAN_MARK = IN_STORE_BIT;
 /** The value of `checkpointMark` while no checkpoint is in progress. Real marks are never negative. */
 const NO_CHECKPOINT = -1;
 
@@ -49,7 +49,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   readonly #rowCodec: RowCodec<K, V>;
   readonly #blocks: SortedBlocks<K, V>;
   /** The lowest change mark that a row can have if it changed since the last checkpoint began. */
-  #currentMark = 2;
+  #dirtyMarkMin = 2;
   /** Number of rows that were changed or deleted since the last checkpoint began. */
   #changedRows = 0;
   /** Keys of rows that are in the state store and were deleted since the last checkpoint began. */
@@ -87,8 +87,8 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
       blocks.block.values[blocks.row] = value;
       return;
     }
-    const storedBit = this.#deletedKeys.size > 0 && this.#deletedKeys.delete(key) ? IN_STORE : 0;
-    blocks.insert(key, value, this.#currentMark + storedBit);
+    const storedBit = this.#deletedKeys.size > 0 && this.#deletedKeys.delete(key) ? IN_STORE_BIT : 0;
+    blocks.insert(key, value, this.#dirtyMarkMin + storedBit);
     if (storedBit === 0) this.#changedRows++;
   }
 
@@ -100,8 +100,8 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   delete(key: K): boolean {
     const blocks = this.#blocks;
     if (!blocks.find(key) || blocks.block === undefined) return false;
-    if ((blocks.block.marks[blocks.row] as number) >= this.#currentMark) this.#changedRows--;
-    if (this.#preserve(blocks.block, blocks.row) === IN_STORE) {
+    if ((blocks.block.marks[blocks.row] as number) >= this.#dirtyMarkMin) this.#changedRows--;
+    if (this.#preserve(blocks.block, blocks.row) === IN_STORE_BIT) {
       this.#deletedKeys.put(key, null);
       this.#changedRows++;
     }
@@ -119,7 +119,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
 
   get dirtyBytes(): number {
     if (this.#changedRows === 0) return 0;
-    const average = this.#packedRows === 0 ? ROW_BYTES_DEFAULT : this.#packedBytes / this.#packedRows;
+    const average = this.#packedRows === 0 ? ESTIMATED_ROW_BYTES : this.#packedBytes / this.#packedRows;
     return Math.ceil(this.#changedRows * average);
   }
 
@@ -135,8 +135,8 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   beginCheckpoint(): void {
     if (this.#checkpointMark !== NO_CHECKPOINT)
       throw new Error('a checkpoint view began while another was in progress');
-    this.#checkpointMark = this.#currentMark;
-    this.#currentMark += 2;
+    this.#checkpointMark = this.#dirtyMarkMin;
+    this.#dirtyMarkMin += 2;
     this.generation++;
     this.#changedRows = 0;
     this.#preservedValues = this.#deletedKeys;
@@ -155,7 +155,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
         const key = block.keys[row] as K;
         if (isInCheckpoint(checkpointMark, block.marks[row])) {
           if (!this.#writePreserved(out, key)) return false;
-          out.put(this.#keyCodec.encode(key), this.#packBorrowed(block.values[row] as V));
+          out.put(this.#keyCodec.encode(key), this.#packIntoSharedBuffer(block.values[row] as V));
           block.marks[row] = CLEAN_MARK;
           scanned += WRITTEN_ROW_COST;
         }
@@ -184,8 +184,8 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
 
   /** Marks a row as changed. Must be called before the change. */
   #markChanged(block: RowBlock<K, V>, row: number): void {
-    if ((block.marks[row] as number) >= this.#currentMark) return;
-    const mark = this.#currentMark + this.#preserve(block, row);
+    if ((block.marks[row] as number) >= this.#dirtyMarkMin) return;
+    const mark = this.#dirtyMarkMin + this.#preserve(block, row);
     block.marks[row] = mark;
     if (mark > block.mark_max) block.mark_max = mark;
     this.#changedRows++;
@@ -194,9 +194,9 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   /** Saves a row's old value if the checkpoint still needs it. Returns `IN_STORE` if it is or will be stored, or 0. */
   #preserve(block: RowBlock<K, V>, row: number): number {
     const mark = block.marks[row] as number;
-    if (!isInCheckpoint(this.#checkpointMark, mark)) return mark & IN_STORE;
+    if (!isInCheckpoint(this.#checkpointMark, mark)) return mark & IN_STORE_BIT;
     this.#preservedValues.put(block.keys[row] as K, this.#pack(block.values[row] as V));
-    return IN_STORE;
+    return IN_STORE_BIT;
   }
 
   /** Writes the rows in `preserved` whose keys sort before `to`. Returns false if `out` filled up first. */
@@ -213,11 +213,11 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   }
 
   #pack(value: V): Buffer {
-    return Buffer.from(this.#packBorrowed(value));
+    return Buffer.from(this.#packIntoSharedBuffer(value));
   }
 
   /** Encodes a value into a shared buffer, which the next call overwrites. */
-  #packBorrowed(value: V): Buffer {
+  #packIntoSharedBuffer(value: V): Buffer {
     const bytes = encodeBorrowed(this.#rowCodec.pack(value));
     this.#packedRows++;
     this.#packedBytes += bytes.length;
@@ -226,5 +226,5 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
 }
 
 function isInCheckpoint(checkpointMark: number, mark: number | undefined): boolean {
-  return mark === checkpointMark || mark === checkpointMark + IN_STORE;
+  return mark === checkpointMark || mark === checkpointMark + IN_STORE_BIT;
 }

@@ -66,7 +66,7 @@ class MemoryIndex<K, V> implements SortedIndex<K, V> {
 }
 
 /** Returns the first element of the lowest key, such as the earliest deadline, or Infinity if there are no rows. */
-export function earliest<K extends readonly [number, ...unknown[]]>(index: SortedIndex<K, unknown>): number {
+export function lowestKeyElement<K extends readonly [number, ...unknown[]]>(index: SortedIndex<K, unknown>): number {
   // Runs several times per log entry, so it avoids the iterators that destructuring would create.
   return index.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
 }

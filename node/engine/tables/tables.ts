@@ -28,7 +28,7 @@ export class BadRow extends Error {
 
 const NAME_SEPARATOR = 0;
 /** If a paged table has more rows than this, row counts are stored so that startup need not read every row. */
-const STARTUP_ROWS_MAX = 5000;
+const STARTUP_SCAN_ROWS_MAX = 5000;
 /** No key starts with this byte, so a table's prefix followed by it sorts after all rows of the table. */
 const END_OF_ROWS = Buffer.from([0xff]);
 
@@ -112,7 +112,9 @@ export class Tables {
    */
   enableRowCounts(): void {
     const stores = [...this.#stores.values()];
-    const hasLargeTable = stores.some((store) => store.enableRowCounts !== undefined && store.size > STARTUP_ROWS_MAX);
+    const hasLargeTable = stores.some(
+      (store) => store.enableRowCounts !== undefined && store.size > STARTUP_SCAN_ROWS_MAX,
+    );
     if (hasLargeTable || this.version >= ROW_COUNTS_SINCE) for (const store of stores) store.enableRowCounts?.();
   }
 

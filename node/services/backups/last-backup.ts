@@ -7,7 +7,7 @@ import type { Table } from '../../engine/tables/table.js';
 import { numberKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
-const ROW_KEY = 0;
+const BACKUP_TIME_KEY = 0;
 
 export class LastBackup implements GroupService<typeof BACKUP_SERVICE> {
   readonly declaration = BACKUP_SERVICE;
@@ -16,7 +16,7 @@ export class LastBackup implements GroupService<typeof BACKUP_SERVICE> {
     'backup.done': ([clientTime], _command, { wall = 0 }) => {
       // Prefer the cluster's clock: a client clock that is ahead would hide missed backups from the alert.
       const time = Math.min(Math.floor(wall) || clientTime, Number.MAX_SAFE_INTEGER);
-      this.#table.put(ROW_KEY, time);
+      this.#table.put(BACKUP_TIME_KEY, time);
       return result(encode(time));
     },
   };
@@ -27,7 +27,7 @@ export class LastBackup implements GroupService<typeof BACKUP_SERVICE> {
 
   /** When the last backup finished, as Unix time in ms. 0 if no backup was recorded. */
   get time(): number {
-    return this.#table.get(ROW_KEY) ?? 0;
+    return this.#table.get(BACKUP_TIME_KEY) ?? 0;
   }
 
   resourceUsage(): GroupResourceUsage {

@@ -47,22 +47,22 @@ import {
   isConflicting,
   type KeyWrite,
   type LineRequest,
-  modeOf,
   recallLevelOf,
   stateAfterRecall,
-  updateToWrite,
+  takeModeOf,
+  toConditionalWrite,
 } from './line-request.js';
-import { EXPIRY_OPERATION, holdOf, type LastWrites, type LineRow, NO_WRITERS, RECALL } from './rows.js';
+import { EXPIRY_RECALL_OPERATION, holdOf, type LastWrites, type LineRow, NO_WRITERS, RECALL_LEVEL } from './rows.js';
 
 export type CacheLineLimits = LimitValues<typeof CACHE_SERVICE.limits>;
 
 export const CACHE_LINE_LIMITS: CacheLineLimits = toLimitValues(CACHE_SERVICE.limits);
 
 /** How many versions a key skips if its owning cache and backup replica are lost, as clients may have seen some. */
-const LOST_VERSIONS = 2 ** 32;
+const VERSIONS_SKIPPED_ON_LOSS = 2 ** 32;
 const EMPTY_BODY = Buffer.alloc(0);
 /** Maximum number of values that expire per log entry. The rest expire with the next entry. */
-const EXPIRIES_PER_ENTRY_MAX = 1000;
+const EXPIRED_KEYS_PER_ENTRY_MAX = 1000;
 
 const { operations } = CACHE_SERVICE;
 const LINE_TAKE = operations['line.take'].number;
@@ -82,7 +82,7 @@ type SentLineRecord = ArgumentOf<'line.recover'>[2][number][1];
 export class CacheLineCounts {
   recalls = 0;
   /** Cache lines that were reset to their last flushed value, although the backup replica may have had newer writes. */
-  losses = 0;
+  lostLines = 0;
 }
 
 export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
@@ -99,7 +99,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     'line.take': (take, command, at, effects) => this.#handleRequest({ take }, command, at, effects),
     'line.write': (write, command, at, effects) => this.#handleRequest({ write }, command, at, effects),
     'line.update': (update, command, at, effects) =>
-      this.#handleRequest({ write: updateToWrite(update) }, command, at, effects),
+      this.#handleRequest({ write: toConditionalWrite(update) }, command, at, effects),
     'line.read': (_, command, at, effects) => this.#handleRequest({ read: true }, command, at, effects),
     'line.give': (lines, { session }, at, effects) =>
       result(encode(lines.map((item) => this.#relinquishLine(session, item, at, effects)))),
@@ -107,7 +107,9 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     'line.save': (argument, { session }, at) => this.#saveRecords(session, argument, at),
     'line.reclaim': ([session, asBackup], _command, at, effects) =>
       result(
-        writeInteger(asBackup ? this.#freeOrphans(session, at, effects) : this.#reclaimLines(session, at, effects)),
+        writeInteger(
+          asBackup ? this.#freeOrphanedLines(session, at, effects) : this.#reclaimLines(session, at, effects),
+        ),
       ),
     'line.watch': ([session]) => this.#queries.watchRecalls(session),
     'line.find': (_, { name }, { date }) => this.#queries.describeLine(name, date),
@@ -138,9 +140,9 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
 
   /** Serves a request immediately, or queues it behind earlier requests and the recall of conflicting copies. */
   #handleRequest(request: LineRequest, command: Command, at: Position, effects: Effects): Outcome {
-    const { name, session, lane, operation } = command;
+    const { name, session, sequence, operation } = command;
     // An expired value must be deleted before a new request is served.
-    if (at.lastJump > 0) this.#expireIfDue(name, at, effects);
+    if (at.lastJumpIndex > 0) this.#expireIfDue(name, at, effects);
     const line = this.#lines.get(name);
     if (line === undefined || (line.waiting.length === 0 && !this.#isBlocked(line, session, request))) {
       const outcome = this.#serveRequest(name, session, request, at, effects);
@@ -154,7 +156,13 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       this.#directory.waitingBytes + command.body.length > cache_waiting_bytes_max
     )
       return rejection('WAIT_LIMIT', `too many commands are waiting for key ${name}`);
-    this.#directory.enqueue(name, line, { index: at.index, session, lane, operation, body: Buffer.from(command.body) });
+    this.#directory.enqueue(name, line, {
+      logIndex: at.index,
+      session,
+      lane: sequence,
+      operation,
+      body: Buffer.from(command.body),
+    });
     if (line.waiting.length === 1) this.#sendRecalls(name, line, session, request, at, effects);
     return PENDING;
   }
@@ -163,10 +171,10 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     const [key, grant, keep, backup, record] = item;
     const line = this.#lines.get(key);
     // Ignore a message about an earlier grant, or about a cache line that is being recovered from the backup replica.
-    if (line === undefined || holdOf(line, session)?.grant !== grant || line.isOrphaned) return false;
+    if (line === undefined || holdOf(line, session)?.grantIndex !== grant || line.isOrphaned) return false;
     const isOwner = line.owner === session;
     if (keep === HELD_LINE_STATE.E && !isOwner) return false;
-    const isNewer = record !== null && versionOf(record) > (this.#directory.savedVersions.get(key) ?? 0);
+    const isNewer = record !== null && versionOf(record) > (this.#directory.backupFlushedVersions.get(key) ?? 0);
     if (isOwner && isNewer) this.#writeRecord(key, record, at);
     this.#lines.touch(key);
     if (keep === HELD_LINE_STATE.E) {
@@ -199,7 +207,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   /** Stores a backup replica's copies of writes by an unresponsive cache, which may be alive and change replicas. */
   #saveRecords(backup: number, [owner, records]: ArgumentOf<'line.save'>, at: Position): Outcome {
     const written = this.#writeNewerRecords(backup, owner, records, at);
-    for (const key of written) this.#directory.savedVersions.put(key, this.#keys.versionOf(key));
+    for (const key of written) this.#directory.backupFlushedVersions.put(key, this.#keys.versionOf(key));
     return result(writeInteger(written.length));
   }
 
@@ -218,7 +226,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
 
   #writeRecord(key: string, [value, version, ttl_ms, writers]: SentLineRecord, at: Position): void {
     // Recomputing the expiry time from the remaining TTL would delay it with each change of owner.
-    const keepsExpiry = at.rules >= RULES_V4 && hasSameExpiryMarker(writers);
+    const keepsExpiry = at.rulesVersion >= RULES_V4 && hasKeepExpiryMarker(writers);
     const stored = keepsExpiry && value !== null ? (this.#keys.find(key)?.expires ?? 0) : 0;
     const expires = stored > 0 ? stored : expiryOf(ttl_ms, at);
     const isEmpty = keepsExpiry || writers.length === 0;
@@ -279,8 +287,8 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     if (line.isOrphaned) return [];
     const level = recallLevelOf(request);
     return line.holds
-      .filter(({ session, recall }) => level > recall && isConflicting(line, session, requester, request))
-      .map(({ session, grant }) => ({ session, recall: [key, grant, stateAfterRecall(level)] }));
+      .filter(({ session, recallLevel }) => level > recallLevel && isConflicting(line, session, requester, request))
+      .map(({ session, grantIndex }) => ({ session, recall: [key, grantIndex, stateAfterRecall(level)] }));
   }
 
   /** Returns the recalls that a command will cause, so that they can be sent while the command is being committed. */
@@ -296,7 +304,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
 
   #serveRequest(key: string, session: number, request: LineRequest, at: Position, effects: Effects): Outcome {
     this.#expireIfDue(key, at, effects);
-    if (at.rules >= RULES_V4) this.#keys.renumber(key);
+    if (at.rulesVersion >= RULES_V4) this.#keys.renumberHugeVersion(key);
     if ('take' in request) return this.#grantLine(key, session, request.take, at);
     if ('write' in request) return this.#applyWrite(key, request.write, at);
     return result(encode([this.#keys.valueOf(key), this.#keys.versionOf(key)]));
@@ -316,7 +324,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     const line = existing ?? { holds: [], owner: 0, backup: 0, isOrphaned: false, waiting: [] };
     if (existing === undefined) this.#lines.put(key, line);
     else this.#lines.touch(key);
-    this.#directory.addHold(key, line, { session, grant: at.index, recall: RECALL.none });
+    this.#directory.addHold(key, line, { session, grantIndex: at.index, recallLevel: RECALL_LEVEL.none });
     this.#keys.ensureRow(key);
     line.owner = isExclusive ? session : 0;
     line.backup = isExclusive ? backup : 0;
@@ -365,11 +373,11 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     const keys = new Set([...sessions].flatMap((session) => this.#directory.keysAwaitedBy(session)));
     for (const key of keys)
       for (const waiter of this.#lines.get(key)?.waiting ?? []) {
-        const { session, lane } = waiter;
+        const { session, lane: sequence } = waiter;
         const request = sessions.has(session) ? decodeLineRequest(waiter) : undefined;
         if (request === undefined) continue;
-        const isWrite = 'write' in request || ('take' in request && modeOf(request.take) !== TAKE_MODE.S);
-        yield { session, lane, need: isWrite ? writeAccess('key', key) : readAccess('key', key) };
+        const isWrite = 'write' in request || ('take' in request && takeModeOf(request.take) !== TAKE_MODE.S);
+        yield { session, sequence, requirement: isWrite ? writeAccess('key', key) : readAccess('key', key) };
       }
   }
 
@@ -381,9 +389,9 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     for (const session of sessions)
       for (const key of this.#directory.keysHeldBy(session)) {
         const line = this.#lines.get(key);
-        if (line === undefined || line.isOrphaned || holdOf(line, session)?.recall === RECALL.give) continue;
-        const need = line.owner === session ? writeAccess('key', key) : readAccess('key', key);
-        yield { session, need, end: (at, effects) => this.#recallHold(key, session, at, effects) };
+        if (line === undefined || line.isOrphaned || holdOf(line, session)?.recallLevel === RECALL_LEVEL.give) continue;
+        const requirement = line.owner === session ? writeAccess('key', key) : readAccess('key', key);
+        yield { session, requirement, end: (at, effects) => this.#recallHold(key, session, at, effects) };
       }
   }
 
@@ -392,9 +400,9 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     const hold = line && holdOf(line, session);
     if (hold === undefined) return;
     this.#lines.touch(key);
-    this.#directory.markRecalled(key, hold, RECALL.give, at.time);
+    this.#directory.markRecalled(key, hold, RECALL_LEVEL.give, at.time);
     this.#counts.recalls++;
-    effects.notify({ session, recall: [key, hold.grant, HELD_LINE_STATE.I] });
+    effects.notify({ session, recall: [key, hold.grantIndex, HELD_LINE_STATE.I] });
   }
 
   oldestRecalls(): IterableIterator<readonly [session: number, time: number]> {
@@ -414,7 +422,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       const hold = line && holdOf(line, session);
       if (line === undefined || hold === undefined || line.isOrphaned) continue;
       count++;
-      effects.notify({ session, recall: [key, hold.grant, HELD_LINE_STATE.I] });
+      effects.notify({ session, recall: [key, hold.grantIndex, HELD_LINE_STATE.I] });
       this.#lines.touch(key);
       if (line.owner === session) this.#directory.clearOwner(key, line);
       this.#directory.removeHold(key, line, session);
@@ -424,8 +432,8 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   /** Frees the orphaned cache lines of a backup replica, but not its own holds: it never consented to that role. */
-  #freeOrphans(backup: number, at: Position, effects: Effects): number {
-    const keys = this.#directory.orphansOf(backup, this.#limits.lines_per_command_max);
+  #freeOrphanedLines(backup: number, at: Position, effects: Effects): number {
+    const keys = this.#directory.orphanedKeysOf(backup, this.#limits.lines_per_command_max);
     for (const key of keys) {
       const line = this.#lines.get(key);
       if (line !== undefined) this.#evictOwner(key, line, at, effects);
@@ -443,19 +451,19 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
 
   /** Resets a cache line to its last flushed value, because its owner and its backup replica are both gone. */
   #resetLostLine(key: string, line: LineRow, at: Position, effects: Effects): void {
-    this.#counts.losses++;
-    this.#keys.skipVersions(key, LOST_VERSIONS);
+    this.#counts.lostLines++;
+    this.#keys.skipVersions(key, VERSIONS_SKIPPED_ON_LOSS);
     this.#evictOwner(key, line, at, effects);
   }
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
     const changed = new Map<string, LineRow>();
-    for (const { session, lane } of commands)
+    for (const { session, sequence } of commands)
       for (const key of this.#directory.keysAwaitedBy(session)) {
         const line = this.#lines.get(key);
         if (
           line !== undefined &&
-          this.#directory.removeWaiters(key, line, (waiter) => waiter.session === session && waiter.lane === lane)
+          this.#directory.removeWaiters(key, line, (waiter) => waiter.session === session && waiter.lane === sequence)
         )
           changed.set(key, line);
       }
@@ -488,7 +496,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     }
     for (const [key, line] of changed) this.#serveWaiters(key, line, at, effects);
     for (const session of ended)
-      for (const key of this.#directory.orphansOf(session)) {
+      for (const key of this.#directory.orphanedKeysOf(session)) {
         const line = this.#lines.get(key);
         if (line !== undefined) this.#resetLostLine(key, line, at, effects);
       }
@@ -500,7 +508,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   advance(at: Position, effects: Effects): void {
-    for (let i = 0; i < EXPIRIES_PER_ENTRY_MAX; i++) {
+    for (let i = 0; i < EXPIRED_KEYS_PER_ENTRY_MAX; i++) {
       const next = this.#keys.nextToExpire();
       if (next === undefined) return;
       const [date, key] = next;
@@ -523,12 +531,12 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     if (entry === undefined || entry.expires === 0 || entry.expires > at.date) return;
     const line = this.#lines.get(key);
     if ((line?.owner ?? 0) > 0 || this.#directory.isExpiring(key)) return;
-    if (line?.holds.some(({ grant }) => grant < at.lastJump)) {
+    if (line?.holds.some(({ grantIndex }) => grantIndex < at.lastJumpIndex)) {
       this.#directory.enqueue(key, line, {
-        index: at.index,
+        logIndex: at.index,
         session: 0,
         lane: 0,
-        operation: EXPIRY_OPERATION,
+        operation: EXPIRY_RECALL_OPERATION,
         body: EMPTY_BODY,
       });
       this.#directory.updateExpiry(key);
@@ -551,13 +559,13 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     return {
       cache_keys: { held: this.#directory.keys.size, limit: cache_keys_max },
       cache_holds: { held: this.#directory.holdCount, limit: cache_holds_max },
-      cache_orphans: { held: this.#directory.orphanCount, limit: cache_holds_max },
+      cache_orphans: { held: this.#directory.orphanedLineCount, limit: cache_holds_max },
       cache_waiting_bytes: { held: this.#directory.waitingBytes, limit: cache_waiting_bytes_max },
     };
   }
 }
 
-function hasSameExpiryMarker(writers: LastWrites): boolean {
+function hasKeepExpiryMarker(writers: LastWrites): boolean {
   return writers.length === 1 && KEEP_EXPIRY_MARKER.every((number, i) => writers[0]?.[i] === number);
 }
 

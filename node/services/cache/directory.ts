@@ -5,7 +5,7 @@ import { createIndex, type SortedIndex, type Table } from '../../engine/tables/t
 import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import { KeyStore, type ValueStore } from './key-store.js';
-import { holdOf, LINE_ROW, type LineHold, type LineRow, RECALL, type WaitingRequest } from './rows.js';
+import { holdOf, LINE_ROW, type LineHold, type LineRow, RECALL_LEVEL, type WaitingRequest } from './rows.js';
 
 /** The session ID of the internal request that expires a value. */
 const NO_SESSION = 0;
@@ -20,11 +20,11 @@ export class CoherenceDirectory {
    * Owned keys whose record the backup replica has flushed -> that record's version. The backup replica may have
    * dropped the record since, and an older record from the owner can still arrive.
    */
-  readonly savedVersions: Table<string, number>;
-  readonly #holds: SessionKeyIndex<null> = createIndex(compareSessionKeys);
+  readonly backupFlushedVersions: Table<string, number>;
+  readonly #heldKeysBySession: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   /** (session, key) -> the number of that session's requests that wait for the key. */
   readonly #waiterCounts: SessionKeyIndex<number> = createIndex(compareSessionKeys);
-  readonly #orphansByBackup: SessionKeyIndex<null> = createIndex(compareSessionKeys);
+  readonly #orphanedKeysByBackup: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   /**
    * For each session, the keys of its recalled holds, oldest first, with the cluster time of the recall in ms. The
    * times and their order are not stored and differ between replicas, so applying an entry must not depend on them.
@@ -37,31 +37,31 @@ export class CoherenceDirectory {
   constructor(tables: Tables, values: ValueStore) {
     this.keys = new KeyStore(tables, values);
     this.lines = tables.open('cache.lines', stringKey, LINE_ROW);
-    this.savedVersions = tables.open('cache.saved', stringKey, { ...numberRow, since: 4 });
+    this.backupFlushedVersions = tables.open('cache.saved', stringKey, { ...numberRow, since: 4 });
   }
 
   onRestored(time: number): void {
     for (const [key, line] of this.lines.scan()) {
       for (const hold of line.holds) {
-        this.#holds.put([hold.session, key], null);
-        if (hold.recall !== RECALL.none) this.#indexRecall(key, hold.session, time);
+        this.#heldKeysBySession.put([hold.session, key], null);
+        if (hold.recallLevel !== RECALL_LEVEL.none) this.#indexRecall(key, hold.session, time);
       }
       for (const request of line.waiting) this.#countRequest(key, request, 1);
-      if (line.isOrphaned) this.#orphansByBackup.put([line.backup, key], null);
+      if (line.isOrphaned) this.#orphanedKeysByBackup.put([line.backup, key], null);
     }
     this.keys.onRestored((key) => this.#isExpirySuspended(key));
   }
 
   get holdCount(): number {
-    return this.#holds.size;
+    return this.#heldKeysBySession.size;
   }
 
-  get orphanCount(): number {
-    return this.#orphansByBackup.size;
+  get orphanedLineCount(): number {
+    return this.#orphanedKeysByBackup.size;
   }
 
   keysHeldBy(session: number, count_max?: number): string[] {
-    return keysOf(this.#holds, session, count_max);
+    return keysOf(this.#heldKeysBySession, session, count_max);
   }
 
   keysRecalledFrom(session: number, count_max: number): string[] {
@@ -77,8 +77,8 @@ export class CoherenceDirectory {
     return keysOf(this.#waiterCounts, session);
   }
 
-  orphansOf(session: number, count_max?: number): string[] {
-    return keysOf(this.#orphansByBackup, session, count_max);
+  orphanedKeysOf(session: number, count_max?: number): string[] {
+    return keysOf(this.#orphanedKeysByBackup, session, count_max);
   }
 
   get contendedKeys(): ReadonlySet<string> {
@@ -89,7 +89,7 @@ export class CoherenceDirectory {
   *recoveringBackups(): IterableIterator<number> {
     let last = 0;
     for (;;) {
-      const [next] = this.#orphansByBackup.scan([last + 1, '']);
+      const [next] = this.#orphanedKeysByBackup.scan([last + 1, '']);
       if (next === undefined) return;
       [[last]] = next;
       yield last;
@@ -116,38 +116,38 @@ export class CoherenceDirectory {
     const others = holdsExcept(line, hold.session);
     // Growing an array allocates 17 slots, and most cache lines have one hold.
     line.holds = others.length === 0 ? [hold] : [...others, hold];
-    this.#holds.put([hold.session, key], null);
+    this.#heldKeysBySession.put([hold.session, key], null);
     this.#clearRecall(key, hold.session);
   }
 
   /** Marks a hold as recalled. A stronger recall keeps the time of the first, so the time limit is not extended. */
   markRecalled(key: string, hold: LineHold, level: number, time: number): void {
-    if (hold.recall === RECALL.none) this.#indexRecall(key, hold.session, time);
-    hold.recall = level;
+    if (hold.recallLevel === RECALL_LEVEL.none) this.#indexRecall(key, hold.session, time);
+    hold.recallLevel = level;
   }
 
   removeHold(key: string, line: LineRow, session: number): void {
     line.holds = holdsExcept(line, session);
-    this.#holds.delete([session, key]);
+    this.#heldKeysBySession.delete([session, key]);
     this.#clearRecall(key, session);
   }
 
   markOrphaned(key: string, line: LineRow): void {
     line.isOrphaned = true;
-    this.#orphansByBackup.put([line.backup, key], null);
+    this.#orphanedKeysByBackup.put([line.backup, key], null);
   }
 
   clearOwner(key: string, line: LineRow): void {
-    if (line.isOrphaned) this.#orphansByBackup.delete([line.backup, key]);
+    if (line.isOrphaned) this.#orphanedKeysByBackup.delete([line.backup, key]);
     const hold = holdOf(line, line.owner);
-    if (hold?.recall === RECALL.share) {
-      hold.recall = RECALL.none;
+    if (hold?.recallLevel === RECALL_LEVEL.share) {
+      hold.recallLevel = RECALL_LEVEL.none;
       this.#clearRecall(key, hold.session);
     }
     line.owner = 0;
     line.backup = 0;
     line.isOrphaned = false;
-    this.savedVersions.delete(key);
+    this.backupFlushedVersions.delete(key);
     this.updateExpiry(key);
   }
 

@@ -2,19 +2,19 @@
 
 import { ROWS_VERSION } from '../../engine/tables/row-store.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
-import { earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { numberKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
-import { CounterFloor, counterOf } from '../messages/message-ids.js';
+import { CounterFloor, counterIndexOf } from '../messages/message-ids.js';
 import { MessageStore } from '../messages/message-store.js';
 import { KEY_ROW, type KeyRow, type LastWrites, NO_WRITERS, VERSION_ROW } from './rows.js';
 
 export const VALUES_TABLE = 'cache.values';
 
 /** The value store is compacted once its range of positions is this many times the number of live values. */
-const SPAN_RATIO_MAX = 4;
+const COMPACTION_SPAN_RATIO = 4;
 /** A shorter range of positions is not compacted. To compact, each write re-appends the oldest values. */
-const COMPACTED_SPAN_MIN = 4096;
+const COMPACTION_SPAN_MIN = 4096;
 const COMPACTION_MOVES_PER_WRITE = 2;
 
 /** Key versions above this are renumbered, which leaves room for owning caches to increment them locally. */
@@ -40,10 +40,10 @@ const EXPIRY_KEY = tupleKey('number', 'string');
 export class KeyStore {
   readonly #table: SortedIndex<string, KeyRow>;
   /** Counter number -> the highest version of the deleted keys that hash to this counter. */
-  readonly #deletedVersions: Table<number, number>;
+  readonly #deletedVersionByHash: Table<number, number>;
   readonly #versionFloor: CounterFloor;
   /** Has one row, `last`: the position of the most recently appended value in the value store. */
-  readonly #positions: Table<string, number>;
+  readonly #positionCounter: Table<string, number>;
   readonly #values: ValueStore;
   /** Index of expiring values by (expiry time, key). Rebuilt if an older release wrote the rows without it. */
   readonly #expiring: SortedIndex<readonly [number, string], number> & { readonly hasStoredCount: boolean };
@@ -51,9 +51,9 @@ export class KeyStore {
   constructor(tables: Tables, values: ValueStore) {
     this.#table = tables.openPaged('cache.keys', stringKey, KEY_ROW);
     this.#expiring = tables.openPaged('cache.expiring', EXPIRY_KEY, numberRow, true);
-    this.#deletedVersions = tables.open('cache.versions', numberKey, VERSION_ROW);
+    this.#deletedVersionByHash = tables.open('cache.versions', numberKey, VERSION_ROW);
     this.#versionFloor = new CounterFloor(tables);
-    this.#positions = tables.open('cache.places', stringKey, { ...numberRow, since: 3 });
+    this.#positionCounter = tables.open('cache.places', stringKey, { ...numberRow, since: 3 });
     this.#values = values;
     tables.add(VALUES_TABLE, values);
   }
@@ -83,7 +83,9 @@ export class KeyStore {
 
   /** Returns the key's version or, if it has no row, the highest version that it can have had. */
   versionOf(key: string): number {
-    return this.#table.get(key)?.version ?? this.#deletedVersions.get(counterOf(key)) ?? this.#versionFloor.value;
+    return (
+      this.#table.get(key)?.version ?? this.#deletedVersionByHash.get(counterIndexOf(key)) ?? this.#versionFloor.value
+    );
   }
 
   /** Returns null if the key has no value. The buffer is read-only, and valid only during the current log entry. */
@@ -118,12 +120,12 @@ export class KeyStore {
    * Lowers a key version that is too close to 2^53 to be incremented. Only a cache that wrote back a version which it
    * had not counted up to can cause this. Rejecting writes instead would block all keys that share the counter.
    */
-  renumber(key: string): void {
+  renumberHugeVersion(key: string): void {
     const previous = this.versionOf(key);
     if (previous <= VERSION_MAX) return;
     const version = RENUMBERED_VERSION_MIN + (previous % (RENUMBERED_VERSION_MIN / 2));
     const entry = this.#table.get(key);
-    if (entry === undefined) this.#deletedVersions.put(counterOf(key), version);
+    if (entry === undefined) this.#deletedVersionByHash.put(counterIndexOf(key), version);
     else this.#table.put(key, { ...entry, version });
   }
 
@@ -139,8 +141,9 @@ export class KeyStore {
     const entry = this.#table.get(key);
     if (entry === undefined || entry.position > 0) return;
     this.#table.delete(key);
-    const counter = counterOf(key);
-    if (entry.version > (this.#deletedVersions.get(counter) ?? 0)) this.#deletedVersions.put(counter, entry.version);
+    const counter = counterIndexOf(key);
+    if (entry.version > (this.#deletedVersionByHash.get(counter) ?? 0))
+      this.#deletedVersionByHash.put(counter, entry.version);
   }
 
   nextToExpire(): readonly [date: number, key: string] | undefined {
@@ -149,7 +152,7 @@ export class KeyStore {
   }
 
   get nextExpiry(): number {
-    return earliest(this.#expiring);
+    return lowestKeyElement(this.#expiring);
   }
 
   #append(key: string, value: Buffer): number {
@@ -163,13 +166,13 @@ export class KeyStore {
 
   #appendBody(body: Buffer): number {
     const position = this.#lastPosition + 1;
-    this.#positions.put('last', position);
+    this.#positionCounter.put('last', position);
     this.#values.getOrCreate('').append(position, body);
     return position;
   }
 
   get #lastPosition(): number {
-    return this.#positions.get('last') ?? 0;
+    return this.#positionCounter.get('last') ?? 0;
   }
 
   #valueAt(position: number): Buffer {
@@ -190,7 +193,7 @@ export class KeyStore {
     for (let i = 0; i < COMPACTION_MOVES_PER_WRITE; i++) {
       const first = backlog?.firstReady();
       if (backlog === undefined || first === undefined) return;
-      if (this.#lastPosition - first.id < Math.max(COMPACTED_SPAN_MIN, SPAN_RATIO_MAX * backlog.size)) return;
+      if (this.#lastPosition - first.id < Math.max(COMPACTION_SPAN_MIN, COMPACTION_SPAN_RATIO * backlog.size)) return;
       const body = Buffer.from(first.body);
       const key = body.toString('utf8', 2, 2 + body.readUInt16BE());
       const entry = this.#table.get(key);

@@ -11,7 +11,7 @@ import { RULES_V4 } from '../../engine/rules.js';
 import { type CacheNotices, type Instant, type Outcome, rejection, result } from '../../engine/service.js';
 import type { CoherenceDirectory } from './directory.js';
 import { decodeLineRequest, isConflicting, stateAfterRecall } from './line-request.js';
-import { holdOf, type LineRow, RECALL } from './rows.js';
+import { holdOf, type LineRow, RECALL_LEVEL } from './rows.js';
 
 export class CacheLineQueries {
   readonly #directory: CoherenceDirectory;
@@ -30,11 +30,11 @@ export class CacheLineQueries {
     for (const key of this.#directory.keysHeldBy(session)) {
       const line = this.#directory.lines.get(key);
       const hold = line && holdOf(line, session);
-      if (hold !== undefined && hold.recall !== RECALL.none && line?.isOrphaned === false)
-        recalls.push([key, hold.grant, stateAfterRecall(hold.recall)]);
+      if (hold !== undefined && hold.recallLevel !== RECALL_LEVEL.none && line?.isOrphaned === false)
+        recalls.push([key, hold.grantIndex, stateAfterRecall(hold.recallLevel)]);
     }
     const orphans = this.#directory
-      .orphansOf(session)
+      .orphanedKeysOf(session)
       .map((key) => [this.#directory.lines.get(key)?.owner ?? 0, key] as const);
     return { recalls, orphans };
   }
@@ -94,7 +94,7 @@ export class CacheLineQueries {
       if (page.isFull) break;
       const isOwned = (this.#directory.lines.get(key)?.owner ?? 0) > 0;
       // An expired value stays in its row until a log entry removes it, and one entry removes at most 1,000 values.
-      const hasExpired = now.rules >= RULES_V4 && expires > 0 && expires <= now.date;
+      const hasExpired = now.rulesVersion >= RULES_V4 && expires > 0 && expires <= now.date;
       page.add([key, isOwned ? null : position > 0 && !hasExpired]);
     }
     return result(encode(page.rows));

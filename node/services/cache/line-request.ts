@@ -2,7 +2,7 @@
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { CACHE_SERVICE, HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { readArgument } from '../../engine/fast-codec.js';
-import { EXPIRY_OPERATION, type LineRow, RECALL, type WaitingRequest } from './rows.js';
+import { EXPIRY_RECALL_OPERATION, type LineRow, RECALL_LEVEL, type WaitingRequest } from './rows.js';
 
 const LINE_WRITE = CACHE_SERVICE.operations['line.write'].number;
 const LINE_UPDATE = CACHE_SERVICE.operations['line.update'].number;
@@ -15,7 +15,7 @@ export type KeyWrite = readonly [
   condition: ArgumentOf<'line.write'>[2],
 ];
 
-export function updateToWrite([value, version]: ArgumentOf<'line.update'>): KeyWrite {
+export function toConditionalWrite([value, version]: ArgumentOf<'line.update'>): KeyWrite {
   return [value, null, ['version', version]];
 }
 
@@ -31,14 +31,14 @@ export function decodeLineRequest({
   operation,
   body,
 }: Pick<WaitingRequest, 'operation' | 'body'>): LineRequest | undefined {
-  if (operation === EXPIRY_OPERATION) return { expiry: true };
+  if (operation === EXPIRY_RECALL_OPERATION) return { expiry: true };
   if (operation === LINE_WRITE) {
     const write = readArgument('line.write', body);
     return write && { write };
   }
   if (operation === LINE_UPDATE) {
     const update = readArgument('line.update', body);
-    return update && { write: updateToWrite(update) };
+    return update && { write: toConditionalWrite(update) };
   }
   if (operation === LINE_READ) return readArgument('line.read', body) && { read: true };
   const take = readArgument('line.take', body);
@@ -47,9 +47,9 @@ export function decodeLineRequest({
 
 /** Returns the `RECALL` level that the request demands from conflicting caches. */
 export function recallLevelOf(request: LineRequest): number {
-  return 'write' in request || 'expiry' in request || ('take' in request && modeOf(request.take) === TAKE_MODE.X)
-    ? RECALL.give
-    : RECALL.share;
+  return 'write' in request || 'expiry' in request || ('take' in request && takeModeOf(request.take) === TAKE_MODE.X)
+    ? RECALL_LEVEL.give
+    : RECALL_LEVEL.share;
 }
 
 /**
@@ -58,14 +58,14 @@ export function recallLevelOf(request: LineRequest): number {
  */
 export function isConflicting(line: LineRow, session: number, requester: number, request: LineRequest): boolean {
   if ('take' in request && session === requester) return false;
-  return session === line.owner || recallLevelOf(request) === RECALL.give;
+  return session === line.owner || recallLevelOf(request) === RECALL_LEVEL.give;
 }
 
 /** Returns the state (`HOLD_STATE.S` or `HOLD_STATE.I`) in which a cache can keep a recalled cache line. */
 export function stateAfterRecall(recall: number): number {
-  return recall === RECALL.share ? HELD_LINE_STATE.S : HELD_LINE_STATE.I;
+  return recall === RECALL_LEVEL.share ? HELD_LINE_STATE.S : HELD_LINE_STATE.I;
 }
 
-export function modeOf([mode]: ArgumentOf<'line.take'>): number {
+export function takeModeOf([mode]: ArgumentOf<'line.take'>): number {
   return mode;
 }

@@ -19,22 +19,22 @@ export interface KeyRow {
 export const NO_WRITERS: LastWrites = [];
 
 /** What a recall demands of a cache: nothing, a downgrade to a shared copy, or dropping its copy. */
-export const RECALL = { none: 0, share: 1, give: 2 } as const;
+export const RECALL_LEVEL = { none: 0, share: 1, give: 2 } as const;
 
 /** One cache's shared or exclusive hold on a cache line. */
 export interface LineHold {
   readonly session: number;
   /** Index of the log entry that granted the hold. All messages about the hold carry this index. */
-  readonly grant: number;
-  recall: number;
+  readonly grantIndex: number;
+  recallLevel: number;
 }
 
 /** The operation number of the internal request that recalls the cached copies of an expired value. */
-export const EXPIRY_OPERATION = 0;
+export const EXPIRY_RECALL_OPERATION = 0;
 
 export interface WaitingRequest {
   /** Index of the command's log entry, which determines the order of waiting requests. */
-  readonly index: number;
+  readonly logIndex: number;
   /** The requesting session, or 0 for the internal request that expires a value. */
   readonly session: number;
   readonly lane: number;
@@ -90,20 +90,26 @@ export const KEY_ROW: RowCodec<string, KeyRow> = {
 export const LINE_ROW: RowCodec<string, LineRow> = {
   since: 3,
   pack: ({ holds, owner, backup, isOrphaned, waiting }) => [
-    holds.map(({ session, grant, recall }) => [session, grant, recall]),
+    holds.map(({ session, grantIndex, recallLevel }) => [session, grantIndex, recallLevel]),
     owner,
     backup,
     isOrphaned,
-    waiting.map(({ index, session, lane, operation, body }) => [index, session, lane, operation, body]),
+    waiting.map(({ logIndex, session, lane, operation, body }) => [logIndex, session, lane, operation, body]),
   ],
   unpack(packed) {
     const [holds, owner, backup, isOrphaned, waiting] = LINE_FIELDS.check(packed);
     return {
-      holds: holds.map(([session, grant, recall]) => ({ session, grant, recall })),
+      holds: holds.map(([session, grantIndex, recallLevel]) => ({ session, grantIndex, recallLevel })),
       owner,
       backup,
       isOrphaned,
-      waiting: waiting.map(([index, session, lane, operation, body]) => ({ index, session, lane, operation, body })),
+      waiting: waiting.map(([logIndex, session, lane, operation, body]) => ({
+        logIndex,
+        session,
+        lane,
+        operation,
+        body,
+      })),
     };
   },
 };

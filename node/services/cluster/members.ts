@@ -36,10 +36,10 @@ export interface MemberLimits {
   /** Maximum number of current members. Further joins fail with `MEMBER_LIMIT`. */
   readonly members_max: number;
   /** Maximum number of node IDs, including removed members. Beyond it, only nodes with known IDs can join. */
-  readonly names_max: number;
+  readonly nodeIds_max: number;
 }
 
-const MEMBER_LIMITS: MemberLimits = { members_max: LIMITS.members_max, names_max: LIMITS.member_names_max };
+const MEMBER_LIMITS: MemberLimits = { members_max: LIMITS.members_max, nodeIds_max: LIMITS.member_names_max };
 
 const MEMBER_FIELDS = tuple(
   text(LIMITS.address_length_max),
@@ -135,15 +135,15 @@ export class MemberTable {
   }
 
   resourceUsage(): GroupResourceUsage {
-    const { members_max, names_max } = this.#limits;
+    const { members_max, nodeIds_max } = this.#limits;
     return {
       members: { held: this.#currentMembers.size, limit: members_max },
-      member_names: { held: this.#rows.size, limit: names_max },
+      member_names: { held: this.#rows.size, limit: nodeIds_max },
     };
   }
 
   #checkJoin([id, address, incarnation]: JoiningNode, existing: ClusterMember | undefined): Outcome | undefined {
-    const { members_max, names_max } = this.#limits;
+    const { members_max, nodeIds_max } = this.#limits;
     if (!NODE_ID_PATTERN.test(id)) return rejection('INVALID', `a node ID must be ${NODE_ID_RULE}`);
     if (!isPrintable(address) || !isAddress(address))
       return rejection('INVALID', 'a node address must have the form host:port');
@@ -155,8 +155,8 @@ export class MemberTable {
         `the node ID ${id} belongs to another data directory, and IDs are never reused: choose another ID`,
         { id },
       );
-    if (existing === undefined && this.#rows.size >= names_max)
-      return rejection('MEMBER_LIMIT', `node ID limit reached (${names_max} per cluster, including removed nodes)`);
+    if (existing === undefined && this.#rows.size >= nodeIds_max)
+      return rejection('MEMBER_LIMIT', `node ID limit reached (${nodeIds_max} per cluster, including removed nodes)`);
     if ((existing === undefined || existing.state === 'removed') && this.#currentMembers.size >= members_max)
       return rejection('MEMBER_LIMIT', `member limit reached (${members_max} per cluster): remove a node first`);
     return undefined;

@@ -28,7 +28,7 @@ import {
   result,
 } from '../../engine/service.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
-import { createIndex, earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { compareNumbers, numberKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { ClusterMember } from '../cluster/members.js';
@@ -50,29 +50,29 @@ export interface FileLimits {
   /** Maximum number of file versions that have a content type or metadata. */
   readonly described_max: number;
   /** How long a deleted file can be restored, including cluster downtime. */
-  readonly removed_ms: number;
+  readonly deletedRetention_ms: number;
   /** Maximum cluster time between the upload of a file's contents and its `file.put`. */
-  readonly staged_ms: number;
+  readonly uploadAge_ms_max: number;
 }
 
 export const FILE_LIMITS: FileLimits = {
   files_max: FILE_SERVICE.limits.files_max.value,
   versions_max: FILE_SERVICE.limits.versions_max.value,
   described_max: FILE_SERVICE.limits.described_max.value,
-  removed_ms: 86_400_000,
-  staged_ms: FILE_SERVICE.limits.staged_ms_max.value,
+  deletedRetention_ms: 86_400_000,
+  uploadAge_ms_max: FILE_SERVICE.limits.staged_ms_max.value,
 };
 
 /** Bytes of paths and node IDs at which a `file.list` page ends. Replay of logged reads depends on this value. */
 const LIST_BYTES_MAX = 700_000;
 /** The longest time without a log entry, as a fraction of the time limit for committing an upload. */
-const IDLE_TIME_FRACTION = 1 / 4;
+const LOG_IDLE_FRACTION = 1 / 4;
 /** Maximum number of deleted files that are purged per log entry. The rest are purged with the next entry. */
 const PURGES_PER_ENTRY_MAX = 1000;
 
 /** The dashboard shows up to this many files, which are taken from the last `RECENT_CHANGES_MAX` changes. */
 const RECENT_FILES_MAX = 8;
-const RECENT_CHANGES_MAX = 64;
+const SCANNED_CHANGES_MAX = 64;
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 const NO_DESCRIPTION: StoredDescription = ['', []];
@@ -123,7 +123,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     'file.remove': (argument, _command, at) => this.#remove(argument, at),
     'file.move': (argument, _command, at) => this.#move(argument, at),
     'file.revert': (argument, _command, at) => this.#revert(argument, at),
-    'file.holds': (argument) => this.#recordReport(argument),
+    'file.holds': (argument) => this.#recordContentsReport(argument),
     'file.find': (argument, _request, { date }) => result(encode(this.#find(argument, date) ?? null)),
     'file.look': (argument, _request, { date }) => {
       const found = this.#find(argument, date);
@@ -156,9 +156,9 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   onRestored(): void {
-    for (const [path, { versions, removed, removedAt }] of this.#fileByPath.scan()) {
+    for (const [path, { versions, deletionNumber, removedAt }] of this.#fileByPath.scan()) {
       for (const version of versions) this.#indexVersion(path, version);
-      if (removed > 0) this.#purgeQueue.put([removedAt + this.#limits.removed_ms, path], null);
+      if (deletionNumber > 0) this.#purgeQueue.put([removedAt + this.#limits.deletedRetention_ms, path], null);
     }
   }
 
@@ -169,7 +169,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return this.#chunkCount;
   }
 
-  get lastChange(): number {
+  get lastChangeNumber(): number {
     return this.#changeCounter.get(LAST_CHANGE_KEY) ?? 0;
   }
 
@@ -210,7 +210,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   /** True if the node is known to have the complete contents of the file version. */
   hasContents(node: string, { number, nodes }: VersionRow): boolean {
     const report = this.#reportByNode.get(node);
-    if (report !== undefined && number <= report.upTo) return !report.missing.has(number);
+    if (report !== undefined && number <= report.upToVersion) return !report.missing.has(number);
     return nodes.split(' ').includes(node);
   }
 
@@ -230,10 +230,10 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   recentFiles(): RecentFile[] {
     const files: RecentFile[] = [];
-    const { lastChange } = this;
+    const { lastChangeNumber } = this;
     for (
-      let number = lastChange;
-      number > Math.max(0, lastChange - RECENT_CHANGES_MAX) && files.length < RECENT_FILES_MAX;
+      let number = lastChangeNumber;
+      number > Math.max(0, lastChangeNumber - SCANNED_CHANGES_MAX) && files.length < RECENT_FILES_MAX;
       number--
     ) {
       const path = this.#pathByVersion.get(number);
@@ -259,7 +259,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     const isMultiChunk = size > CHUNK_BYTES;
     if (isMultiChunk && sha256 === null)
       return rejectInvalid('a file with several chunks needs a SHA-256 of its contents in addition to its root hash');
-    if (staged_at > at.time || at.time - staged_at > this.#limits.staged_ms)
+    if (staged_at > at.time || at.time - staged_at > this.#limits.uploadAge_ms_max)
       return rejection('RESTAGE', `the upload of ${path} expired before it was committed: upload the file again`);
     const memberIds = [...this.#members()].filter(({ state }) => state === 'member').map(({ id }) => id);
     const staged = memberIds.filter((id) => nodes.includes(id));
@@ -312,11 +312,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return this.#addVersion(path, this.#copyVersion(target, at));
   }
 
-  #recordReport([node, upTo, missing]: ArgumentOf<'file.holds'>): Outcome {
+  #recordContentsReport([node, upToVersion, missing]: ArgumentOf<'file.holds'>): Outcome {
     const members = new Set([...this.#members()].map(({ id }) => id));
     for (const [id] of [...this.#reportByNode.scan()]) if (!members.has(id)) this.#reportByNode.delete(id);
-    if (!members.has(node) || upTo > this.lastChange) return result(FALSE_VALUE);
-    this.#reportByNode.put(node, { upTo, missing: new Set(missing) });
+    if (!members.has(node) || upToVersion > this.lastChangeNumber) return result(FALSE_VALUE);
+    this.#reportByNode.put(node, { upToVersion, missing: new Set(missing) });
     return result(TRUE_VALUE);
   }
 
@@ -345,12 +345,12 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   #addVersion(path: string, newest: VersionRow): Outcome {
     const previous = this.#fileByPath.get(path);
-    const { versions_max, removed_ms } = this.#limits;
+    const { versions_max, deletedRetention_ms } = this.#limits;
     const versions = [newest, ...(previous?.versions ?? [])];
     const dropped = versions.splice(versions_max);
-    if (previous !== undefined && previous.removed > 0)
-      this.#purgeQueue.delete([previous.removedAt + removed_ms, path]);
-    this.#fileByPath.put(path, { versions, removed: 0, removedAt: 0 });
+    if (previous !== undefined && previous.deletionNumber > 0)
+      this.#purgeQueue.delete([previous.removedAt + deletedRetention_ms, path]);
+    this.#fileByPath.put(path, { versions, deletionNumber: 0, removedAt: 0 });
     this.#indexVersion(path, newest);
     this.#deleteVersions(dropped);
     return versionResult(newest.number);
@@ -358,10 +358,10 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   /** Deletes a file, but retains its versions for `removed_ms`. Returns the change number of the deletion. */
   #markDeleted(path: string, row: FileVersionsRow, { date }: Position): number {
-    const removed = this.#nextChangeNumber();
-    this.#fileByPath.put(path, { ...row, removed, removedAt: date });
-    this.#purgeQueue.put([date + this.#limits.removed_ms, path], null);
-    return removed;
+    const deletionNumber = this.#nextChangeNumber();
+    this.#fileByPath.put(path, { ...row, deletionNumber, removedAt: date });
+    this.#purgeQueue.put([date + this.#limits.deletedRetention_ms, path], null);
+    return deletionNumber;
   }
 
   /** Creates a new file version with the same contents and description. */
@@ -396,14 +396,14 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   #nextChangeNumber(): number {
-    const number = this.lastChange + 1;
+    const number = this.lastChangeNumber + 1;
     this.#changeCounter.put(LAST_CHANGE_KEY, number);
     return number;
   }
 
   #findExisting(path: string): FileVersionsRow | undefined {
     const row = this.#fileByPath.get(path);
-    return row === undefined || row.removed > 0 ? undefined : row;
+    return row === undefined || row.deletionNumber > 0 ? undefined : row;
   }
 
   // ---- reads
@@ -426,10 +426,14 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   #list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, FILE_SERVICE.limits.files_per_list_max.value));
     let bytes = 0;
-    for (const [path, { versions, removed }] of scope.rows((from) => this.#fileByPath.scan(from), prefix, after)) {
+    for (const [path, { versions, deletionNumber }] of scope.rows(
+      (from) => this.#fileByPath.scan(from),
+      prefix,
+      after,
+    )) {
       if (page.isFull || bytes > LIST_BYTES_MAX) break;
       const [newest] = versions;
-      if (removed > 0 || newest === undefined) continue;
+      if (deletionNumber > 0 || newest === undefined) continue;
       const nodes = this.nodesWith(newest);
       page.add([path, newest.number, newest.size, sha256Of(newest), ageOf(newest.createdAt, now), nodes]);
       bytes += Buffer.byteLength(path) + nodes.join(' ').length;
@@ -438,14 +442,18 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   #listVersions([path]: ArgumentOf<'file.versions'>, now: number): Outcome {
-    const { versions, removed, removedAt } = this.#fileByPath.get(path) ?? { versions: [], removed: 0, removedAt: 0 };
+    const { versions, deletionNumber, removedAt } = this.#fileByPath.get(path) ?? {
+      versions: [],
+      deletionNumber: 0,
+      removedAt: 0,
+    };
     const rows: unknown[] = versions.map((version) => [
       version.number,
       version.size,
       sha256Of(version),
       ageOf(version.createdAt, now),
     ]);
-    if (removed > 0) rows.unshift([removed, 0, null, ageOf(removedAt, now)]);
+    if (deletionNumber > 0) rows.unshift([deletionNumber, 0, null, ageOf(removedAt, now)]);
     return result(encode(rows));
   }
 
@@ -466,11 +474,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   /** Maximum time between log entries. New chunks are stamped with the last entry's time, and must not look old. */
   get idle_ms_max(): number {
-    return this.#limits.staged_ms * IDLE_TIME_FRACTION;
+    return this.#limits.uploadAge_ms_max * LOG_IDLE_FRACTION;
   }
 
   dateDeadline(): number {
-    return earliest(this.#purgeQueue);
+    return lowestKeyElement(this.#purgeQueue);
   }
 
   resourceUsage(): GroupResourceUsage {

@@ -25,14 +25,14 @@ export interface FileVersionsRow {
   /** The retained versions of the file, newest first. */
   readonly versions: readonly VersionRow[];
   /** The number of the change that deleted the file, or 0 if the file exists. */
-  readonly removed: number;
+  readonly deletionNumber: number;
   /** The Raft group's wall-clock time at which the file was deleted, in ms. */
   readonly removedAt: number;
 }
 
 /** A node's report that it has the contents of all file versions up to `upTo` on disk, except those in `missing`. */
 export interface ContentsReport {
-  readonly upTo: number;
+  readonly upToVersion: number;
   readonly missing: ReadonlySet<number>;
 }
 
@@ -51,11 +51,11 @@ const VERSION_FIELDS = tuple(
   orNull(bytes(LIMITS.body_bytes_max)),
 );
 const FILE_FIELDS = tuple(list(VERSION_FIELDS, LIMITS.items_max), u53, u53);
-const REPORT_FIELDS = tuple(u53, list(u53, FILE_SERVICE.limits.missing_max.value));
+const CONTENTS_REPORT_FIELDS = tuple(u53, list(u53, FILE_SERVICE.limits.missing_max.value));
 
 export const FILE_ROW: RowCodec<string, FileVersionsRow> = {
   since: 3,
-  pack: ({ versions, removed, removedAt }) => [
+  pack: ({ versions, deletionNumber, removedAt }) => [
     versions.map(({ number, size, createdAt, nodes, root, sha256, hashState }) => [
       number,
       size,
@@ -65,11 +65,11 @@ export const FILE_ROW: RowCodec<string, FileVersionsRow> = {
       sha256 === '' ? null : hashToBuffer(sha256),
       hashState === '' ? null : hashToBuffer(hashState),
     ]),
-    removed,
+    deletionNumber,
     removedAt,
   ],
   unpack(packed) {
-    const [versions, removed, removedAt] = FILE_FIELDS.check(packed);
+    const [versions, deletionNumber, removedAt] = FILE_FIELDS.check(packed);
     return {
       versions: versions.map(([number, size, createdAt, nodes, root, sha256, hashState]) => ({
         number,
@@ -80,7 +80,7 @@ export const FILE_ROW: RowCodec<string, FileVersionsRow> = {
         sha256: sha256 === null ? '' : hashToString(sha256),
         hashState: hashState === null ? '' : hashToString(hashState),
       })),
-      removed,
+      deletionNumber,
       removedAt,
     };
   },
@@ -88,10 +88,10 @@ export const FILE_ROW: RowCodec<string, FileVersionsRow> = {
 
 export const CONTENTS_REPORT_ROW: RowCodec<string, ContentsReport> = {
   since: 3,
-  pack: ({ upTo, missing }) => [upTo, [...missing]],
+  pack: ({ upToVersion, missing }) => [upToVersion, [...missing]],
   unpack(packed) {
-    const [upTo, missing] = REPORT_FIELDS.check(packed);
-    return { upTo, missing: new Set(missing) };
+    const [upToVersion, missing] = CONTENTS_REPORT_FIELDS.check(packed);
+    return { upToVersion, missing: new Set(missing) };
   },
 };
 

@@ -25,14 +25,14 @@ import { encodeGrant } from './wire.js';
 const DEADLOCK_VICTIMS_MAX = 16;
 
 export class AcquireHandler {
-  readonly #state: LockTables;
+  readonly #tables: LockTables;
   readonly #grantRules: GrantRules;
   readonly #rejections: LockRejections;
   readonly #counts: LockCounts;
   readonly #limits: LockLimits;
 
   constructor(grantRules: GrantRules, rejections: LockRejections, counts: LockCounts, limits: LockLimits) {
-    this.#state = grantRules.state;
+    this.#tables = grantRules.state;
     this.#grantRules = grantRules;
     this.#rejections = rejections;
     this.#counts = counts;
@@ -45,10 +45,10 @@ export class AcquireHandler {
     const { index } = context.at;
     const invalidReason = validateLocks(locks);
     if (invalidReason !== undefined) return rejection('INVALID', invalidReason);
-    const owner = this.#state.getOrCreateOwner(command.session, ownerNumber, index);
+    const owner = this.#tables.getOrCreateOwner(command.session, ownerNumber, index);
     const request = createRequest(command, owner, wait_ms, context, { kind: 'acquire', hold_ms, delay_ms, note });
     for (const [name, mode] of locks) {
-      const lock = this.#state.getOrCreateLock(name, index);
+      const lock = this.#tables.getOrCreateLock(name, index);
       const hold = findHold(lock, owner);
       if (hold !== undefined && hold.count >= this.#limits.reentrancy_max) {
         const details = { lock: name, count: hold.count };
@@ -72,8 +72,8 @@ export class AcquireHandler {
     const [ownerNumber, name, mode, wait_ms, birthIndex] = argument;
     const { index } = context.at;
     if (!isMode(mode)) return rejection('INVALID', INVALID_MODE_MESSAGE);
-    const owner = this.#state.getOrCreateOwner(command.session, ownerNumber, index);
-    const lock = this.#state.getOrCreateLock(name, index);
+    const owner = this.#tables.getOrCreateOwner(command.session, ownerNumber, index);
+    const lock = this.#tables.getOrCreateLock(name, index);
     const hold = findHold(lock, owner);
     if (hold === undefined) return this.#rejections.notHolder(name);
     if (hold.mode > mode) {
@@ -93,7 +93,7 @@ export class AcquireHandler {
     if (limitError !== undefined) return this.#reject(request, limitError);
     const { owner } = request;
     if (this.#grantRules.canGrant(request)) {
-      if (birthIndex > 0) this.#state.lowerBirthIndex(owner, birthIndex);
+      if (birthIndex > 0) this.#tables.lowerBirthIndex(owner, birthIndex);
       const outcome = this.#grantRules.grant(request, context);
       this.#counts.recordAcquire(request, 'granted');
       // A conversion overtakes waiting requests, so this owner's other requests may now be part of a deadlock.
@@ -107,7 +107,7 @@ export class AcquireHandler {
     if (wait_ms === 0) return this.#reject(request, this.#rejections.wouldBlock(request, time), 'would_block');
     const waitError = this.#checkWaitLimits(request, context);
     if (waitError !== undefined) return this.#reject(request, waitError);
-    if (birthIndex > 0) this.#state.lowerBirthIndex(owner, birthIndex);
+    if (birthIndex > 0) this.#tables.lowerBirthIndex(owner, birthIndex);
     return this.#grantRules.wait(request, () => this.#breakDeadlocks(owner, context));
   }
 
@@ -123,7 +123,7 @@ export class AcquireHandler {
       const cycle = findCycle(owner, () => this.#counts.deadlockSearchSteps++);
       if (cycle === undefined) return;
       // Every new deadlock cycle includes this owner, so failing all its requests breaks them without more searches.
-      const shouldFailAll = brokenCount === DEADLOCK_VICTIMS_MAX && context.at.rules >= RULES_V4;
+      const shouldFailAll = brokenCount === DEADLOCK_VICTIMS_MAX && context.at.rulesVersion >= RULES_V4;
       const victims = shouldFailAll ? [...owner.requests] : [cycle.victim];
       const outcome = this.#rejections.deadlock({
         edges: cycle.edges,
@@ -148,11 +148,11 @@ export class AcquireHandler {
       if (isLockUnused(lock)) newLocks++;
     }
     if (newHolds === 0) return undefined;
-    if (newLocks > 0 && this.#state.locks.size + newLocks > locks_max)
+    if (newLocks > 0 && this.#tables.locks.size + newLocks > locks_max)
       return lockLimitError(`lock limit reached (${locks_max} per cluster)`);
-    if (this.#state.holdAndWaitCount + newHolds > lock_holds_max)
+    if (this.#tables.holdAndWaitCount + newHolds > lock_holds_max)
       return lockLimitError(`limit of lock holds and waits reached (${lock_holds_max} per cluster)`);
-    if (this.#state.holdAndWaitCountOf(session) + newHolds > session_holds_max)
+    if (this.#tables.holdAndWaitCountOf(session) + newHolds > session_holds_max)
       return lockLimitError(
         `limit of lock holds and waits reached (${session_holds_max} per session): release some locks first`,
       );
@@ -162,7 +162,7 @@ export class AcquireHandler {
   #checkWaitLimits({ session, items }: LockRequest, { effects }: ApplyContext): Outcome | undefined {
     const { lock_waiters_max, lock_queue_max } = this.#limits;
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
-    if (this.#state.requests.size >= lock_waiters_max)
+    if (this.#tables.requests.size >= lock_waiters_max)
       return rejection('WAIT_LIMIT', 'too many commands are waiting for locks');
     const fullItem = items.find(({ lock }) => (lock.queue?.size ?? 0) >= lock_queue_max);
     return (
@@ -201,7 +201,7 @@ type RequestOptions = Pick<LockRequest, 'kind' | 'hold_ms' | 'delay_ms' | 'note'
 const CONVERSION_OPTIONS: RequestOptions = { kind: 'convert', hold_ms: 0, delay_ms: 0, note: '' };
 
 function createRequest(
-  { session, lane }: Command,
+  { session, sequence }: Command,
   owner: LockOwner,
   wait_ms: number,
   { at }: ApplyContext,
@@ -212,7 +212,7 @@ function createRequest(
   const deadline = time + wait_ms;
   return {
     session,
-    lane,
+    lane: sequence,
     owner,
     logIndex: index,
     requestedAt: time,
@@ -230,8 +230,8 @@ function addItem(request: LockRequest, lock: LockRecord, mode: Mode, heldMode: M
   request.items.push({ request, lock, mode, order, alreadyHeld: heldMode !== undefined && heldMode >= mode });
 }
 
-function isLockUnused({ holds, queue, delayUntil }: LockRecord): boolean {
-  return holds.length === 0 && queue === undefined && delayUntil === 0;
+function isLockUnused({ holds, queue, blockedUntil }: LockRecord): boolean {
+  return holds.length === 0 && queue === undefined && blockedUntil === 0;
 }
 
 /** Finds two shared holders that both want exclusive mode, a certain deadlock. Returns [new item, waiting item]. */

@@ -1,6 +1,6 @@
 /** Indexes the deadlines of the lock service by cluster time: hold expiries, lock delays and request timeouts. */
 
-import { createIndex, earliest, type SortedIndex } from '../../engine/tables/table.js';
+import { createIndex, lowestKeyElement, type SortedIndex } from '../../engine/tables/table.js';
 import { comparePairs, tupleKey } from '../../engine/tables/table-keys.js';
 import type { HoldRecord, LockRecord, LockRequest } from './model.js';
 
@@ -18,7 +18,7 @@ const delayKey = tupleKey('number', 'string');
 
 export class LockDeadlines {
   readonly #holdExpiries: SortedIndex<ExpiryKey, HoldRecord> = createIndex(expiryKey.compare);
-  readonly #delays: SortedIndex<DelayKey, LockRecord> = createIndex(delayKey.compare);
+  readonly #locksByDelayEnd: SortedIndex<DelayKey, LockRecord> = createIndex(delayKey.compare);
   readonly #requestTimeouts: SortedIndex<TimeoutKey, LockRequest> = createIndex(comparePairs);
 
   addExpiry(hold: HoldRecord): void {
@@ -30,11 +30,11 @@ export class LockDeadlines {
   }
 
   addDelay(lock: LockRecord): void {
-    if (lock.delayUntil > 0) this.#delays.put([lock.delayUntil, lock.name], lock);
+    if (lock.blockedUntil > 0) this.#locksByDelayEnd.put([lock.blockedUntil, lock.name], lock);
   }
 
   removeDelay(lock: LockRecord): void {
-    if (lock.delayUntil > 0) this.#delays.delete([lock.delayUntil, lock.name]);
+    if (lock.blockedUntil > 0) this.#locksByDelayEnd.delete([lock.blockedUntil, lock.name]);
   }
 
   addTimeout(request: LockRequest): void {
@@ -47,7 +47,11 @@ export class LockDeadlines {
 
   /** The earliest deadline in ms of cluster time, or Infinity if there is none. */
   nextTime(): number {
-    return Math.min(earliest(this.#holdExpiries), earliest(this.#delays), earliest(this.#requestTimeouts));
+    return Math.min(
+      lowestKeyElement(this.#holdExpiries),
+      lowestKeyElement(this.#locksByDelayEnd),
+      lowestKeyElement(this.#requestTimeouts),
+    );
   }
 
   /** Returns the earliest deadline at or before `time`. On a tie, holds expire first, then delays, then requests. */
@@ -55,9 +59,9 @@ export class LockDeadlines {
     const earliestTime = this.nextTime();
     if (earliestTime > time) return undefined;
     const [, hold] = this.#holdExpiries.first() ?? [];
-    if (hold !== undefined && earliest(this.#holdExpiries) === earliestTime) return { kind: 'end', hold };
-    const [, lock] = this.#delays.first() ?? [];
-    if (lock !== undefined && earliest(this.#delays) === earliestTime) return { kind: 'delay', lock };
+    if (hold !== undefined && lowestKeyElement(this.#holdExpiries) === earliestTime) return { kind: 'end', hold };
+    const [, lock] = this.#locksByDelayEnd.first() ?? [];
+    if (lock !== undefined && lowestKeyElement(this.#locksByDelayEnd) === earliestTime) return { kind: 'delay', lock };
     const [, request] = this.#requestTimeouts.first() ?? [];
     return request && { kind: 'request_timeout', request };
   }

@@ -140,7 +140,7 @@ function* outgoingEdges(owner: LockOwner, visited: VisitedSet): Generator<WaitFo
 }
 
 function* incomingEdges(blocker: LockOwner, visited: VisitedSet): Generator<WaitForEdge | undefined> {
-  for (let hold = blocker.firstHold; hold !== undefined; hold = hold.next) {
+  for (let hold = blocker.firstHold; hold !== undefined; hold = hold.nextOfOwner) {
     yield undefined;
     yield* edgesFromWaiters(blocker, hold.lock, hold.mode, hold.mode, -1, visited);
   }
@@ -175,7 +175,9 @@ function* edgesFromWaiters(
 }
 
 function unvisitedConflictingHolds(lock: LockRecord, mode: Mode, visited: VisitedSet): readonly HoldRecord[] {
-  const { holds, strongHold } = lock;
+  const { holds, updateOrExclusiveHold } = lock;
   if (mode === EXCLUSIVE) return visited.visitHolders(lock) ? holds : [];
-  return strongHold !== undefined && CONFLICTING_MODES[mode].includes(strongHold.mode) ? [strongHold] : [];
+  return updateOrExclusiveHold !== undefined && CONFLICTING_MODES[mode].includes(updateOrExclusiveHold.mode)
+    ? [updateOrExclusiveHold]
+    : [];
 }

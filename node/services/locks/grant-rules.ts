@@ -93,7 +93,7 @@ export class GrantRules {
     const isTokenFromThisEntry = lock.token === index;
     this.state.removeHold(hold);
     this.#counts.recordHold(hold, time);
-    if (isTokenFromThisEntry) this.state.setDelay(lock, Math.max(lock.delayUntil, time + 1));
+    if (isTokenFromThisEntry) this.state.setDelay(lock, Math.max(lock.blockedUntil, time + 1));
     else if (hold.mode === EXCLUSIVE) this.state.renewToken(lock, index);
     this.#markForServing(lock);
     for (const request of owner.requests) {
@@ -126,7 +126,7 @@ export class GrantRules {
     for (let i = 0; i < this.#locksToServe.length; i++) {
       const lock = this.#locksToServe[i] as LockRecord;
       lock.needsServing = false;
-      while (lock.queue !== undefined && lock.delayUntil === 0 && this.#serveQueueFront(lock, lock.queue, context));
+      while (lock.queue !== undefined && lock.blockedUntil === 0 && this.#serveQueueFront(lock, lock.queue, context));
     }
     this.#locksToServe = [];
   }
@@ -136,22 +136,23 @@ export class GrantRules {
    * only the holder's other requests. Returns true if any request was served.
    */
   #serveQueueFront(lock: LockRecord, queue: LockWaitQueue<RequestItem>, context: ApplyContext): boolean {
-    const { strongHold } = lock;
-    if (strongHold?.mode === EXCLUSIVE) return this.#serveAny(strongHold.owner.requests, context);
+    const { updateOrExclusiveHold } = lock;
+    if (updateOrExclusiveHold?.mode === EXCLUSIVE)
+      return this.#tryGrantEach(updateOrExclusiveHold.owner.requests, context);
     const exclusive = queue.firstInMode(EXCLUSIVE);
     let served = false;
-    for (const { request } of queue.grantCandidates()) if (this.#tryToServe(request, context)) served = true;
-    return served || (exclusive !== undefined && this.#tryToServe(exclusive.request, context));
+    for (const { request } of queue.grantCandidates()) if (this.#tryGrant(request, context)) served = true;
+    return served || (exclusive !== undefined && this.#tryGrant(exclusive.request, context));
   }
 
-  #serveAny(requests: readonly LockRequest[], context: ApplyContext): boolean {
+  #tryGrantEach(requests: readonly LockRequest[], context: ApplyContext): boolean {
     let served = false;
-    for (const request of requests) if (this.#tryToServe(request, context)) served = true;
+    for (const request of requests) if (this.#tryGrant(request, context)) served = true;
     return served;
   }
 
   /** Grants a request if possible. Grants the owner's earlier requests first, as the first sets the hold's options. */
-  #tryToServe(request: LockRequest, context: ApplyContext): boolean {
+  #tryGrant(request: LockRequest, context: ApplyContext): boolean {
     this.#counts.grantChecks++;
     if (!this.canGrant(request)) return false;
     for (const earlier of request.owner.requests) {
@@ -206,7 +207,7 @@ export class GrantRules {
 /** True if the lock is already held, or has no lock delay, no conflicting holder and no conflicting earlier waiter. */
 function canGrantItem({ request, lock, mode, order, alreadyHeld }: RequestItem): boolean {
   if (alreadyHeld) return true;
-  if (lock.delayUntil > 0 || hasConflictingHold(lock, mode, request.owner)) return false;
+  if (lock.blockedUntil > 0 || hasConflictingHold(lock, mode, request.owner)) return false;
   return lock.queue === undefined || !lock.queue.isBlocked(mode, order);
 }
 

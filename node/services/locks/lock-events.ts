@@ -14,7 +14,7 @@ import {
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
 import { numberRow, type RowCodec } from '../../engine/tables/stored-table.js';
-import { createIndex, earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { comparePairs, numberKey, pairKey, stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { ApplyContext } from './grant-rules.js';
@@ -27,7 +27,7 @@ export interface LockEventRow {
   readonly lock: string;
   readonly token: number;
   /** How long the lock was held, or for a pending revocation, how much longer it can be held. */
-  readonly ms: number;
+  readonly hold_ms: number;
 }
 
 interface LockEventListener {
@@ -39,10 +39,10 @@ type NumberPair = readonly [number, number];
 
 const EVENT_FIELDS = tuple(u53, u53, text(LIMITS.name_length_max), u53, u53);
 const EVENT_ROW: RowCodec<unknown, LockEventRow> = {
-  pack: ({ kind, owner, lock, token, ms }) => [kind, owner, lock, token, ms],
+  pack: ({ kind, owner, lock, token, hold_ms }) => [kind, owner, lock, token, hold_ms],
   unpack(packed) {
-    const [kind, owner, lock, token, ms] = EVENT_FIELDS.check(packed);
-    return { kind, owner, lock, token, ms };
+    const [kind, owner, lock, token, hold_ms] = EVENT_FIELDS.check(packed);
+    return { kind, owner, lock, token, hold_ms };
   },
 };
 
@@ -91,7 +91,7 @@ export class LockEvents {
     return this.#listenersBySession.get(session) !== undefined;
   }
 
-  add({ session, number }: LockOwner, kind: number, lock: string, token: number, ms: number): void {
+  add({ session, number }: LockOwner, kind: number, lock: string, token: number, hold_ms: number): void {
     const count = this.#countsBySession.get(session) ?? 0;
     if (count >= this.#limits.session_news_max || this.#events.size >= this.#limits.lock_news_max) {
       if (count === 0) return;
@@ -102,14 +102,14 @@ export class LockEvents {
     }
     const seq = (this.#sequenceCounter.get(SEQUENCE_KEY) ?? 0) + 1;
     this.#sequenceCounter.put(SEQUENCE_KEY, seq);
-    this.#events.put([session, seq], { kind, owner: number, lock, token, ms });
+    this.#events.put([session, seq], { kind, owner: number, lock, token, hold_ms });
     addCount(this.#countsBySession, session, 1);
     if (this.#listenersBySession.get(session) !== undefined) this.#sessionsToNotify.push(session);
   }
 
   /** Deletes confirmed events, then returns the rest or waits for one. Replaces the session's previous listener. */
   listen(
-    { session, lane }: CommandId,
+    { session, sequence }: CommandId,
     [confirmed, wait_ms]: ArgumentOf<'lock.news'>,
     { at, effects }: ApplyContext,
   ): Outcome {
@@ -121,7 +121,7 @@ export class LockEvents {
     }
     if (wait_ms === 0 || this.#countsBySession.has(session)) return this.#encodeEvents(session);
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
-    const listener = { lane, deadline: at.time + wait_ms };
+    const listener = { lane: sequence, deadline: at.time + wait_ms };
     this.#listenersBySession.put(session, listener);
     this.#listenersByDeadline.put([listener.deadline, session], null);
     return PENDING;
@@ -164,13 +164,13 @@ export class LockEvents {
   }
 
   deadline(): number {
-    return earliest(this.#listenersByDeadline);
+    return lowestKeyElement(this.#listenersByDeadline);
   }
 
   #encodeEvents(session: number): Outcome {
     const rows = [...this.#events.scan([session, 0], [session + 1, 0])];
     return result(
-      encode(rows.map(([[, seq], { kind, owner, lock, token, ms }]) => [seq, kind, owner, lock, token, ms])),
+      encode(rows.map(([[, seq], { kind, owner, lock, token, hold_ms }]) => [seq, kind, owner, lock, token, hold_ms])),
     );
   }
 

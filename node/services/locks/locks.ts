@@ -32,7 +32,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   readonly declaration = LOCK_SERVICE;
   readonly counts: LockCounts;
   readonly #limits: LockLimits;
-  readonly #state: LockTables;
+  readonly #tables: LockTables;
   readonly #grantRules: GrantRules;
   readonly #acquireHandler: AcquireHandler;
   readonly #releaseHandler: ReleaseHandler;
@@ -66,38 +66,38 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     const rejections = new LockRejections(clientOf);
     this.counts = counts;
     this.#limits = limits;
-    this.#state = new LockTables(tables);
+    this.#tables = new LockTables(tables);
     this.#events = new LockEvents(tables, limits);
-    this.#grantRules = new GrantRules(this.#state, this.counts, rejections);
+    this.#grantRules = new GrantRules(this.#tables, this.counts, rejections);
     this.#acquireHandler = new AcquireHandler(this.#grantRules, rejections, this.counts, limits);
     this.#releaseHandler = new ReleaseHandler(this.#grantRules, rejections, this.#events, this.counts);
-    this.#queries = new LockQueries(this.#state, clientOf);
+    this.#queries = new LockQueries(this.#tables, clientOf);
   }
 
   onRestored(): void {
-    this.#state.onRestored();
+    this.#tables.onRestored();
     this.#events.onRestored();
   }
 
   holdCountInMode(mode: Mode): number {
-    return this.#state.holdCountInMode(mode);
+    return this.#tables.holdCountInMode(mode);
   }
 
   holdCountOf(session: number): number {
     let holds = 0;
-    for (const owner of this.#state.ownersOf(session))
-      for (let hold = owner.firstHold; hold !== undefined; hold = hold.next) holds++;
+    for (const owner of this.#tables.ownersOf(session))
+      for (let hold = owner.firstHold; hold !== undefined; hold = hold.nextOfOwner) holds++;
     return holds;
   }
 
   heldModeOf(session: number, owner: number, name: string): Mode | undefined {
-    const lock = this.#state.locks.get(name);
-    return lock && findHold(lock, this.#state.getOrCreateOwner(session, owner, 0))?.mode;
+    const lock = this.#tables.locks.get(name);
+    return lock && findHold(lock, this.#tables.getOrCreateOwner(session, owner, 0))?.mode;
   }
 
   /** Notifies a semaphore holder that its permits were revoked. Semaphores use the event channel of the locks. */
   notifyPermitsRevoked(session: number, ownerNumber: number, semaphore: string, effects: Effects): void {
-    this.#events.add(this.#state.getOrCreateOwner(session, ownerNumber, 0), PERMISSION_LOST_EVENT, semaphore, 0, 0);
+    this.#events.add(this.#tables.getOrCreateOwner(session, ownerNumber, 0), PERMISSION_LOST_EVENT, semaphore, 0, 0);
     this.#events.deliver(effects);
   }
 
@@ -112,72 +112,72 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
 
   /** The lowest fencing token of any held lock, or `appliedIndex` + 1 if no lock is held. */
   lowestHeldToken(appliedIndex: number): number {
-    return Math.min(this.#state.lowestHeldToken(), appliedIndex + 1);
+    return Math.min(this.#tables.lowestHeldToken(), appliedIndex + 1);
   }
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
-    for (const { session, lane } of commands) {
-      const request = this.#state.requests.get([session, lane]);
+    for (const { session, sequence } of commands) {
+      const request = this.#tables.requests.get([session, sequence]);
       if (request === undefined) {
-        this.#events.cancelListener(session, lane);
+        this.#events.cancelListener(session, sequence);
         continue;
       }
       this.counts.recordAcquire(request, 'refused');
       this.#grantRules.removeRequest(request, at.time);
     }
     this.#grantRules.serveWaiters({ at, effects });
-    this.#state.flushRows();
+    this.#tables.flushRows();
   }
 
   /** Yields the permissions that waiting lock requests need. Waiting `lock.news` commands need none. */
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
-      for (const { lane, items } of this.#state.requestsOf(session))
-        for (const { lock } of items) yield { session, lane, need: writeAccess('lock', lock.name) };
+      for (const { lane: sequence, items } of this.#tables.requestsOf(session))
+        for (const { lock } of items) yield { session, sequence, requirement: writeAccess('lock', lock.name) };
   }
 
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
     for (const session of sessions)
-      for (const owner of this.#state.ownersOf(session))
-        for (const hold of this.#state.holdsOf(owner))
+      for (const owner of this.#tables.ownersOf(session))
+        for (const hold of this.#tables.holdsOf(owner))
           yield {
             session,
-            need: writeAccess('lock', hold.lock.name),
+            requirement: writeAccess('lock', hold.lock.name),
             end: (at, effects) => this.#releaseHandler.revokeUnauthorized(hold, { at, effects }),
           };
   }
 
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
     this.#releaseHandler.endSessions(sessions, { at, effects });
-    this.#state.flushRows();
+    this.#tables.flushRows();
     this.#events.deliver(effects);
   }
 
   advance(at: Position, effects: Effects): void {
     const context = { at, effects };
     for (
-      let due = this.#state.deadlines.firstDue(at.time);
+      let due = this.#tables.deadlines.firstDue(at.time);
       due !== undefined;
-      due = this.#state.deadlines.firstDue(at.time)
+      due = this.#tables.deadlines.firstDue(at.time)
     ) {
       this.#releaseHandler.handleDeadline(due, context);
       this.#grantRules.serveWaiters(context);
     }
-    this.#state.flushRows();
+    this.#tables.flushRows();
     this.#events.deliver(effects);
     this.#events.expireListeners(at.time, effects);
   }
 
   deadline(): number {
-    return Math.min(this.#state.deadlines.nextTime(), this.#events.deadline());
+    return Math.min(this.#tables.deadlines.nextTime(), this.#events.deadline());
   }
 
   resourceUsage(): GroupResourceUsage {
     const { locks_max, lock_holds_max, lock_waiters_max, lock_news_max } = this.#limits;
     return {
-      locks: { held: this.#state.locks.size, limit: locks_max },
-      lock_holds: { held: this.#state.holdCount, limit: lock_holds_max },
-      lock_waiters: { held: this.#state.requests.size, limit: lock_waiters_max },
+      locks: { held: this.#tables.locks.size, limit: locks_max },
+      lock_holds: { held: this.#tables.holdCount, limit: lock_holds_max },
+      lock_waiters: { held: this.#tables.requests.size, limit: lock_waiters_max },
       lock_news: { held: this.#events.size, limit: lock_news_max },
     };
   }
@@ -186,7 +186,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   #wrapHandler<A>(handle: (argument: A, command: Command, context: ApplyContext) => Outcome) {
     return (argument: A, command: Command, at: Position, effects: Effects): Outcome => {
       const outcome = handle(argument, command, { at, effects });
-      this.#state.flushRows();
+      this.#tables.flushRows();
       this.#events.deliver(effects);
       return outcome;
     };

@@ -20,11 +20,11 @@ export interface LockRecord {
   /** The lock's holds, sorted by session and owner number. Derived from the table of holds. */
   holds: HoldRecord[];
   /** The hold in update or exclusive mode, if any. Derived from the table of holds. */
-  strongHold: HoldRecord | undefined;
+  updateOrExclusiveHold: HoldRecord | undefined;
   /** The lock's wait queue, or undefined if no request is waiting. Derived from the table of requests. */
   queue: LockWaitQueue<RequestItem> | undefined;
   /** Cluster time in ms before which the lock is not granted, or 0. Stays in effect until `advance` clears it. */
-  delayUntil: number;
+  blockedUntil: number;
   /** True if the wait queue must be rechecked before the current log entry is finished. */
   needsServing: boolean;
   /** True if the lock's row may need to be written or deleted before the current log entry is finished. */
@@ -58,8 +58,8 @@ export interface HoldRecord {
   /** Lock delay: how long the lock stays unavailable after the holder's session ends. */
   delay_ms: number;
   readonly note: string;
-  previous: HoldRecord | undefined;
-  next: HoldRecord | undefined;
+  previousOfOwner: HoldRecord | undefined;
+  nextOfOwner: HoldRecord | undefined;
 }
 
 /** One of the locks that a `LockRequest` asks for. */
@@ -92,15 +92,15 @@ export interface LockRequest {
 }
 
 /** Added to the sort key of a waiter that does not hold the lock yet, so that conversions go first in a wait queue. */
-const NON_CONVERSION_OFFSET = 2 ** 52;
+const NON_HOLDER_ORDER_OFFSET = 2 ** 52;
 
 export function queueOrderOf(index: number, converts: boolean): number {
-  return converts ? index : NON_CONVERSION_OFFSET + index;
+  return converts ? index : NON_HOLDER_ORDER_OFFSET + index;
 }
 
 /** True if the item's owner already held the lock when it made the request. */
 export function isConversion({ order }: RequestItem): boolean {
-  return order < NON_CONVERSION_OFFSET;
+  return order < NON_HOLDER_ORDER_OFFSET;
 }
 
 export function newLock(name: string, index: number): LockRecord {
@@ -108,9 +108,9 @@ export function newLock(name: string, index: number): LockRecord {
     name,
     token: index,
     holds: [],
-    strongHold: undefined,
+    updateOrExclusiveHold: undefined,
     queue: undefined,
-    delayUntil: 0,
+    blockedUntil: 0,
     needsServing: false,
     isDirty: false,
     hasRow: false,
@@ -122,8 +122,8 @@ export function newOwner(session: number, number: number, birthIndex: number): L
 }
 
 /** The strongest mode in which the lock is held, or 0 if the lock is free. */
-export function strongestModeOf({ holds, strongHold }: LockRecord): Mode | 0 {
-  return strongHold?.mode ?? (holds.length > 0 ? SHARED : 0);
+export function strongestModeOf({ holds, updateOrExclusiveHold }: LockRecord): Mode | 0 {
+  return updateOrExclusiveHold?.mode ?? (holds.length > 0 ? SHARED : 0);
 }
 
 export function findHold({ holds }: LockRecord, owner: LockOwner): HoldRecord | undefined {
@@ -145,10 +145,11 @@ export function holdIndexOf(holds: readonly HoldRecord[], owner: LockOwner): num
 }
 
 export function hasConflictingHold(lock: LockRecord, mode: Mode, owner: LockOwner): boolean {
-  const { holds, strongHold } = lock;
+  const { holds, updateOrExclusiveHold } = lock;
   if (mode !== EXCLUSIVE) {
-    const isCompatible = strongHold === undefined || (mode === SHARED && strongHold.mode !== EXCLUSIVE);
-    return !isCompatible && strongHold.owner !== owner;
+    const isCompatible =
+      updateOrExclusiveHold === undefined || (mode === SHARED && updateOrExclusiveHold.mode !== EXCLUSIVE);
+    return !isCompatible && updateOrExclusiveHold.owner !== owner;
   }
   return holds.length > 1 || (holds.length === 1 && holds[0]?.owner !== owner);
 }
@@ -160,9 +161,9 @@ export function conflictingHolds(
   owner: LockOwner,
   count_max: number,
 ): readonly HoldRecord[] {
-  const { holds, strongHold } = lock;
+  const { holds, updateOrExclusiveHold } = lock;
   if (!hasConflictingHold(lock, mode, owner)) return [];
-  if (mode !== EXCLUSIVE) return strongHold === undefined ? [] : [strongHold];
+  if (mode !== EXCLUSIVE) return updateOrExclusiveHold === undefined ? [] : [updateOrExclusiveHold];
   return holds
     .slice(0, count_max + 1)
     .filter((hold) => hold.owner !== owner)

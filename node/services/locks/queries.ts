@@ -25,7 +25,7 @@ const RESPONSE_ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
 const SESSIONS_PER_ROW_MAX = LOCK_SERVICE.limits.lock_sessions_max.value;
 /** Maximum number of locks in the node status, and of holder and waiter sessions listed for each lock. */
 const RECENT_LOCKS_MAX = 8;
-const LISTED_SESSIONS_MAX = 3;
+const SESSIONS_PER_VIEW_MAX = 3;
 const SCANNED_REQUESTS_MAX = 64;
 
 export interface LockView {
@@ -42,26 +42,26 @@ export interface LockView {
 }
 
 export class LockQueries {
-  readonly #state: LockTables;
+  readonly #tables: LockTables;
   readonly #clientOf: ClientNameLookup;
 
   constructor(state: LockTables, clientOf: ClientNameLookup) {
-    this.#state = state;
+    this.#tables = state;
     this.#clientOf = clientOf;
   }
 
   /** Returns the next holders and waiters of a lock that the client does not have yet. Both share one row limit. */
   find([name, knownHolders = 0, knownQueue = 0]: readonly [string, number?, number?], time: number): Outcome {
-    const lock = this.#state.locks.get(name);
+    const lock = this.#tables.locks.get(name);
     if (lock === undefined) return result(NULL_VALUE);
-    const { token, holds, queue, delayUntil } = lock;
+    const { token, holds, queue, blockedUntil } = lock;
     const waiting = queue?.size ?? 0;
     const holders_max = Math.max(RESPONSE_ROWS_MAX / 2, RESPONSE_ROWS_MAX - Math.max(0, waiting - knownQueue));
     const pageHolds = holds.slice(knownHolders, knownHolders + holders_max);
     const holders = pageHolds.map((hold) => this.#toHolderRow(hold, time));
     const frontItems = queue?.firstItems(knownQueue + RESPONSE_ROWS_MAX - holders.length) ?? [];
     const waiters = frontItems.slice(knownQueue).map((item) => this.#toWaiterRow(item, time));
-    const delay_left_ms = Math.max(0, delayUntil - time);
+    const delay_left_ms = Math.max(0, blockedUntil - time);
     return result(encode([name, token, holders, waiters, holds.length, waiting, delay_left_ms]));
   }
 
@@ -69,12 +69,12 @@ export class LockQueries {
   listRecent(): LockView[] {
     const names = new Set<string>();
     let scanned = 0;
-    for (const [, { items }] of this.#state.requests.scan()) {
+    for (const [, { items }] of this.#tables.requests.scan()) {
       if (scanned++ === SCANNED_REQUESTS_MAX || names.size >= RECENT_LOCKS_MAX) break;
       for (const { lock, alreadyHeld } of items) if (!alreadyHeld) names.add(lock.name);
     }
-    for (const name of [...this.#state.recentlyGranted.all()].reverse()) names.add(name);
-    const locks = [...names].flatMap((name) => this.#state.locks.get(name) ?? []);
+    for (const name of [...this.#tables.recentlyGranted.all()].reverse()) names.add(name);
+    const locks = [...names].flatMap((name) => this.#tables.locks.get(name) ?? []);
     return locks
       .filter(({ holds, queue }) => holds.length > 0 || queue !== undefined)
       .slice(0, RECENT_LOCKS_MAX)
@@ -98,7 +98,7 @@ export class LockQueries {
   listWaits([limit, skip = 0]: readonly [number, number?], scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
     let toSkip = skip;
-    for (const [, { session, owner, items }] of this.#state.requests.scan()) {
+    for (const [, { session, owner, items }] of this.#tables.requests.scan()) {
       for (const item of items) {
         if (page.isFull) return result(encode(page.rows));
         if (item.alreadyHeld || !scope.has(item.lock.name)) continue;
@@ -115,7 +115,7 @@ export class LockQueries {
 
   /** Responds with [whether the lock is held with `token`, the lock's current token]. */
   checkFence([name, token]: ArgumentOf<'lock.fence'>): Outcome {
-    const lock = this.#state.locks.get(name);
+    const lock = this.#tables.locks.get(name);
     const valid = lock !== undefined && lock.holds.length > 0 && lock.token === token;
     return result(encode([valid, lock?.token ?? 0]));
   }
@@ -134,13 +134,13 @@ export class LockQueries {
   }
 
   *#locksWithPrefix(prefix: string, after: string | undefined, scope: PermittedNames): IterableIterator<LockRecord> {
-    for (const [, lock] of scope.rows((from) => this.#state.locks.scan(from), prefix, after)) yield lock;
+    for (const [, lock] of scope.rows((from) => this.#tables.locks.scan(from), prefix, after)) yield lock;
   }
 
   #locksHeldBy(session: number, scope: PermittedNames): LockRecord[] {
     const locks = new Map<string, LockRecord>();
-    for (const owner of this.#state.ownersOf(session)) {
-      for (const { lock } of this.#state.holdsOf(owner)) if (scope.has(lock.name)) locks.set(lock.name, lock);
+    for (const owner of this.#tables.ownersOf(session)) {
+      for (const { lock } of this.#tables.holdsOf(owner)) if (scope.has(lock.name)) locks.set(lock.name, lock);
     }
     return [...locks.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
@@ -148,7 +148,7 @@ export class LockQueries {
 
 function toLockView(lock: LockRecord): LockView {
   const { name, holds, queue } = lock;
-  const listedHolds = holds.slice(0, LISTED_SESSIONS_MAX);
+  const listedHolds = holds.slice(0, SESSIONS_PER_VIEW_MAX);
   return {
     name,
     mode: strongestModeOf(lock),
@@ -156,7 +156,7 @@ function toLockView(lock: LockRecord): LockView {
     held: holds.length,
     holders: listedHolds.map(({ owner }) => owner.session),
     waiting: queue?.size ?? 0,
-    queue: queue?.firstItems(LISTED_SESSIONS_MAX).map(({ request }) => request.session) ?? [],
+    queue: queue?.firstItems(SESSIONS_PER_VIEW_MAX).map(({ request }) => request.session) ?? [],
   };
 }
 

@@ -8,8 +8,8 @@ import { conflictingHolds, type LockOwner, type LockRequest, type RequestItem } 
 
 const HOLDERS_IN_DETAILS_MAX = 8;
 /** Maximum number of owners of a deadlock cycle in the error details. The detail `length` has the full count. */
-const CYCLE_IN_DETAILS_MAX = 100;
-const CYCLE_IN_MESSAGE_MAX = 8;
+const CYCLE_OWNERS_IN_DETAILS_MAX = 100;
+const CYCLE_OWNERS_IN_MESSAGE_MAX = 8;
 
 /** Returns the name that the client of a session chose for itself. */
 export type ClientNameLookup = (session: number) => string;
@@ -54,7 +54,7 @@ export class LockRejections {
 
   deadlock({ edges, victim }: DeadlockCycle): Outcome {
     const ordered = rotateToVictim(edges, victim);
-    const descriptions = ordered.slice(0, CYCLE_IN_MESSAGE_MAX).map(({ item, blocker }) => {
+    const descriptions = ordered.slice(0, CYCLE_OWNERS_IN_MESSAGE_MAX).map(({ item, blocker }) => {
       return `${this.#formatOwner(item.request.owner)} waits for ${item.lock.name} (${lockModeName(item.mode)}) blocked by ${this.#formatOwner(blocker)}`;
     });
     const suffix = ordered.length > descriptions.length ? `, and so on (${ordered.length} waits in total)` : '';
@@ -75,13 +75,13 @@ export class LockRejections {
         const client = this.#clientOf(session);
         holders.push({ session, client, owner: number, lock: lock.name, mode: hold.mode });
       }
-      const isBlocked = conflicting.length > 0 || lock.delayUntil > 0 || lock.queue?.isBlocked(mode, item.order);
+      const isBlocked = conflicting.length > 0 || lock.blockedUntil > 0 || lock.queue?.isBlocked(mode, item.order);
       if (firstBlocked === undefined && isBlocked) firstBlocked = item;
     }
     if (firstBlocked === undefined) return { message: 'the lock is not available', details: { holders } };
     const { lock, order } = firstBlocked;
     const position = (lock.queue?.countAhead(order) ?? 0) + 1;
-    const delay_left_ms = Math.max(0, lock.delayUntil - time);
+    const delay_left_ms = Math.max(0, lock.blockedUntil - time);
     const details = { lock: lock.name, holders, position, ...(delay_left_ms > 0 ? { delay_left_ms } : {}) };
     return { message: `${lock.name} ${this.#describeBlocker(firstBlocked, time)}`, details };
   }
@@ -92,8 +92,8 @@ export class LockRejections {
       const { session } = holder.owner;
       return `is held by ${this.#clientOf(session) || 'another client'} (session ${session}) in mode ${lockModeName(holder.mode)}`;
     }
-    if (lock.delayUntil > 0) {
-      return `is unavailable for another ${Math.max(0, lock.delayUntil - time)} ms (lock delay), because its holder's session ended`;
+    if (lock.blockedUntil > 0) {
+      return `is unavailable for another ${Math.max(0, lock.blockedUntil - time)} ms (lock delay), because its holder's session ended`;
     }
     return 'has earlier requests waiting for it';
   }
@@ -106,7 +106,7 @@ export class LockRejections {
 
 /** Builds deadlock error details. `holds` is the mode in which an owner holds the previous lock (0: only queued). */
 function cycleDetails(edges: readonly WaitForEdge[], victim: LockOwner): Record<string, unknown> {
-  const cycle = edges.slice(0, CYCLE_IN_DETAILS_MAX).map(({ item }, i) => {
+  const cycle = edges.slice(0, CYCLE_OWNERS_IN_DETAILS_MAX).map(({ item }, i) => {
     const { session, number } = item.request.owner;
     const previousEdge = edges[(i + edges.length - 1) % edges.length];
     return { session, owner: number, lock: item.lock.name, mode: item.mode, holds: previousEdge?.heldMode ?? 0 };

@@ -12,14 +12,14 @@ import type { LockTables } from './state.js';
 import { encodeIntegers } from './wire.js';
 
 export class ReleaseHandler {
-  readonly #state: LockTables;
+  readonly #tables: LockTables;
   readonly #grantRules: GrantRules;
   readonly #rejections: LockRejections;
   readonly #events: LockEvents;
   readonly #counts: LockCounts;
 
   constructor(grantRules: GrantRules, rejections: LockRejections, events: LockEvents, counts: LockCounts) {
-    this.#state = grantRules.state;
+    this.#tables = grantRules.state;
     this.#grantRules = grantRules;
     this.#rejections = rejections;
     this.#events = events;
@@ -29,8 +29,8 @@ export class ReleaseHandler {
   /** Lowers the hold count by `times` (0: releases the lock fully). Responds with [mode, remaining count, token]. */
   release({ session }: Command, argument: ArgumentOf<'lock.release'>, context: ApplyContext): Outcome {
     const [ownerNumber, name, token, times] = argument;
-    const lock = this.#state.locks.get(name);
-    const hold = lock && findHold(lock, this.#state.getOrCreateOwner(session, ownerNumber, 0));
+    const lock = this.#tables.locks.get(name);
+    const hold = lock && findHold(lock, this.#tables.getOrCreateOwner(session, ownerNumber, 0));
     if (lock === undefined || hold === undefined) return this.#rejections.notHolder(name);
     const { token: currentToken } = lock;
     if (token > 0 && token !== currentToken) return this.#rejections.staleToken(name, currentToken);
@@ -38,7 +38,7 @@ export class ReleaseHandler {
       return rejection('INVALID', `cannot release lock ${name} ${times} times: its hold count is ${hold.count}`);
     const remaining = times === 0 ? 0 : hold.count - times;
     if (remaining > 0) {
-      this.#state.updateHold(hold, remaining, hold.delay_ms);
+      this.#tables.updateHold(hold, remaining, hold.delay_ms);
     } else {
       this.#grantRules.endHold(hold, context);
       this.#grantRules.serveWaiters(context);
@@ -48,7 +48,7 @@ export class ReleaseHandler {
 
   /** Revokes all holds of a lock. If `after_ms` > 0, the holders are notified and have that long to release it. */
   revoke([name, after_ms]: ArgumentOf<'lock.revoke'>, context: ApplyContext): Outcome {
-    const lock = this.#state.locks.get(name);
+    const lock = this.#tables.locks.get(name);
     if (lock === undefined) return result(encodeIntegers([0, 0]));
     const { token } = lock;
     const holds = [...lock.holds];
@@ -65,9 +65,9 @@ export class ReleaseHandler {
     const { lock, owner, delay_ms } = hold;
     this.#events.add(owner, PERMISSION_LOST_EVENT, lock.name, lock.token, 0);
     this.#terminateHold(hold, LOCK_EVENT_KINDS.revoked, context);
-    if (delay_ms > 0) this.#state.setDelay(lock, Math.max(lock.delayUntil, context.at.time + delay_ms));
+    if (delay_ms > 0) this.#tables.setDelay(lock, Math.max(lock.blockedUntil, context.at.time + delay_ms));
     this.#grantRules.serveWaiters(context);
-    this.#state.flushRows();
+    this.#tables.flushRows();
     this.#events.deliver(context.effects);
   }
 
@@ -96,11 +96,11 @@ export class ReleaseHandler {
     const { time } = context.at;
     for (const session of sessions) {
       this.#events.endSession(session);
-      for (const request of this.#state.requestsOf(session)) this.#grantRules.removeRequest(request, time);
+      for (const request of this.#tables.requestsOf(session)) this.#grantRules.removeRequest(request, time);
     }
     for (const session of sessions) {
-      for (const owner of this.#state.ownersOf(session)) {
-        for (const hold of this.#state.holdsOf(owner)) this.#endHoldOfEndedSession(hold, context);
+      for (const owner of this.#tables.ownersOf(session)) {
+        for (const hold of this.#tables.holdsOf(owner)) this.#endHoldOfEndedSession(hold, context);
       }
     }
     this.#grantRules.serveWaiters(context);
@@ -116,7 +116,7 @@ export class ReleaseHandler {
 
   #requestRelease(hold: HoldRecord, after_ms: number, { at }: ApplyContext): void {
     const { lock, owner } = hold;
-    this.#state.scheduleRevocation(hold, at.time + after_ms);
+    this.#tables.scheduleRevocation(hold, at.time + after_ms);
     this.#events.add(owner, LOCK_EVENT_KINDS.asked, lock.name, lock.token, hold.expiresAt - at.time);
   }
 
@@ -124,6 +124,6 @@ export class ReleaseHandler {
     const { lock, delay_ms } = hold;
     this.#counts.holdsLostWithSession++;
     this.#grantRules.endHold(hold, context);
-    if (delay_ms > 0) this.#state.setDelay(lock, Math.max(lock.delayUntil, context.at.time + delay_ms));
+    if (delay_ms > 0) this.#tables.setDelay(lock, Math.max(lock.blockedUntil, context.at.time + delay_ms));
   }
 }

@@ -37,10 +37,10 @@ const REQUEST_FIELDS = tuple(
 );
 
 export const LOCK_ROW: RowCodec<string, LockRecord> = {
-  pack: ({ token, delayUntil }) => [token, delayUntil],
+  pack: ({ token, blockedUntil }) => [token, blockedUntil],
   unpack(packed, name) {
-    const [token, delayUntil] = LOCK_FIELDS.check(packed);
-    return { ...newLock(name, token), delayUntil, hasRow: true };
+    const [token, blockedUntil] = LOCK_FIELDS.check(packed);
+    return { ...newLock(name, token), blockedUntil, hasRow: true };
   },
 };
 
@@ -58,7 +58,7 @@ export const HOLD_ROW: RowCodec<HoldKey, HoldRecord> = {
     const [mode, count, grantedAt, expiresAt, revoked, delay_ms, note] = HOLD_FIELDS.check(packed);
     const [lock, owner] = [newLock(name, 0), newOwner(session, number, 0)];
     const fields = { count, grantedAt, expiresAt, revoked, delay_ms, note };
-    return { lock, owner, mode: parseMode(mode), ...fields, previous: undefined, next: undefined };
+    return { lock, owner, mode: parseMode(mode), ...fields, previousOfOwner: undefined, nextOfOwner: undefined };
   },
 };
 

@@ -119,7 +119,7 @@ export class LockTables {
   /** Returns the owner's holds, sorted by lock name. */
   holdsOf(owner: LockOwner): HoldRecord[] {
     const holds: HoldRecord[] = [];
-    for (let hold = owner.firstHold; hold !== undefined; hold = hold.next) holds.push(hold);
+    for (let hold = owner.firstHold; hold !== undefined; hold = hold.nextOfOwner) holds.push(hold);
     return holds.sort((a, b) => compareStrings(a.lock.name, b.lock.name));
   }
 
@@ -146,8 +146,8 @@ export class LockTables {
       revoked: false,
       delay_ms,
       note,
-      previous: undefined,
-      next: undefined,
+      previousOfOwner: undefined,
+      nextOfOwner: undefined,
     };
     this.#storeOwnerIfNew(owner);
     this.#holdRows.put(holdKeyOf(hold), hold);
@@ -184,8 +184,8 @@ export class LockTables {
     this.#holdCountsByMode[hold.mode]--;
     this.#holdCountsByMode[mode]++;
     hold.mode = mode;
-    if (mode !== SHARED) lock.strongHold = hold;
-    else if (lock.strongHold === hold) lock.strongHold = undefined;
+    if (mode !== SHARED) lock.updateOrExclusiveHold = hold;
+    else if (lock.updateOrExclusiveHold === hold) lock.updateOrExclusiveHold = undefined;
   }
 
   /** Makes a revoked hold expire at the given cluster time, in ms, unless it already expires earlier. */
@@ -208,7 +208,7 @@ export class LockTables {
   setDelay(lock: LockRecord, until: number): void {
     if (lock.hasRow) this.locks.touch(lock.name);
     this.deadlines.removeDelay(lock);
-    lock.delayUntil = until;
+    lock.blockedUntil = until;
     this.deadlines.addDelay(lock);
     this.#markDirty(lock);
   }
@@ -217,7 +217,7 @@ export class LockTables {
   flushRows(): void {
     for (const lock of this.#dirtyLocks) {
       lock.isDirty = false;
-      const needsRow = lock.holds.length > 0 || lock.queue !== undefined || lock.delayUntil > 0;
+      const needsRow = lock.holds.length > 0 || lock.queue !== undefined || lock.blockedUntil > 0;
       if (needsRow === lock.hasRow) continue;
       lock.hasRow = needsRow;
       if (needsRow) this.locks.put(lock.name, lock);
@@ -270,21 +270,21 @@ export class LockTables {
   #linkHold(hold: HoldRecord): void {
     const { lock, owner, mode } = hold;
     if (lock.holds.length === 1) this.#heldLockCount++;
-    if (mode !== SHARED) lock.strongHold = hold;
-    hold.next = owner.firstHold;
-    if (owner.firstHold !== undefined) owner.firstHold.previous = hold;
+    if (mode !== SHARED) lock.updateOrExclusiveHold = hold;
+    hold.nextOfOwner = owner.firstHold;
+    if (owner.firstHold !== undefined) owner.firstHold.previousOfOwner = hold;
     owner.firstHold = hold;
     this.#holdCountsByMode[mode]++;
     addCount(this.#holdsAndWaitsBySession, owner.session, 1);
   }
 
   #unlinkHold(hold: HoldRecord): void {
-    const { lock, owner, previous, next } = hold;
+    const { lock, owner, previousOfOwner, nextOfOwner } = hold;
     if (lock.holds.length === 0) this.#heldLockCount--;
-    if (lock.strongHold === hold) lock.strongHold = undefined;
-    if (previous === undefined) owner.firstHold = next;
-    else previous.next = next;
-    if (next !== undefined) next.previous = previous;
+    if (lock.updateOrExclusiveHold === hold) lock.updateOrExclusiveHold = undefined;
+    if (previousOfOwner === undefined) owner.firstHold = nextOfOwner;
+    else previousOfOwner.nextOfOwner = nextOfOwner;
+    if (nextOfOwner !== undefined) nextOfOwner.previousOfOwner = previousOfOwner;
     this.#holdCountsByMode[hold.mode]--;
     addCount(this.#holdsAndWaitsBySession, owner.session, -1);
   }

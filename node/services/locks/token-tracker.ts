@@ -1,7 +1,7 @@
 /** Tracks the lowest fencing token of all held locks. Derived from the locks, and not stored. */
 import type { LockRecord } from './model.js';
 
-const STALE_ITEMS_MAX = 1000;
+const STALE_TOKENS_MAX = 1000;
 
 /** Lists fencing tokens in ascending order of issue. An item is stale once its lock is free or has a new token. */
 export class TokenTracker {
@@ -13,13 +13,13 @@ export class TokenTracker {
   add(lock: LockRecord, heldLockCount: number): void {
     this.#locks.push(lock);
     this.#tokens.push(lock.token);
-    if (this.#locks.length - this.#stalePrefixLength > 2 * heldLockCount + STALE_ITEMS_MAX) this.#compact();
+    if (this.#locks.length - this.#stalePrefixLength > 2 * heldLockCount + STALE_TOKENS_MAX) this.#compact();
   }
 
   lowestHeldToken(): number {
     for (; this.#stalePrefixLength < this.#locks.length; this.#stalePrefixLength++) {
       const token = this.#tokens[this.#stalePrefixLength] as number;
-      if (this.#isCurrent(this.#stalePrefixLength)) return token;
+      if (this.#isTokenHeld(this.#stalePrefixLength)) return token;
     }
     this.#locks = [];
     this.#tokens = [];
@@ -27,13 +27,13 @@ export class TokenTracker {
     return Number.POSITIVE_INFINITY;
   }
 
-  #isCurrent(index: number): boolean {
+  #isTokenHeld(index: number): boolean {
     const lock = this.#locks[index] as LockRecord;
     return lock.holds.length > 0 && lock.token === this.#tokens[index];
   }
 
   #compact(): void {
-    const currentIndexes = [...this.#locks.keys()].filter((index) => this.#isCurrent(index));
+    const currentIndexes = [...this.#locks.keys()].filter((index) => this.#isTokenHeld(index));
     this.#locks = currentIndexes.map((index) => this.#locks[index] as LockRecord);
     this.#tokens = currentIndexes.map((index) => this.#tokens[index] as number);
     this.#stalePrefixLength = 0;

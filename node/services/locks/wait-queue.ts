@@ -2,7 +2,7 @@
 import { CONFLICTING_MODES, EXCLUSIVE, MODES, type Mode, SHARED, UPDATE } from './modes.js';
 
 /** Minimum number of empty slots at the front of a list before the list is compacted. */
-const COMPACTION_GAPS_MIN = 64;
+const COMPACTION_EMPTY_SLOTS_MIN = 64;
 
 export interface WaitQueueItem {
   readonly mode: Mode;
@@ -85,33 +85,33 @@ export class LockWaitQueue<Item extends WaitQueueItem> {
 /** The waiters of one mode, sorted by `order`. Removal at the front leaves a gap, to avoid shifting a long array. */
 class WaiterList<Item extends WaitQueueItem> {
   #items: (Item | undefined)[] = [];
-  #gaps = 0;
+  #headOffset = 0;
 
   get size(): number {
-    return this.#items.length - this.#gaps;
+    return this.#items.length - this.#headOffset;
   }
 
   at(position: number): Item | undefined {
-    return this.#items[this.#gaps + position];
+    return this.#items[this.#headOffset + position];
   }
 
   add(item: Item): void {
     const position = this.countAhead(item.order);
     if (position === this.size) this.#items.push(item);
-    else this.#items.splice(this.#gaps + position, 0, item);
+    else this.#items.splice(this.#headOffset + position, 0, item);
   }
 
   remove(item: Item): void {
     const position = this.countAhead(item.order);
     if (this.at(position) !== item) return;
     if (position > 0) {
-      this.#items.splice(this.#gaps + position, 1);
+      this.#items.splice(this.#headOffset + position, 1);
       return;
     }
-    this.#items[this.#gaps++] = undefined;
-    if (this.#gaps < COMPACTION_GAPS_MIN || this.#gaps < this.size) return;
-    this.#items = this.#items.slice(this.#gaps);
-    this.#gaps = 0;
+    this.#items[this.#headOffset++] = undefined;
+    if (this.#headOffset < COMPACTION_EMPTY_SLOTS_MIN || this.#headOffset < this.size) return;
+    this.#items = this.#items.slice(this.#headOffset);
+    this.#headOffset = 0;
   }
 
   countAhead(order: number): number {
@@ -132,6 +132,6 @@ class WaiterList<Item extends WaitQueueItem> {
   }
 
   firstItems(count: number): readonly Item[] {
-    return this.#items.slice(this.#gaps, this.#gaps + count) as Item[];
+    return this.#items.slice(this.#headOffset, this.#headOffset + count) as Item[];
   }
 }

@@ -9,13 +9,13 @@ const EMPTY_BUFFER = Buffer.alloc(0);
 
 export class BodyArena {
   usedBytes = 0;
-  readonly #usage: { residentBytes: number };
+  readonly #memoryUsage: { residentBytes: number };
   readonly #bytes_min: number;
   #memory = EMPTY_BUFFER;
 
   /** The arena adds its allocated size to `usage`. `expectedBytes` is a hint for the first allocation. */
   constructor(usage: { residentBytes: number }, expectedBytes = 0) {
-    this.#usage = usage;
+    this.#memoryUsage = usage;
     this.#bytes_min = Math.max(ARENA_BYTES_MIN, 2 ** Math.ceil(Math.log2(expectedBytes + 1)));
   }
 
@@ -39,7 +39,7 @@ export class BodyArena {
 
   /** Frees the arena's memory, which invalidates all offsets. */
   clear(): void {
-    this.#usage.residentBytes -= this.#memory.length;
+    this.#memoryUsage.residentBytes -= this.#memory.length;
     this.#memory = EMPTY_BUFFER;
     this.usedBytes = 0;
   }
@@ -49,7 +49,7 @@ export class BodyArena {
     const doubled = Math.min(Math.max(2 * this.#memory.length, this.#bytes_min), ARENA_BYTES_MAX);
     const memory = Buffer.allocUnsafeSlow(Math.max(needed, doubled));
     this.#memory.copy(memory, 0, 0, this.usedBytes);
-    this.#usage.residentBytes += memory.length - this.#memory.length;
+    this.#memoryUsage.residentBytes += memory.length - this.#memory.length;
     this.#memory = memory;
   }
 }

@@ -36,7 +36,7 @@ export class Backlog {
   /** Bytes of bodies that can be prefetched. Each consumed message adds to this credit. */
   #prefetchCredit = 0;
   /** Pages before this index have no ready messages. */
-  #firstReadyIndex = 0;
+  #firstReadyPageIndex = 0;
 
   constructor(name: string, context: StoreContext<MessagePage, Backlog>, totals: QueueTotals) {
     this.name = name;
@@ -49,7 +49,7 @@ export class Backlog {
     const page = this.#pageForAppend(id, body.length);
     const { readyCount } = page;
     page.append(id, body, record);
-    this.#firstReadyIndex = Math.min(this.#firstReadyIndex, this.pages.length - 1);
+    this.#firstReadyPageIndex = Math.min(this.#firstReadyPageIndex, this.pages.length - 1);
     this.readyCount += page.readyCount - readyCount;
     this.#adjustCounts(1, body.length);
   }
@@ -81,7 +81,7 @@ export class Backlog {
       backlog: this,
       id: page.idAt(slot),
       page,
-      pageIndex: this.#firstReadyIndex,
+      pageIndex: this.#firstReadyPageIndex,
       slot,
       body: this.bodyOf(page, slot),
     };
@@ -104,7 +104,7 @@ export class Backlog {
     const { readyCount } = page;
     page.setState(slot, record);
     this.readyCount += page.readyCount - readyCount;
-    this.#firstReadyIndex = Math.min(this.#firstReadyIndex, pageIndex);
+    this.#firstReadyPageIndex = Math.min(this.#firstReadyPageIndex, pageIndex);
   }
 
   remove({ page, pageIndex, slot }: MessageLocation): void {
@@ -143,8 +143,8 @@ export class Backlog {
 
   /** Returns the first page with a ready message, which must exist. Caches its index to skip other pages only once. */
   #firstReadyPage(): MessagePage {
-    while (this.pages[this.#firstReadyIndex]?.readyCount === 0) this.#firstReadyIndex++;
-    return this.pages[this.#firstReadyIndex] as MessagePage;
+    while (this.pages[this.#firstReadyPageIndex]?.readyCount === 0) this.#firstReadyPageIndex++;
+    return this.pages[this.#firstReadyPageIndex] as MessagePage;
   }
 
   /** Yields the rows that a new backlog with the same messages would store, which are equal on all replicas. */
@@ -193,10 +193,10 @@ export class Backlog {
   }
 
   #adjustCounts(messages: number, bytes: number): void {
-    if (this.#totals.size === 0) this.#context.nonEmptyQueueCount++;
+    if (this.#totals.messageCount === 0) this.#context.nonEmptyQueueCount++;
     this.size += messages;
-    this.#totals.size += messages;
-    if (this.#totals.size === 0) this.#context.nonEmptyQueueCount--;
+    this.#totals.messageCount += messages;
+    if (this.#totals.messageCount === 0) this.#context.nonEmptyQueueCount--;
     this.#totals.bytes += bytes;
     this.#context.bytes += bytes;
   }
@@ -220,7 +220,7 @@ export class Backlog {
   #discardPage(pageIndex: number, page: MessagePage): void {
     if (pageIndex === 0) this.pages.shift();
     else this.pages.splice(pageIndex, 1);
-    if (pageIndex < this.#firstReadyIndex) this.#firstReadyIndex--;
+    if (pageIndex < this.#firstReadyPageIndex) this.#firstReadyPageIndex--;
     page.dispose();
   }
 

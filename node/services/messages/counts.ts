@@ -41,7 +41,7 @@ export class StateCounts {
 
 /** The message counts and total body size of one queue, across all priorities. */
 export class QueueTotals {
-  size = 0;
+  messageCount = 0;
   readonly stateCounts: StateCounts;
   bytes = 0;
 
@@ -54,19 +54,19 @@ export class QueueTotals {
 export class InFlightCounts {
   /** Sessions whose in-flight count has decreased. The code that reads this set must clear it. */
   readonly decreasedSessions = new Set<number>();
-  readonly #counts = new Map<number, number>();
+  readonly #countBySession = new Map<number, number>();
 
   countOf(session: number): number {
-    return this.#counts.get(session) ?? 0;
+    return this.#countBySession.get(session) ?? 0;
   }
 
   /** Moves one in-flight message from one session to another. 0 means no session. */
   transfer(from: number, to: number): void {
-    if (to > 0) this.#counts.set(to, this.countOf(to) + 1);
+    if (to > 0) this.#countBySession.set(to, this.countOf(to) + 1);
     if (from === 0) return;
     const remaining = this.countOf(from) - 1;
-    if (remaining > 0) this.#counts.set(from, remaining);
-    else this.#counts.delete(from);
+    if (remaining > 0) this.#countBySession.set(from, remaining);
+    else this.#countBySession.delete(from);
     this.decreasedSessions.add(from);
   }
 }

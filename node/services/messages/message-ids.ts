@@ -9,7 +9,7 @@ import { numberKey, stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
 /** Hash bits that select a counter. The few queues that share a counter have gaps in their message IDs. */
-const COUNTER_BITS = 12;
+const COUNTER_HASH_BITS = 12;
 
 /** The starting value of ID and version counters. 0, except after a restore, to skip the old cluster's values. */
 export class CounterFloor {
@@ -26,30 +26,30 @@ export class CounterFloor {
 
 export class MessageIds {
   /** Counter number -> the last message ID that the counter allocated. */
-  readonly #counters: Table<number, number>;
-  readonly #floor: CounterFloor;
+  readonly #lastIdByCounter: Table<number, number>;
+  readonly #counterFloor: CounterFloor;
 
   constructor(tables: Tables) {
-    this.#counters = tables.open('queues.ids', numberKey, numberRow);
-    this.#floor = new CounterFloor(tables);
+    this.#lastIdByCounter = tables.open('queues.ids', numberKey, numberRow);
+    this.#counterFloor = new CounterFloor(tables);
   }
 
   /** Returns the highest ID that a message of the queue can have had. */
   last(queue: string): number {
-    return this.#counters.get(counterOf(queue)) ?? this.#floor.value;
+    return this.#lastIdByCounter.get(counterIndexOf(queue)) ?? this.#counterFloor.value;
   }
 
   next(queue: string): number {
-    const counter = counterOf(queue);
-    const id = (this.#counters.get(counter) ?? this.#floor.value) + 1;
-    this.#counters.put(counter, id);
+    const counter = counterIndexOf(queue);
+    const id = (this.#lastIdByCounter.get(counter) ?? this.#counterFloor.value) + 1;
+    this.#lastIdByCounter.put(counter, id);
     return id;
   }
 }
 
 /** Hashes a name to a counter number. FNV-1a plus one mixing step, so that similar names get unrelated counters. */
-export function counterOf(queue: string): number {
+export function counterIndexOf(queue: string): number {
   let hash = 0x811c9dc5;
   for (let i = 0; i < queue.length; i++) hash = Math.imul(hash ^ queue.charCodeAt(i), 0x01000193);
-  return Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d) >>> (32 - COUNTER_BITS);
+  return Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d) >>> (32 - COUNTER_HASH_BITS);
 }

@@ -9,19 +9,19 @@ import { ARENA_BYTES_MAX, BodyArena } from './arena.js';
 import type { StateCounts } from './counts.js';
 import { PageChanges, type PageSource } from './page-changes.js';
 import {
-  BODY_LENGTH,
-  BODY_OFFSET,
-  DUE_TIME,
-  EXPIRY,
-  HOLDER,
-  ID_OFFSET,
+  BODY_LENGTH_COLUMN,
+  BODY_OFFSET_COLUMN,
+  DUE_TIME_COLUMN,
+  EXPIRY_COLUMN,
+  HOLDER_COLUMN,
+  ID_OFFSET_COLUMN,
   ID_OFFSET_MAX,
   PageIndex,
-  STATE_BITS,
+  STATE_BITS_COLUMN,
 } from './page-index.js';
 import { BodiesRow, decodeStatesRow, encodePageKey, MESSAGE_HEADER_BYTES, ROW_KIND } from './row-formats.js';
-import { BLOCKED, BLOCKED_DUE_TIME, NEW_BITS, REMOVED_BITS, STATES, stateOf } from './state-bits.js';
-import { CLOCKS, type StoreContext, type TimerClock } from './store-context.js';
+import { BLOCKED_DUE_TIME, BLOCKED_STATE, NEW_MESSAGE_BITS, REMOVED_BITS, STATES, stateOf } from './state-bits.js';
+import { type StoreContext, TIMER_CLOCKS, type TimerClock } from './store-context.js';
 
 const PAGE_MESSAGES_MAX = 256;
 /**
@@ -42,7 +42,7 @@ export interface StateRecord {
 }
 
 /** The state of a new message: ready, never delivered, and without a timer. */
-export const NEW_RECORD: StateRecord = { bits: NEW_BITS, due: 0, holder: 0, expiry: 0 };
+export const NEW_RECORD: StateRecord = { bits: NEW_MESSAGE_BITS, due: 0, holder: 0, expiry: 0 };
 const REMOVED_RECORD: StateRecord = { bits: REMOVED_BITS, due: 0, holder: 0, expiry: 0 };
 
 export class MessagePage implements PageSource {
@@ -60,17 +60,17 @@ export class MessagePage implements PageSource {
   /** Cluster time in ms since which the page has always had a ready message. 0: unknown. */
   #readySince = 0;
   /** The time of the page's timer on each clock. No message in the page is due before that time. */
-  readonly #timerTimes: [number, number] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
+  readonly #dueTimeByClock: [number, number] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
   readonly #counts: StateCounts;
   /** All slots before this one hold removed messages. */
   #firstLiveSlot = 0;
   /** No slot before this one holds a ready message. */
   #readyCursor = 0;
   /** Number of messages that are neither new nor removed, and whose state bits must therefore be stored. */
-  #nonDefaultCount = 0;
+  #nonDefaultStateCount = 0;
   /** Number of slots in the page's stored bodies row, counting a checkpoint in progress. 0: no row is stored. */
-  #storedSlots = 0;
-  #unstoredCount = 0;
+  #storedSlotCount = 0;
+  #unstoredMessageCount = 0;
   /** True if the page has a states row in the state store or in the checkpoint in progress. */
   #hasStatesRow = false;
   #hasChangedStates = false;
@@ -114,7 +114,7 @@ export class MessagePage implements PageSource {
     this.#counts.add(STATES.ready, 1);
     if (record !== NEW_RECORD) this.#applyState(this.index.slotCount - 1, record);
     this.liveCount++;
-    this.#unstoredCount++;
+    this.#unstoredMessageCount++;
     this.bytes += body.length;
     context.messageCount++;
     context.dirtyBytes += MESSAGE_HEADER_BYTES + body.length;
@@ -130,45 +130,45 @@ export class MessagePage implements PageSource {
   nextReadySlot(slot: number): number {
     const { index } = this;
     for (let candidate = slot + 1; candidate < index.slotCount; candidate++)
-      if (stateOf(index.get(candidate, STATE_BITS)) === STATES.ready) return candidate;
+      if (stateOf(index.get(candidate, STATE_BITS_COLUMN)) === STATES.ready) return candidate;
     return -1;
   }
 
   findSlot(id: number): number {
     const slot = this.index.find(id - this.baseId);
-    return slot !== -1 && this.index.get(slot, STATE_BITS) !== REMOVED_BITS ? slot : -1;
+    return slot !== -1 && this.index.get(slot, STATE_BITS_COLUMN) !== REMOVED_BITS ? slot : -1;
   }
 
   stateAt(slot: number): number {
-    return stateOf(this.index.get(slot, STATE_BITS));
+    return stateOf(this.index.get(slot, STATE_BITS_COLUMN));
   }
 
   /** Like `stateAt`, but returns `BLOCKED` for a message that waits for its message group. */
   effectiveStateAt(slot: number): number {
     const state = this.stateAt(slot);
-    return state === STATES.delayed && this.dueAt(slot) === BLOCKED_DUE_TIME ? BLOCKED : state;
+    return state === STATES.delayed && this.dueAt(slot) === BLOCKED_DUE_TIME ? BLOCKED_STATE : state;
   }
 
   idAt(slot: number): number {
-    return this.baseId + this.index.get(slot, ID_OFFSET);
+    return this.baseId + this.index.get(slot, ID_OFFSET_COLUMN);
   }
 
   lengthAt(slot: number): number {
-    return this.index.get(slot, BODY_LENGTH);
+    return this.index.get(slot, BODY_LENGTH_COLUMN);
   }
 
   /** Returns a slice of the arena, which the caller must not modify. The page's bodies must be in memory. */
   bodyAt(slot: number): Buffer {
-    return this.arena.slice(this.index.get(slot, BODY_OFFSET), this.index.get(slot, BODY_LENGTH));
+    return this.arena.slice(this.index.get(slot, BODY_OFFSET_COLUMN), this.index.get(slot, BODY_LENGTH_COLUMN));
   }
 
   recordAt(slot: number): StateRecord {
     const { index } = this;
     return {
-      bits: index.get(slot, STATE_BITS),
-      due: index.getTime(slot, DUE_TIME),
-      holder: index.getTime(slot, HOLDER),
-      expiry: index.getTime(slot, EXPIRY),
+      bits: index.get(slot, STATE_BITS_COLUMN),
+      due: index.getTime(slot, DUE_TIME_COLUMN),
+      holder: index.getTime(slot, HOLDER_COLUMN),
+      expiry: index.getTime(slot, EXPIRY_COLUMN),
     };
   }
 
@@ -182,8 +182,8 @@ export class MessagePage implements PageSource {
     let earliestSlot = -1;
     let due = Number.POSITIVE_INFINITY;
     for (let slot = 0; slot < index.slotCount; slot++) {
-      const slotDue = index.getTime(slot, DUE_TIME);
-      if (slotDue === 0 || slotDue >= due || clockOf(this.stateAt(slot)) !== clock) continue;
+      const slotDue = index.getTime(slot, DUE_TIME_COLUMN);
+      if (slotDue === 0 || slotDue >= due || timerClockOf(this.stateAt(slot)) !== clock) continue;
       earliestSlot = slot;
       due = slotDue;
     }
@@ -192,23 +192,23 @@ export class MessagePage implements PageSource {
 
   /** The time at which the message's timer fires, in ms on the clock of its state. 0: no timer. */
   dueAt(slot: number): number {
-    return this.index.getTime(slot, DUE_TIME);
+    return this.index.getTime(slot, DUE_TIME_COLUMN);
   }
 
   /** Sets the page's timer on `clock`. Infinity cancels the timer. */
   setTimer(clock: TimerClock, time: number): void {
     const { backlogName, baseId } = this;
     const timers = this.context.timers[clock];
-    if (this.#timerTimes[clock] < Number.POSITIVE_INFINITY)
-      timers.delete([this.#timerTimes[clock], backlogName, baseId]);
-    this.#timerTimes[clock] = time;
+    if (this.#dueTimeByClock[clock] < Number.POSITIVE_INFINITY)
+      timers.delete([this.#dueTimeByClock[clock], backlogName, baseId]);
+    this.#dueTimeByClock[clock] = time;
     if (time < Number.POSITIVE_INFINITY) timers.put([time, backlogName, baseId], this);
   }
 
   forEachInFlight(visit: (id: number, session: number) => void): void {
     if (this.inFlightCount === 0) return;
     for (let slot = 0; slot < this.index.slotCount; slot++)
-      if (this.stateAt(slot) === STATES.taken) visit(this.idAt(slot), this.index.getTime(slot, HOLDER));
+      if (this.stateAt(slot) === STATES.taken) visit(this.idAt(slot), this.index.getTime(slot, HOLDER_COLUMN));
   }
 
   /** How long the page has had ready messages, in ms. Can be too low if the page was loaded from the state store. */
@@ -221,9 +221,9 @@ export class MessagePage implements PageSource {
     const { context } = this;
     const length = this.lengthAt(slot);
     this.#applyStateAndMarkDirty(slot, REMOVED_RECORD);
-    if (slot >= this.#storedSlots) {
+    if (slot >= this.#storedSlotCount) {
       // A message that is added and removed between two checkpoints is never written to the state store.
-      this.#unstoredCount--;
+      this.#unstoredMessageCount--;
       context.dirtyBytes -= MESSAGE_HEADER_BYTES + length;
     }
     this.liveCount--;
@@ -238,9 +238,10 @@ export class MessagePage implements PageSource {
     let bodyOffset = 0;
     for (let slot = 0; slot < this.index.slotCount; slot++) {
       const length = this.lengthAt(slot);
-      const bits = this.index.get(slot, STATE_BITS);
+      const bits = this.index.get(slot, STATE_BITS_COLUMN);
       const body = () => (row === undefined ? this.bodyAt(slot) : row.bodies.subarray(bodyOffset, bodyOffset + length));
-      if (bits !== REMOVED_BITS) yield [this.idAt(slot), body(), bits === NEW_BITS ? NEW_RECORD : this.recordAt(slot)];
+      if (bits !== REMOVED_BITS)
+        yield [this.idAt(slot), body(), bits === NEW_MESSAGE_BITS ? NEW_RECORD : this.recordAt(slot)];
       bodyOffset += length;
     }
   }
@@ -248,21 +249,21 @@ export class MessagePage implements PageSource {
   /** Disposes of a permanently empty page. Its memory is freed once a checkpoint in progress has written its rows. */
   dispose(): void {
     this.#isDisposed = true;
-    for (const clock of Object.values(CLOCKS)) this.setTimer(clock, Number.POSITIVE_INFINITY);
-    if (this.#storedSlots === 0) this.context.dirtyPages.delete(this);
+    for (const clock of Object.values(TIMER_CLOCKS)) this.setTimer(clock, Number.POSITIVE_INFINITY);
+    if (this.#storedSlotCount === 0) this.context.dirtyPages.delete(this);
     if (this.#pendingChanges === undefined) this.#freeMemory();
   }
 
   /** True if the page is in the state store or in the checkpoint in progress. */
   get isStored(): boolean {
-    return this.#storedSlots > 0;
+    return this.#storedSlotCount > 0;
   }
 
   /** True if the bodies are in memory and the state store has all of them. */
   get isEvictable(): boolean {
     return (
       this.arena.allocatedBytes > 0 &&
-      this.#unstoredCount === 0 &&
+      this.#unstoredMessageCount === 0 &&
       this.#pendingChanges === undefined &&
       !this.#isAwaitingFlush
     );
@@ -280,9 +281,9 @@ export class MessagePage implements PageSource {
     const { bodies } = this.#readBodiesRow();
     let bodyOffset = 0;
     let start = 0;
-    for (let slot = 0; slot < this.#storedSlots; slot++) {
+    for (let slot = 0; slot < this.#storedSlotCount; slot++) {
       if (slot === this.#firstLiveSlot) start = bodyOffset;
-      index.set(slot, BODY_OFFSET, bodyOffset - start);
+      index.set(slot, BODY_OFFSET_COLUMN, bodyOffset - start);
       bodyOffset += this.lengthAt(slot);
     }
     this.arena.append(bodies.subarray(start));
@@ -300,7 +301,7 @@ export class MessagePage implements PageSource {
       index.add(row.idOffsetAt(slot), length, bodyOffset);
       bodyOffset += length;
     }
-    this.liveCount = this.readyCount = this.#storedSlots = row.count;
+    this.liveCount = this.readyCount = this.#storedSlotCount = row.count;
     this.#counts.add(STATES.ready, row.count);
     this.bytes = bodyOffset;
     context.messageCount += row.count;
@@ -312,8 +313,8 @@ export class MessagePage implements PageSource {
   /** Applies the page's stored states row. Throws if the row is malformed. */
   loadStates(value: Buffer): void {
     const { index, context } = this;
-    decodeStatesRow(value, this.#storedSlots, (slot, bits, due, holder, expiry) => {
-      if (bits !== NEW_BITS) this.#applyState(slot, { bits, due, holder, expiry });
+    decodeStatesRow(value, this.#storedSlotCount, (slot, bits, due, holder, expiry) => {
+      if (bits !== NEW_MESSAGE_BITS) this.#applyState(slot, { bits, due, holder, expiry });
       if (bits !== REMOVED_BITS) return;
       this.liveCount--;
       this.bytes -= this.lengthAt(slot);
@@ -328,25 +329,25 @@ export class MessagePage implements PageSource {
   /** Captures the page's changes for a checkpoint. Returns true if there are rows to write. */
   beginCheckpoint(): boolean {
     const emptyStatesChange = this.#hasStatesRow ? 'delete' : 'none';
-    if (this.liveCount === 0 && this.#storedSlots > 0) {
+    if (this.liveCount === 0 && this.#storedSlotCount > 0) {
       this.#pendingChanges = new PageChanges(this, 0, 0, 'delete', emptyStatesChange);
-    } else if (this.#unstoredCount > 0 || this.#isSparse) {
+    } else if (this.#unstoredMessageCount > 0 || this.#isSparse) {
       this.index.compact();
       this.#firstLiveSlot = 0;
       this.#readyCursor = this.readyCount === 0 ? this.index.slotCount : this.nextReadySlot(-1);
-      this.#storedSlots = this.index.slotCount;
-      this.#unstoredCount = 0;
+      this.#storedSlotCount = this.index.slotCount;
+      this.#unstoredMessageCount = 0;
       this.#pendingChanges = new PageChanges(
         this,
-        this.#storedSlots,
+        this.#storedSlotCount,
         this.bytes,
         'put',
-        this.#nonDefaultCount > 0 ? 'put' : emptyStatesChange,
+        this.#nonDefaultStateCount > 0 ? 'put' : emptyStatesChange,
       );
-      this.#hasStatesRow = this.#nonDefaultCount > 0;
+      this.#hasStatesRow = this.#nonDefaultStateCount > 0;
       this.#sealIfLarge();
     } else if (this.#hasChangedStates) {
-      this.#pendingChanges = new PageChanges(this, this.#storedSlots, 0, 'none', 'put');
+      this.#pendingChanges = new PageChanges(this, this.#storedSlotCount, 0, 'none', 'put');
       this.#hasStatesRow = true;
     }
     this.#hasChangedStates = false;
@@ -367,7 +368,7 @@ export class MessagePage implements PageSource {
   }
 
   #applyStateAndMarkDirty(slot: number, record: StateRecord): void {
-    if (slot < this.#storedSlots) {
+    if (slot < this.#storedSlotCount) {
       this.#pendingChanges?.captureStates();
       this.#hasChangedStates = true;
       this.context.dirtyBytes += DIRTY_BYTES_PER_STATE_CHANGE;
@@ -379,25 +380,25 @@ export class MessagePage implements PageSource {
   /** Stores a message's new state and updates all counts, without marking the page for the next checkpoint. */
   #applyState(slot: number, { bits, due, holder, expiry }: StateRecord): void {
     const { index, context } = this;
-    const oldBits = index.get(slot, STATE_BITS);
+    const oldBits = index.get(slot, STATE_BITS_COLUMN);
     const oldState = stateOf(oldBits) === STATES.delayed ? this.effectiveStateAt(slot) : stateOf(oldBits);
-    const newState = stateOf(bits) === STATES.delayed && due === BLOCKED_DUE_TIME ? BLOCKED : stateOf(bits);
+    const newState = stateOf(bits) === STATES.delayed && due === BLOCKED_DUE_TIME ? BLOCKED_STATE : stateOf(bits);
     const [oldHolder, newHolder] = [
-      oldState === STATES.taken ? index.getTime(slot, HOLDER) : 0,
+      oldState === STATES.taken ? index.getTime(slot, HOLDER_COLUMN) : 0,
       newState === STATES.taken ? holder : 0,
     ];
     if (oldHolder !== newHolder) context.inFlight.transfer(oldHolder, newHolder);
-    index.set(slot, STATE_BITS, bits);
+    index.set(slot, STATE_BITS_COLUMN, bits);
     if (index.hasTimes || due + holder + expiry > 0) {
-      index.setTime(slot, DUE_TIME, due);
-      index.setTime(slot, HOLDER, holder);
-      index.setTime(slot, EXPIRY, expiry);
-      const clock = clockOf(newState);
-      if (due > 0 && due < this.#timerTimes[clock]) this.setTimer(clock, due);
+      index.setTime(slot, DUE_TIME_COLUMN, due);
+      index.setTime(slot, HOLDER_COLUMN, holder);
+      index.setTime(slot, EXPIRY_COLUMN, expiry);
+      const clock = timerClockOf(newState);
+      if (due > 0 && due < this.#dueTimeByClock[clock]) this.setTimer(clock, due);
     }
     const nonDefaultDelta = Number(needsFullStateBits(bits)) - Number(needsFullStateBits(oldBits));
-    this.#nonDefaultCount += nonDefaultDelta;
-    context.nonDefaultCount += nonDefaultDelta;
+    this.#nonDefaultStateCount += nonDefaultDelta;
+    context.nonDefaultStateCount += nonDefaultDelta;
     if (oldState === newState) return;
     if (oldState === STATES.dead) this.#counts.adjustDeadLetters(-1, -this.lengthAt(slot));
     else if (newState === STATES.dead) this.#counts.adjustDeadLetters(1, this.lengthAt(slot));
@@ -414,27 +415,27 @@ export class MessagePage implements PageSource {
   }
 
   get #isSparse(): boolean {
-    return this.#hasChangedStates && !this.isEvicted && this.liveCount < this.#storedSlots * SPARSE_PAGE_RATIO;
+    return this.#hasChangedStates && !this.isEvicted && this.liveCount < this.#storedSlotCount * SPARSE_PAGE_RATIO;
   }
 
   /** Returns the first slot at or after `slot` whose message is not removed, or the slot count if there is none. */
   #nextLiveSlot(slot: number): number {
     const { index } = this;
     let candidate = slot;
-    while (candidate < index.slotCount && index.get(candidate, STATE_BITS) === REMOVED_BITS) candidate++;
+    while (candidate < index.slotCount && index.get(candidate, STATE_BITS_COLUMN) === REMOVED_BITS) candidate++;
     return candidate;
   }
 
   #markDirty(): void {
     const { context } = this;
-    if (this.#dirtyGeneration === context.generation) return;
-    this.#dirtyGeneration = context.generation;
+    if (this.#dirtyGeneration === context.checkpointGeneration) return;
+    this.#dirtyGeneration = context.checkpointGeneration;
     context.dirtyPages.add(this);
   }
 
   #sealIfLarge(): void {
     this.#isSealed =
-      this.#storedSlots >= PAGE_MESSAGES_MAX * SEAL_FILL_RATIO || this.bytes >= ARENA_BYTES_MAX * SEAL_FILL_RATIO;
+      this.#storedSlotCount >= PAGE_MESSAGES_MAX * SEAL_FILL_RATIO || this.bytes >= ARENA_BYTES_MAX * SEAL_FILL_RATIO;
   }
 
   #freeMemory(): void {
@@ -449,11 +450,11 @@ export class MessagePage implements PageSource {
     const page = `the message page at ${baseId} of queue ${backlogName}`;
     if (value === undefined) throw new Error(`${page} is neither in memory nor in the state store`);
     const row = new BodiesRow(value);
-    if (row.count !== this.#storedSlots)
-      throw new Error(`${page} should have ${this.#storedSlots} messages, but the state store has ${row.count}`);
+    if (row.count !== this.#storedSlotCount)
+      throw new Error(`${page} should have ${this.#storedSlotCount} messages, but the state store has ${row.count}`);
     for (let slot = 0; slot < row.count; slot++) {
       const length = this.lengthAt(slot);
-      if (row.idOffsetAt(slot) !== this.index.get(slot, ID_OFFSET) || row.bodyLengthAt(slot) !== length)
+      if (row.idOffsetAt(slot) !== this.index.get(slot, ID_OFFSET_COLUMN) || row.bodyLengthAt(slot) !== length)
         throw new Error(
           `message ${this.idAt(slot)} of queue ${backlogName} has ${length} bytes, but in the state store` +
             ` message ${baseId + row.idOffsetAt(slot)} has ${row.bodyLengthAt(slot)}`,
@@ -463,11 +464,11 @@ export class MessagePage implements PageSource {
   }
 }
 
-function clockOf(state: number): TimerClock {
-  return state === STATES.taken ? CLOCKS.cluster : CLOCKS.wall;
+function timerClockOf(state: number): TimerClock {
+  return state === STATES.taken ? TIMER_CLOCKS.cluster : TIMER_CLOCKS.wall;
 }
 
 /** True if a message is neither new nor removed, so that the one-bit format of the states row cannot store it. */
 function needsFullStateBits(bits: number): boolean {
-  return bits !== REMOVED_BITS && bits !== NEW_BITS;
+  return bits !== REMOVED_BITS && bits !== NEW_MESSAGE_BITS;
 }

@@ -46,7 +46,7 @@ export class MessageQueue {
   }
 
   get size(): number {
-    return this.#totals.size;
+    return this.#totals.messageCount;
   }
 
   get bytes(): number {

@@ -8,14 +8,14 @@
 
 import type { Instant } from '../../engine/service.js';
 import { ROWS_VERSION, type RowSink, type RowStore } from '../../engine/tables/row-store.js';
-import { earliest } from '../../engine/tables/table.js';
+import { lowestKeyElement } from '../../engine/tables/table.js';
 import { compareStrings } from '../../engine/tables/table-keys.js';
 import type { Backlog } from './backlog.js';
 import type { InFlightCounts, MessageVolume } from './counts.js';
 import type { MessagePage } from './message-page.js';
 import { MessageQueue, parseBacklogName } from './message-queue.js';
 import { PAGE_KEY, type ReadStoredRow, ROW_KIND } from './row-formats.js';
-import { CLOCKS, compareTimerKeys, StoreContext, type TimerClock } from './store-context.js';
+import { compareTimerKeys, StoreContext, TIMER_CLOCKS, type TimerClock } from './store-context.js';
 
 export const MESSAGES_TABLE = 'messages';
 
@@ -49,7 +49,7 @@ export class MessageStore implements RowStore {
   #checkpointPages: readonly MessagePage[] | undefined;
   #nextPageToWrite = 0;
   /** After an eviction that freed too little, the next attempt waits until resident bodies exceed this size. */
-  #evictionRetryBytes = 0;
+  #nextEvictionAtBytes = 0;
 
   /** `readRow` reads an existing state store row by its key without the table name. `evictBodies` requires it. */
   constructor(readRow?: ReadStoredRow) {
@@ -102,13 +102,13 @@ export class MessageStore implements RowStore {
 
   /** A lower bound of the time at which the next message timer on `clock` is due. */
   nextTimerTime(clock: TimerClock): number {
-    return earliest(this.#context.timers[clock]);
+    return lowestKeyElement(this.#context.timers[clock]);
   }
 
   /** Returns the message whose timer is the most overdue, if any. Backlog name and message ID break ties. */
   firstDue({ time, date }: Instant): DueMessage | undefined {
-    const byClusterTime = this.#firstDueOnClock(CLOCKS.cluster, time);
-    const byWallClock = this.#firstDueOnClock(CLOCKS.wall, date);
+    const byClusterTime = this.#firstDueOnClock(TIMER_CLOCKS.cluster, time);
+    const byWallClock = this.#firstDueOnClock(TIMER_CLOCKS.wall, date);
     const first =
       byClusterTime === undefined || (byWallClock !== undefined && isDueBefore(byWallClock, byClusterTime))
         ? byWallClock
@@ -128,7 +128,7 @@ export class MessageStore implements RowStore {
     let inFlightCount = 0;
     for (const session of sessions) inFlightCount += this.inFlight.countOf(session);
     if (inFlightCount === 0) return messages;
-    for (const [, page] of this.#context.timers[CLOCKS.cluster].scan())
+    for (const [, page] of this.#context.timers[TIMER_CLOCKS.cluster].scan())
       page.forEachInFlight((id, session) => {
         if (sessions.has(session)) messages.push([parseBacklogName(page.backlogName).queue, id, session]);
       });
@@ -153,7 +153,7 @@ export class MessageStore implements RowStore {
   }
 
   get version(): number {
-    return this.#context.nonDefaultCount > 0 ? 3 : ROWS_VERSION.oldest;
+    return this.#context.nonDefaultStateCount > 0 ? 3 : ROWS_VERSION.oldest;
   }
 
   get resident(): number {
@@ -176,7 +176,7 @@ export class MessageStore implements RowStore {
     const pages = [...this.#context.dirtyPages].filter((page) => page.beginCheckpoint());
     this.#checkpointPages = pages.sort((a, b) => compareStrings(a.backlogName, b.backlogName) || a.baseId - b.baseId);
     this.#nextPageToWrite = 0;
-    this.#context.generation++;
+    this.#context.checkpointGeneration++;
     this.#context.dirtyPages = new Set();
     this.#context.dirtyBytes = 0;
   }
@@ -194,7 +194,7 @@ export class MessageStore implements RowStore {
       throw new Error('a checkpoint view of the messages was flushed before all its rows were read');
     for (const page of checkpointPages) page.onCheckpointFlushed();
     this.#checkpointPages = undefined;
-    this.#evictionRetryBytes = 0;
+    this.#nextEvictionAtBytes = 0;
   }
 
   load(key: Buffer, value: Buffer): void {
@@ -211,7 +211,7 @@ export class MessageStore implements RowStore {
    * be consumed last. Call this after a checkpoint is flushed, and when `residentBytes` has grown.
    */
   evictBodies(bytes_max: number): void {
-    if (this.#context.residentBytes <= Math.max(bytes_max, this.#evictionRetryBytes)) return;
+    if (this.#context.residentBytes <= Math.max(bytes_max, this.#nextEvictionAtBytes)) return;
     const candidates: { page: MessagePage; bytesAhead: number }[] = [];
     for (const queue of this.#queuesByName.values())
       for (const { pages } of queue.backlogs()) {
@@ -227,7 +227,7 @@ export class MessageStore implements RowStore {
       if (this.#context.residentBytes <= targetBytes) return;
       page.evictBodies();
     }
-    this.#evictionRetryBytes = this.#context.residentBytes + bytes_max * EVICTION_HEADROOM_RATIO;
+    this.#nextEvictionAtBytes = this.#context.residentBytes + bytes_max * EVICTION_HEADROOM_RATIO;
   }
 
   /**

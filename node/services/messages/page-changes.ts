@@ -4,7 +4,7 @@
  */
 import type { RowSink } from '../../engine/tables/row-store.js';
 import type { BodyArena } from './arena.js';
-import { BODY_LENGTH, BODY_OFFSET, ID_OFFSET, type PageIndex } from './page-index.js';
+import { BODY_LENGTH_COLUMN, BODY_OFFSET_COLUMN, ID_OFFSET_COLUMN, type PageIndex } from './page-index.js';
 import { BodiesRowWriter, encodePageKey, encodeStatesRow, ROW_KIND } from './row-formats.js';
 
 export type PageRowChange = 'none' | 'put' | 'delete';
@@ -70,9 +70,9 @@ export class PageChanges {
     let start = 0;
     let end = 0;
     for (let slot = 0; slot < this.#slotCount; slot++) {
-      const length = index.get(slot, BODY_LENGTH);
-      const arenaOffset = index.get(slot, BODY_OFFSET);
-      writer.addHeader(index.get(slot, ID_OFFSET), length);
+      const length = index.get(slot, BODY_LENGTH_COLUMN);
+      const arenaOffset = index.get(slot, BODY_OFFSET_COLUMN);
+      writer.addHeader(index.get(slot, ID_OFFSET_COLUMN), length);
       if (arenaOffset !== end) {
         writer.appendBodies(arena.slice(start, end - start));
         start = arenaOffset;

@@ -3,8 +3,8 @@
  * once any message state has changed. The first byte of each row is its format number, counted per kind of row.
  */
 import { tupleKey } from '../../engine/tables/table-keys.js';
-import { DUE_TIME, EXPIRY, HOLDER, type PageIndex, STATE_BITS } from './page-index.js';
-import { isValidStateBits, NEW_BITS, REMOVED_BITS } from './state-bits.js';
+import { DUE_TIME_COLUMN, EXPIRY_COLUMN, HOLDER_COLUMN, type PageIndex, STATE_BITS_COLUMN } from './page-index.js';
+import { isValidStateBits, NEW_MESSAGE_BITS, REMOVED_BITS } from './state-bits.js';
 
 /** Synchronously reads a row from the state store. Returns undefined if the row does not exist. */
 export type ReadStoredRow = (key: Buffer) => Buffer | undefined;
@@ -20,12 +20,12 @@ const BODIES_FORMAT = 1;
 const REMOVED_BITMAP_FORMAT = 1;
 const STATE_BITS_FORMAT = 2;
 /** Format of a states row with the state bits of all messages, followed by their time columns. */
-const STATE_TIMES_FORMAT = 3;
+const STATES_WITH_TIMES_FORMAT = 3;
 
 /** The header of a bodies row: the format number (1 byte) and the message count (2 bytes). */
-const HEADER_BYTES = 3;
+const BODIES_HEADER_BYTES = 3;
 const UINT32_BYTES = 4;
-const TIME_COLUMNS = [DUE_TIME, HOLDER, EXPIRY] as const;
+const TIME_COLUMNS = [DUE_TIME_COLUMN, HOLDER_COLUMN, EXPIRY_COLUMN] as const;
 const TIME_BYTES = 8;
 /** Bytes per message in a bodies row, excluding the body: its ID offset and its body length. */
 export const MESSAGE_HEADER_BYTES = 2 * UINT32_BYTES;
@@ -36,30 +36,30 @@ export function encodePageKey(queue: string, baseId: number, kind: PageRowKind):
 
 /** Writes a bodies row: header, ID offsets, body lengths, then the bodies. */
 export class BodiesRowWriter {
-  readonly #value: Buffer;
-  readonly #lengthsDistance: number;
-  #headerPosition = HEADER_BYTES;
+  readonly #rowBytes: Buffer;
+  readonly #idToLengthOffset: number;
+  #headerPosition = BODIES_HEADER_BYTES;
   #bodyPosition: number;
 
   /** `count` is the number of messages, and `bytes` is the total size of their bodies. */
   constructor(count: number, bytes: number, allocate: (bytes: number) => Buffer) {
-    const bodiesStart = HEADER_BYTES + count * MESSAGE_HEADER_BYTES;
-    this.#value = allocate(bodiesStart + bytes);
-    this.#lengthsDistance = count * UINT32_BYTES;
+    const bodiesStart = BODIES_HEADER_BYTES + count * MESSAGE_HEADER_BYTES;
+    this.#rowBytes = allocate(bodiesStart + bytes);
+    this.#idToLengthOffset = count * UINT32_BYTES;
     this.#bodyPosition = bodiesStart;
-    this.#value[0] = BODIES_FORMAT;
-    this.#value.writeUInt16LE(count, 1);
+    this.#rowBytes[0] = BODIES_FORMAT;
+    this.#rowBytes.writeUInt16LE(count, 1);
   }
 
   addHeader(idOffset: number, length: number): void {
     const headerPosition = this.#headerPosition;
-    this.#value.writeUInt32LE(idOffset, headerPosition);
-    this.#value.writeUInt32LE(length, headerPosition + this.#lengthsDistance);
+    this.#rowBytes.writeUInt32LE(idOffset, headerPosition);
+    this.#rowBytes.writeUInt32LE(length, headerPosition + this.#idToLengthOffset);
     this.#headerPosition = headerPosition + UINT32_BYTES;
   }
 
   appendBodies(bodies: Buffer): void {
-    this.#bodyPosition += bodies.copy(this.#value, this.#bodyPosition);
+    this.#bodyPosition += bodies.copy(this.#rowBytes, this.#bodyPosition);
   }
 }
 
@@ -67,16 +67,16 @@ export class BodiesRow {
   readonly count: number;
   /** All message bodies concatenated, as a slice of the row. */
   readonly bodies: Buffer;
-  readonly #value: Buffer;
+  readonly #rowBytes: Buffer;
 
   /** @throws Error if `value` is not a valid bodies row in a supported format */
   constructor(value: Buffer) {
     checkFormat(value, BODIES_FORMAT, 'messages are');
-    const count = value.length < HEADER_BYTES ? 0 : value.readUInt16LE(1);
-    const start = HEADER_BYTES + count * MESSAGE_HEADER_BYTES;
+    const count = value.length < BODIES_HEADER_BYTES ? 0 : value.readUInt16LE(1);
+    const start = BODIES_HEADER_BYTES + count * MESSAGE_HEADER_BYTES;
     if (count === 0 || start > value.length) throw new Error('a row of messages is truncated');
     this.count = count;
-    this.#value = value;
+    this.#rowBytes = value;
     this.bodies = value.subarray(start);
     let bytes = 0;
     for (let slot = 0; slot < count; slot++) {
@@ -89,11 +89,11 @@ export class BodiesRow {
   }
 
   idOffsetAt(slot: number): number {
-    return this.#value.readUInt32LE(HEADER_BYTES + slot * UINT32_BYTES);
+    return this.#rowBytes.readUInt32LE(BODIES_HEADER_BYTES + slot * UINT32_BYTES);
   }
 
   bodyLengthAt(slot: number): number {
-    return this.#value.readUInt32LE(HEADER_BYTES + (this.count + slot) * UINT32_BYTES);
+    return this.#rowBytes.readUInt32LE(BODIES_HEADER_BYTES + (this.count + slot) * UINT32_BYTES);
   }
 }
 
@@ -101,12 +101,12 @@ export class BodiesRow {
 export function encodeStatesRow(index: PageIndex, count: number): Buffer {
   let format = REMOVED_BITMAP_FORMAT;
   for (let slot = 0; slot < count; slot++) {
-    const bits = index.get(slot, STATE_BITS);
-    if (bits === REMOVED_BITS || bits === NEW_BITS) continue;
+    const bits = index.get(slot, STATE_BITS_COLUMN);
+    if (bits === REMOVED_BITS || bits === NEW_MESSAGE_BITS) continue;
     format = STATE_BITS_FORMAT;
     if (!index.hasTimes) break;
     if (TIME_COLUMNS.some((column) => index.getTime(slot, column) > 0)) {
-      format = STATE_TIMES_FORMAT;
+      format = STATES_WITH_TIMES_FORMAT;
       break;
     }
   }
@@ -117,9 +117,9 @@ export function encodeStatesRow(index: PageIndex, count: number): Buffer {
   );
   value[0] = format;
   for (let slot = 0; slot < count; slot++) {
-    const bits = index.get(slot, STATE_BITS);
+    const bits = index.get(slot, STATE_BITS_COLUMN);
     value.writeUInt32LE(bits, 1 + slot * UINT32_BYTES);
-    if (format === STATE_TIMES_FORMAT && bits !== REMOVED_BITS)
+    if (format === STATES_WITH_TIMES_FORMAT && bits !== REMOVED_BITS)
       for (const column of TIME_COLUMNS)
         value.writeDoubleLE(index.getTime(slot, column), timePosition(count, slot, column));
   }
@@ -133,12 +133,12 @@ export function decodeStatesRow(
   visit: (slot: number, bits: number, due: number, holder: number, expiry: number) => void,
 ): void {
   const format = value[0];
-  if (format !== REMOVED_BITMAP_FORMAT && format !== STATE_BITS_FORMAT && format !== STATE_TIMES_FORMAT)
+  if (format !== REMOVED_BITMAP_FORMAT && format !== STATE_BITS_FORMAT && format !== STATES_WITH_TIMES_FORMAT)
     throw new Error(
-      `message states are stored in format ${format}; this version reads formats up to ${STATE_TIMES_FORMAT}`,
+      `message states are stored in format ${format}; this version reads formats up to ${STATES_WITH_TIMES_FORMAT}`,
     );
   const bitsBytes = count * UINT32_BYTES;
-  const timesBytes = format === STATE_TIMES_FORMAT ? count * TIME_COLUMNS.length * TIME_BYTES : 0;
+  const timesBytes = format === STATES_WITH_TIMES_FORMAT ? count * TIME_COLUMNS.length * TIME_BYTES : 0;
   const bytes = format === REMOVED_BITMAP_FORMAT ? (count + 7) >>> 3 : bitsBytes + timesBytes;
   if (value.length !== 1 + bytes) throw new Error(`a row of message states has the wrong length for ${count} messages`);
   const readTime = (slot: number, column: (typeof TIME_COLUMNS)[number]) => {
@@ -150,12 +150,12 @@ export function decodeStatesRow(
   for (let slot = 0; slot < count; slot++) {
     if (format === REMOVED_BITMAP_FORMAT) {
       const isRemoved = ((value[1 + (slot >>> 3)] as number) & (1 << (slot & 7))) !== 0;
-      visit(slot, isRemoved ? REMOVED_BITS : NEW_BITS, 0, 0, 0);
+      visit(slot, isRemoved ? REMOVED_BITS : NEW_MESSAGE_BITS, 0, 0, 0);
       continue;
     }
     const bits = value.readUInt32LE(1 + slot * UINT32_BYTES);
     if (!isValidStateBits(bits)) throw new Error(`a row of message states has the invalid state bits ${bits}`);
-    visit(slot, bits, readTime(slot, DUE_TIME), readTime(slot, HOLDER), readTime(slot, EXPIRY));
+    visit(slot, bits, readTime(slot, DUE_TIME_COLUMN), readTime(slot, HOLDER_COLUMN), readTime(slot, EXPIRY_COLUMN));
   }
 }
 
@@ -167,7 +167,7 @@ function encodeRemovedBitmap(index: PageIndex, count: number): Buffer {
   const value = Buffer.alloc(1 + ((count + 7) >>> 3));
   value[0] = REMOVED_BITMAP_FORMAT;
   for (let slot = 0; slot < count; slot++) {
-    if (index.get(slot, STATE_BITS) !== REMOVED_BITS) continue;
+    if (index.get(slot, STATE_BITS_COLUMN) !== REMOVED_BITS) continue;
     const byteIndex = 1 + (slot >>> 3);
     value[byteIndex] = (value[byteIndex] as number) | (1 << (slot & 7));
   }

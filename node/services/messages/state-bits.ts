@@ -5,7 +5,7 @@
 
 export const REMOVED_BITS = 0;
 /** The state bits of a message that is ready and has never been delivered. */
-export const NEW_BITS = 1;
+export const NEW_MESSAGE_BITS = 1;
 
 /**
  * The states of a message. `reserved`: delivered, and deleted once the consumer confirms its arrival. `taken`: in
@@ -17,7 +17,7 @@ const STATE_MAX = STATES.dead;
 /** The due time of a delayed message that waits for its message group instead of a point in time. */
 export const BLOCKED_DUE_TIME = Number.MAX_SAFE_INTEGER;
 /** The pseudo-state in counts and scans of a message that waits for its message group. It is never stored. */
-export const BLOCKED = STATE_MAX + 1;
+export const BLOCKED_STATE = STATE_MAX + 1;
 
 const STATE_WIDTH = 3;
 const FAILURES_WIDTH = 8;

@@ -13,13 +13,13 @@ export const compareTimerKeys = TIMER_KEY.compare;
  * The clocks for message timers. In-flight messages use cluster time, which stops while the cluster is down, so that
  * workers lose none of their visibility timeout. Delays and expiry use wall-clock time.
  */
-export const CLOCKS = { cluster: 0, wall: 1 } as const;
-export type TimerClock = (typeof CLOCKS)[keyof typeof CLOCKS];
+export const TIMER_CLOCKS = { cluster: 0, wall: 1 } as const;
+export type TimerClock = (typeof TIMER_CLOCKS)[keyof typeof TIMER_CLOCKS];
 
 export class StoreContext<Page = unknown, Backlog = unknown> {
   readonly readRow: ReadStoredRow;
   /** The number of the current checkpoint interval, starting at 1. */
-  generation = 1;
+  checkpointGeneration = 1;
   /** Pages that have changed since the last checkpoint began, in no particular order. */
   dirtyPages = new Set<Page>();
   /** Cluster time of the log entry being applied, in ms. */
@@ -37,7 +37,7 @@ export class StoreContext<Page = unknown, Backlog = unknown> {
   /** Total size of all message bodies, including evicted ones. */
   bytes = 0;
   /** Number of messages whose state bits differ from those of a new message. */
-  nonDefaultCount = 0;
+  nonDefaultStateCount = 0;
   nonEmptyQueueCount = 0;
   residentBytes = 0;
   indexBytes = 0;

@@ -14,9 +14,10 @@ export function* queueWaitClaims(
   lifecycle: MessageLifecycle,
 ): Iterable<WaitClaim> {
   for (const session of sessions) {
-    for (const { name, lane } of waiters.ofSession(session)) yield { session, lane, need: writeAccess('queue', name) };
-    for (const { name, lane } of lifecycle.events.listenersOf(session))
-      yield { session, lane, need: readAccess('queue', name) };
+    for (const { name, sequence } of waiters.ofSession(session))
+      yield { session, sequence, requirement: writeAccess('queue', name) };
+    for (const { name, sequence } of lifecycle.events.listenersOf(session))
+      yield { session, sequence, requirement: readAccess('queue', name) };
   }
 }
 
@@ -32,7 +33,7 @@ export function* queueHoldClaims(
 ): Iterable<HoldClaim> {
   const createClaim = (session: number, queue: string, release: (at: Position) => void): HoldClaim => ({
     session,
-    need: writeAccess('queue', queue),
+    requirement: writeAccess('queue', queue),
     end(at, effects) {
       messages.setTime(at.time);
       release(at);

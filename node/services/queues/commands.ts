@@ -21,7 +21,7 @@ import { firstMessageIds, purgeMessages, redriveDeadLetters, removeMessage } fro
 import type { MessageLifecycle } from './message-lifecycle.js';
 import { ProduceHandler, volumeOf } from './produce-handler.js';
 import { checkReceipt, completeJob, failJob, type ReceiptStatus, rejectJob, releaseJob } from './settlement.js';
-import { BASIC_STATE_MASKS, basicStateName, STATE_MASKS, stateNameAt } from './state-names.js';
+import { LEGACY_STATE_MASKS, legacyStateName, STATE_MASKS, stateNameAt } from './state-names.js';
 import { encodeAckResults, encodeMessageIds } from './wire.js';
 
 export interface QueueCommandContext {
@@ -102,7 +102,7 @@ export class QueueCommands {
     const results = receipts.map(([id, delivery]): [number, number] => {
       const { code, delivery: currentDelivery, location } = this.#checkAndCountReceipt(queue, id, delivery);
       if (location !== undefined) completeJob(this.#lifecycle, queue, location, at);
-      else this.#lifecycle.endRemovedDelivery(queue, id, delivery);
+      else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
       return [code, currentDelivery];
     });
     serveWaiters(queue);
@@ -120,7 +120,7 @@ export class QueueCommands {
   ): Outcome {
     const { code, delivery: currentDelivery, location } = this.#checkAndCountReceipt(queue, id, delivery);
     if (location !== undefined) completeJob(this.#lifecycle, queue, location, at, value);
-    else this.#lifecycle.endRemovedDelivery(queue, id, delivery);
+    else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     serveWaiters(queue);
     return encodeResult([code, currentDelivery]);
   }
@@ -141,7 +141,7 @@ export class QueueCommands {
   }
 
   /** For compatibility, `queue.set` reapplies the deduplication window even if the argument omits it. */
-  setPositional(argument: ArgumentOf<'queue.set'>, context: QueueCommandContext): Outcome {
+  setPositionalSettings(argument: ArgumentOf<'queue.set'>, context: QueueCommandContext): Outcome {
     const { settings } = this.#lifecycle;
     const change = { dedup_window_ms: settings.get(context.queue).dedup_window_ms, ...fromPositional(argument) };
     return this.#changeSettings(change, context) ?? encodeResult(toPositional(settings.get(context.queue)));
@@ -193,7 +193,7 @@ export class QueueCommands {
         id,
       });
     // A redriven job that is blocked must not run concurrently with the active job of its message group.
-    const isBlocked = at.rules >= RULES_V4 && stateNameAt(location) === 'blocked';
+    const isBlocked = at.rulesVersion >= RULES_V4 && stateNameAt(location) === 'blocked';
     if (receipt.code === ACK_STATUS.late && (isBlocked || availableConcurrency(this.#lifecycle, queue) <= 0))
       return rejection(
         'STALE_RECEIPT',
@@ -212,7 +212,7 @@ export class QueueCommands {
     [id, delivery, reason]: ArgumentOf<'queue.reject'>,
     { queue, at, serveWaiters }: QueueCommandContext,
   ): Outcome {
-    if (this.#lifecycle.endRemovedDelivery(queue, id, delivery)) serveWaiters(queue);
+    if (this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery)) serveWaiters(queue);
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     const { page, slot } = receipt.location;
@@ -238,14 +238,15 @@ export class QueueCommands {
   }
 
   purge([state]: ArgumentOf<'queue.purge'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
-    const stateMask = state === '' ? DEFAULT_PURGE_MASK : BASIC_STATE_MASKS[state] & ~(1 << STATES.reserved);
+    const stateMask = state === '' ? DEFAULT_PURGE_MASK : LEGACY_STATE_MASKS[state] & ~(1 << STATES.reserved);
     const countBefore = this.#lifecycle.countInStates(queue, stateMask);
     const ids = firstMessageIds(this.#lifecycle.messages.find(queue), stateMask, moves_per_command_max.value);
     const count = ids.length;
     purgeMessages(this.#lifecycle, queue, ids, at);
     // Count before serving waiters, which can put other messages in flight. Under `RULES_V4`, also exclude the jobs
     // that this purge has unblocked, or the client would continue and purge their whole message group.
-    const remaining = at.rules >= RULES_V4 ? countBefore - count : this.#lifecycle.countInStates(queue, stateMask);
+    const remaining =
+      at.rulesVersion >= RULES_V4 ? countBefore - count : this.#lifecycle.countInStates(queue, stateMask);
     serveWaiters(queue);
     return encodeResult([count, remaining]);
   }
@@ -280,7 +281,7 @@ export class QueueCommands {
     delivery: number,
     settle: (location: MessageLocation) => void,
   ): Outcome {
-    if (this.#lifecycle.endRemovedDelivery(queue, id, delivery)) serveWaiters(queue);
+    if (this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery)) serveWaiters(queue);
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     // If the visibility timeout has expired, the message has already been failed and requeued.
@@ -288,7 +289,7 @@ export class QueueCommands {
     const location = this.#lifecycle.messages.find(queue)?.find(id);
     const { bits, due } = location?.page.recordAt(location.slot) ?? NEW_RECORD;
     serveWaiters(queue);
-    const state = basicStateName(bits);
+    const state = legacyStateName(bits);
     return encodeResult([state, state === 'delayed' ? due - at.date : 0]);
   }
 

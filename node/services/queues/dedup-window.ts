@@ -28,10 +28,10 @@ class DedupIdStore extends MessageStore {
 }
 
 export class DedupWindow {
-  readonly #windowOf: (queue: string) => number;
+  readonly #windowDurationOf: (queue: string) => number;
   readonly #ids = new DedupIdStore();
   /** For each queue, the message ID up to which all deduplication IDs are invalidated. */
-  readonly #invalidatedUpTo: Table<string, number>;
+  readonly #invalidatedUpToByQueue: Table<string, number>;
   /** Derived index: for each queue, the message IDs by the hash of their deduplication ID. */
   readonly #hashIndexByQueue = new Map<string, HashIndex>();
   /** Derived index of (cluster time at which the queue's oldest deduplication ID expires, queue). */
@@ -41,9 +41,9 @@ export class DedupWindow {
   readonly #expiryByQueue = new Map<string, number>();
 
   constructor(tables: Tables, windowOf: (queue: string) => number) {
-    this.#windowOf = windowOf;
+    this.#windowDurationOf = windowOf;
     tables.add(DEDUP_IDS_TABLE, this.#ids);
-    this.#invalidatedUpTo = tables.open('queues.forgotten', stringKey, { ...numberRow, since: 4 });
+    this.#invalidatedUpToByQueue = tables.open('queues.forgotten', stringKey, { ...numberRow, since: 4 });
   }
 
   onRestored(): void {
@@ -112,7 +112,7 @@ export class DedupWindow {
 
   /** Invalidates all deduplication IDs of a queue, up to the message `lastId`. */
   invalidateUpTo(queue: string, lastId: number): void {
-    if (this.#hashIndexByQueue.has(queue)) this.#invalidatedUpTo.put(queue, lastId);
+    if (this.#hashIndexByQueue.has(queue)) this.#invalidatedUpToByQueue.put(queue, lastId);
     this.updateExpiry(queue);
   }
 
@@ -148,14 +148,14 @@ export class DedupWindow {
   #afterRemoval(queue: string): void {
     if (this.#ids.find(queue)?.size === 0) {
       this.#hashIndexByQueue.delete(queue);
-      this.#invalidatedUpTo.delete(queue);
+      this.#invalidatedUpToByQueue.delete(queue);
     }
     this.updateExpiry(queue);
   }
 
   #expiryOf(queue: string, id: number, body: Buffer): number {
-    const isInvalidated = this.#invalidatedUpTo.size > 0 && id <= (this.#invalidatedUpTo.get(queue) ?? 0);
-    return isInvalidated ? 0 : body.readUIntBE(0, TIMESTAMP_BYTES) + this.#windowOf(queue);
+    const isInvalidated = this.#invalidatedUpToByQueue.size > 0 && id <= (this.#invalidatedUpToByQueue.get(queue) ?? 0);
+    return isInvalidated ? 0 : body.readUIntBE(0, TIMESTAMP_BYTES) + this.#windowDurationOf(queue);
   }
 
   #hashIndexOf(queue: string): HashIndex {

@@ -22,7 +22,7 @@ export class DeliveryNumbers {
   }
 
   /** Call before a delivery. If the delivery counter is full, records a wrap and returns bits with the counter at 0. */
-  wrapIfFull(queue: string, id: number, bits: number): number {
+  wrapCounterIfFull(queue: string, id: number, bits: number): number {
     if (deliveriesOf(bits) < DELIVERIES_MAX) return bits;
     this.#wrapCountByMessage.put([queue, id], this.#wrapCountOf(queue, id) + 1);
     return resetDeliveries(bits);

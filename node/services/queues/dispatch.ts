@@ -45,8 +45,8 @@ export function availableConcurrency({ settings, messages }: MessageLifecycle, q
  * The time that the rate limiter uses. Release 0.2.0 used the time of the last queue command or timer, which is not
  * stored. Entries before `RULES_V4` must do the same, or replaying them would deliver different messages.
  */
-function rateLimiterTime({ messages }: MessageLifecycle, { rules, time }: Instant): number {
-  return rules >= RULES_V4 ? time : messages.time;
+function rateLimiterTime({ messages }: MessageLifecycle, { rulesVersion, time }: Instant): number {
+  return rulesVersion >= RULES_V4 ? time : messages.time;
 }
 
 export function deliverAndDelete(
@@ -56,10 +56,10 @@ export function deliverAndDelete(
   at: Instant,
 ): void {
   const { counts } = lifecycle;
-  lifecycle.rates.recordDelivery(queue.name, rateLimiterTime(lifecycle, at), at.rules);
+  lifecycle.rates.recordDelivery(queue.name, rateLimiterTime(lifecycle, at), at.rulesVersion);
   counts.deliveries++;
   counts.acknowledged++;
-  counts.latencies.stopTiming(queue.name, message.id, lifecycle.messages.time, counts.latencies.waiting);
+  counts.latencies.stopTiming(queue.name, message.id, lifecycle.messages.time, counts.latencies.waitTimes);
   lifecycle.events.recordSinceV4(queue.name, message.id, 'completed', at);
   const unblockedId = lifecycle.clearDeliveryState(queue.name, message.id);
   queue.removeAt(message);
@@ -77,9 +77,9 @@ export function deliver(
   const { counts, deliveryNumbers } = lifecycle;
   const { name } = queue;
   const { id } = message;
-  lifecycle.rates.recordDelivery(name, at.time, at.rules);
+  lifecycle.rates.recordDelivery(name, at.time, at.rulesVersion);
   const record = message.page.recordAt(message.slot);
-  const previousBits = at.hasTimestamp ? deliveryNumbers.wrapIfFull(name, id, record.bits) : record.bits;
+  const previousBits = at.hasTimestamp ? deliveryNumbers.wrapCounterIfFull(name, id, record.bits) : record.bits;
   const bits = markDelivered(previousBits, worker === undefined ? STATES.reserved : STATES.taken);
   const { session = 0, visibility_ms = 0 } = worker ?? {};
   const mustConfirm = at.hasTimestamp && worker !== undefined;
@@ -93,7 +93,7 @@ export function deliver(
     expiry: record.expiry,
   });
   counts.deliveries++;
-  counts.latencies.stopTiming(name, id, at.time, counts.latencies.waiting);
+  counts.latencies.stopTiming(name, id, at.time, counts.latencies.waitTimes);
   if (worker !== undefined) counts.latencies.startTiming(name, id, at.time);
   // A message that needs no acknowledgement unblocks its message group on delivery.
   else lifecycle.unblock(name, lifecycle.groups.leave(name, id, true));
@@ -151,7 +151,7 @@ export function cancelDelivery(
   delivery: number,
   at: Instant,
 ): void {
-  lifecycle.endRemovedDelivery(queue, id, delivery);
+  lifecycle.endHoldOfRemovedJob(queue, id, delivery);
   const messageQueue = lifecycle.messages.find(queue);
   const location = messageQueue?.find(id);
   if (messageQueue === undefined || location === undefined) return;
@@ -170,7 +170,7 @@ export function extendDelivery(
   until: number,
 ): void {
   const { bits, holder, expiry } = location.page.recordAt(location.slot);
-  lifecycle.quarantine.cancelIdleWait(queue, location.id);
+  lifecycle.quarantine.cancelIdleSessionWait(queue, location.id);
   const record = { bits: withState(bits, STATES.taken), due: until, holder: holder || session, expiry };
   lifecycle.messages.getOrCreate(queue).setState(location, record);
 }

@@ -28,11 +28,11 @@ const LISTENER_FIELDS = either(tuple(u53, u53, u53, u53, u32), tuple(u53, u53, u
 const LISTENER_ROW: WaiterCodec<JobEventListener> = {
   since: 4,
   // Only `queue.events` writes the longer format (rows version 5), and that command is rejected before `RULES_V4`.
-  pack: ({ session, lane, deadline, after, limit, allKinds }) =>
-    allKinds ? [session, lane, deadline, after, limit, true] : [session, lane, deadline, after, limit],
+  pack: ({ session, sequence, deadline, after, limit, allKinds }) =>
+    allKinds ? [session, sequence, deadline, after, limit, true] : [session, sequence, deadline, after, limit],
   unpack(packed, [name, logIndex]) {
-    const [session, lane, deadline, after, limit, allKinds = false] = LISTENER_FIELDS.check(packed);
-    return { name, logIndex, session, lane, deadline, after, limit, allKinds };
+    const [session, sequence, deadline, after, limit, allKinds = false] = LISTENER_FIELDS.check(packed);
+    return { name, logIndex, session, sequence, deadline, after, limit, allKinds };
   },
 };
 
@@ -82,7 +82,7 @@ export class EventListeners {
         this.#waiters.remove(listener);
         effects.settle(
           listener.session,
-          listener.lane,
+          listener.sequence,
           batch.buildResponse(listener, effects.hasCapacity(listener.session)),
         );
       }
@@ -96,10 +96,10 @@ export class EventListeners {
     while (!batch.isFull) {
       const listener = this.#waiters.shiftExpired(at.time);
       if (listener === undefined) return;
-      const { name, session, lane, after } = listener;
+      const { name, session, sequence, after } = listener;
       const hasCapacity =
-        at.rules < RULES_V4 || after === this.#source.lastEventNumber(name) || effects.hasCapacity(session);
-      effects.settle(session, lane, batch.buildResponse(listener, hasCapacity));
+        at.rulesVersion < RULES_V4 || after === this.#source.lastEventNumber(name) || effects.hasCapacity(session);
+      effects.settle(session, sequence, batch.buildResponse(listener, hasCapacity));
       this.#updateUnread(name);
     }
   }
@@ -134,7 +134,7 @@ export class EventListeners {
 class ResponseBatch {
   readonly #source: JobEventSource;
   readonly #at: Position;
-  readonly #pages = new Map<string, Outcome>();
+  readonly #responseByQuery = new Map<string, Outcome>();
   #listenerCount = 0;
   #bytes = 0;
 
@@ -144,15 +144,18 @@ class ResponseBatch {
   }
 
   get isFull(): boolean {
-    return this.#at.rules >= RULES_V4 && (this.#listenerCount >= BATCH_LISTENERS_MAX || this.#bytes >= BATCH_BYTES_MAX);
+    return (
+      this.#at.rulesVersion >= RULES_V4 &&
+      (this.#listenerCount >= BATCH_LISTENERS_MAX || this.#bytes >= BATCH_BYTES_MAX)
+    );
   }
 
   buildResponse({ name, after, limit, allKinds }: JobEventListener, hasCapacity: boolean): Outcome {
     this.#listenerCount++;
     if (!hasCapacity) return TOO_MANY_UNCONFIRMED;
     const key = `${after} ${Math.min(limit, this.#source.lastEventNumber(name) - after)} ${allKinds} ${name}`;
-    const page = this.#pages.get(key) ?? this.#source.readPage(name, after, limit, allKinds, this.#at);
-    this.#pages.set(key, page);
+    const page = this.#responseByQuery.get(key) ?? this.#source.readPage(name, after, limit, allKinds, this.#at);
+    this.#responseByQuery.set(key, page);
     if (page.form === 'result') this.#bytes += page.bytes.length;
     return page;
   }

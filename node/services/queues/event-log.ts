@@ -16,14 +16,14 @@ const DEAD_KIND = JOB_EVENTS.indexOf('dead');
 const PURGED_KIND = JOB_EVENTS.indexOf('purged');
 const REDRIVEN_KIND = JOB_EVENTS.indexOf('redriven');
 /** A range event (one event for many jobs) covers IDs within one aligned span of this size. */
-const IDS_PER_SPAN = 1024;
+const IDS_PER_RANGE_SPAN = 1024;
 /** The node status shows the progress of this many jobs, taken from the last `PROGRESS_LOOKBACK` + 1 events. */
-const PROGRESS_JOBS_MAX = 3;
-const PROGRESS_LOOKBACK = 50;
+const PROGRESS_JOBS_SHOWN_MAX = 3;
+const PROGRESS_LOOKBACK_EVENTS = 50;
 const ENCODED_NUMBER_BYTES_MAX = 9;
 /** Number of consecutive job IDs per row of the last-event index. Jobs end roughly in order, so this saves I/O. */
-const IDS_PER_BLOCK = 32;
-const EMPTY_BLOCK: readonly number[] = new Array(IDS_PER_BLOCK).fill(0);
+const JOBS_PER_LAST_EVENT_ROW = 32;
+const EMPTY_LAST_EVENT_ROW: readonly number[] = new Array(JOBS_PER_LAST_EVENT_ROW).fill(0);
 
 export interface StoredEvent {
   /** Wall-clock time of the job event, in ms. */
@@ -52,7 +52,7 @@ type QueueNumberKey = TupleKey<readonly ['string', 'number']>;
 /** The key of a range event: (queue, kind of event, span of job IDs, event number). */
 const RANGE_KEY = tupleKey('string', 'number', 'number', 'number');
 type RangeKey = TupleKey<readonly ['string', 'number', 'number', 'number']>;
-const RANGE_ROW: PagedRowCodec<RangeKey, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
+const RANGE_EVENT_ROW: PagedRowCodec<RangeKey, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
 
 const EVENT_FIELDS = tuple(u53, u32, u53, orNull(bytes(QUEUE_SERVICE.limits.job_value_bytes_max.value)));
 const EVENT_ROW: PagedRowCodec<QueueNumberKey, StoredEvent> = {
@@ -65,10 +65,10 @@ const EVENT_ROW: PagedRowCodec<QueueNumberKey, StoredEvent> = {
   },
 };
 const LAST_EVENT_ROW: PagedRowCodec<QueueNumberKey, readonly number[]> = {
-  ...plainRow<readonly number[]>(list(u53, IDS_PER_BLOCK)),
-  bytesOf: ([queue]) => 50 + queue.length + 8 * IDS_PER_BLOCK,
+  ...plainRow<readonly number[]>(list(u53, JOBS_PER_LAST_EVENT_ROW)),
+  bytesOf: ([queue]) => 50 + queue.length + 8 * JOBS_PER_LAST_EVENT_ROW,
 };
-const SUMMARY_FIELDS = tuple(u53, u53, list(tuple(u53, u53, any), PROGRESS_LOOKBACK + 1));
+const SUMMARY_FIELDS = tuple(u53, u53, list(tuple(u53, u53, any), PROGRESS_LOOKBACK_EVENTS + 1));
 const SUMMARY_ROW: PagedRowCodec<string, EventSummary> = {
   bytesOf: (queue, { progress }) => 100 + queue.length + 80 * progress.length,
   pack: ({ valueBytes, oldestTimestamp, progress }) => [valueBytes, oldestTimestamp, progress],
@@ -91,10 +91,10 @@ export class JobEventLog {
   constructor(tables: Tables) {
     this.#events = openPagedV5(tables, 'queues.events', QUEUE_NUMBER_KEY, {
       ...EVENT_ROW,
-      index: ([queue, eventNumber], event) => this.#indexEvent(queue, eventNumber, event),
+      rebuildDerivedRows: ([queue, eventNumber], event) => this.#indexEvent(queue, eventNumber, event),
     });
     this.#lastEventByJob = openPagedV5(tables, 'queues.events.newest', QUEUE_NUMBER_KEY, LAST_EVENT_ROW, true);
-    this.#rangeEvents = openPagedV5(tables, 'queues.events.ranges', RANGE_KEY, RANGE_ROW, true);
+    this.#rangeEvents = openPagedV5(tables, 'queues.events.ranges', RANGE_KEY, RANGE_EVENT_ROW, true);
     this.#summaryByQueue = openPagedV5(tables, 'queues.events.summaries', stringKey, SUMMARY_ROW, true);
   }
 
@@ -146,7 +146,7 @@ export class JobEventLog {
     const recent =
       this.#summaryByQueue.get(queue)?.progress.filter(([eventNumber]) => eventNumber >= firstNumber) ?? [];
     return recent
-      .slice(-PROGRESS_JOBS_MAX)
+      .slice(-PROGRESS_JOBS_SHOWN_MAX)
       .reverse()
       .map(([, , percent]) => Number(percent));
   }
@@ -165,7 +165,7 @@ export class JobEventLog {
     const bytes = event.value?.length ?? 0;
     this.#events.delete([queue, eventNumber]);
     this.#totalValueBytes -= bytes;
-    if (isRangeRow(event)) this.#rangeEvents.delete([queue, event.kind, spanOf(event.jobId), eventNumber]);
+    if (isRangeEvent(event)) this.#rangeEvents.delete([queue, event.kind, rangeSpanOf(event.jobId), eventNumber]);
     else if (this.#lastEventNumberOf(queue, event.jobId) === eventNumber)
       this.#setLastEventNumber(queue, event.jobId, 0);
     const next = isLast ? undefined : this.get(queue, eventNumber + 1);
@@ -180,7 +180,7 @@ export class JobEventLog {
 
   /** Finds a range event of `kind`, later than event `after`, that covers job `id`. The scan limit is never reached. */
   #findRange(queue: string, kind: number, id: number, after: number): StoredEvent | undefined {
-    const span = spanOf(id);
+    const span = rangeSpanOf(id);
     let scanned = 0;
     for (const [[, , , eventNumber]] of this.#rangeEvents.scan(
       [queue, kind, span, after],
@@ -188,19 +188,21 @@ export class JobEventLog {
     )) {
       const event = this.get(queue, eventNumber);
       if (event !== undefined && coversJob(event, id)) return event;
-      if (++scanned === IDS_PER_SPAN) break;
+      if (++scanned === IDS_PER_RANGE_SPAN) break;
     }
     return undefined;
   }
 
   #lastEventNumberOf(queue: string, id: number): number {
-    return this.#lastEventByJob.get([queue, Math.floor(id / IDS_PER_BLOCK)])?.[id % IDS_PER_BLOCK] ?? 0;
+    return (
+      this.#lastEventByJob.get([queue, Math.floor(id / JOBS_PER_LAST_EVENT_ROW)])?.[id % JOBS_PER_LAST_EVENT_ROW] ?? 0
+    );
   }
 
   #setLastEventNumber(queue: string, id: number, eventNumber: number): void {
-    const key: QueueNumberKey = [queue, Math.floor(id / IDS_PER_BLOCK)];
-    const block = (this.#lastEventByJob.get(key) ?? EMPTY_BLOCK).slice();
-    block[id % IDS_PER_BLOCK] = eventNumber;
+    const key: QueueNumberKey = [queue, Math.floor(id / JOBS_PER_LAST_EVENT_ROW)];
+    const block = (this.#lastEventByJob.get(key) ?? EMPTY_LAST_EVENT_ROW).slice();
+    block[id % JOBS_PER_LAST_EVENT_ROW] = eventNumber;
     if (eventNumber > 0 || block.some((other) => other > 0)) this.#lastEventByJob.put(key, block);
     else this.#lastEventByJob.delete(key);
   }
@@ -208,12 +210,12 @@ export class JobEventLog {
   #indexEvent(queue: string, eventNumber: number, stored: StoredEvent): void {
     const { timestamp, kind, jobId, value } = stored;
     const summary = this.#summaryByQueue.get(queue);
-    if (isRangeRow(stored)) this.#rangeEvents.put([queue, kind, spanOf(jobId), eventNumber], 0, true);
+    if (isRangeEvent(stored)) this.#rangeEvents.put([queue, kind, rangeSpanOf(jobId), eventNumber], 0, true);
     else this.#setLastEventNumber(queue, jobId, eventNumber);
     let progress = summary?.progress ?? [];
     if (progress.length > 0)
       progress = progress.filter(
-        ([reportNumber, job]) => !coversJob(stored, job) && reportNumber >= eventNumber - PROGRESS_LOOKBACK,
+        ([reportNumber, job]) => !coversJob(stored, job) && reportNumber >= eventNumber - PROGRESS_LOOKBACK_EVENTS,
       );
     const percent = kind === PROGRESS_KIND ? parsePercent(value) : undefined;
     if (percent !== undefined) progress = [...progress, [eventNumber, jobId, percent]];
@@ -222,11 +224,11 @@ export class JobEventLog {
   }
 }
 
-export function spanOf(id: number): number {
-  return Math.floor(id / IDS_PER_SPAN);
+export function rangeSpanOf(id: number): number {
+  return Math.floor(id / IDS_PER_RANGE_SPAN);
 }
 
-function isRangeRow({ kind, value }: StoredEvent): boolean {
+function isRangeEvent({ kind, value }: StoredEvent): boolean {
   return hasIdBitmap(JOB_EVENTS[kind], value);
 }
 

@@ -24,11 +24,11 @@ import {
   TOO_MANY_PENDING,
 } from '../../engine/service.js';
 import type { RowCodec } from '../../engine/tables/stored-table.js';
-import { createIndex, earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import { EventListeners, type JobEventListener } from './event-listeners.js';
-import { JobEventLog, spanOf } from './event-log.js';
+import { JobEventLog, rangeSpanOf } from './event-log.js';
 import type { QueueLimits } from './limits.js';
 import { UsageRanking } from './usage-ranking.js';
 
@@ -36,9 +36,9 @@ import { UsageRanking } from './usage-ranking.js';
 const RESPONSE_BYTES_MAX = 500_000;
 const PAGE_EVENTS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** The most events that release 0.2.0 could encode in a response: 5 codec items per event, plus 4. */
-const V3_EVENTS_MAX = Math.floor((LIMITS.items_max - 4) / 5);
+const V3_RESPONSE_EVENTS_MAX = Math.floor((LIMITS.items_max - 4) / 5);
 /** Maximum number of job events removed before one log entry is applied. The next entry continues. */
-const REMOVALS_PER_ENTRY_MAX = 1000;
+const REMOVED_EVENTS_PER_ENTRY_MAX = 1000;
 /** Under `RULES_V4`, removal also stops at this many value bytes, because values are read from the state store. */
 const REMOVED_BYTES_PER_ENTRY_MAX = 4 << 20;
 /** Under `RULES_V4`, a new job event evicts at most this many old events. `advance` evicts the rest. */
@@ -53,17 +53,17 @@ type EventRow = readonly [id: number, event: JobEventKind | undefined, ago_ms: n
 /** A queue's retention period, and the numbers of its first and last job events. `first` > `last` if it has none. */
 interface EventRetention {
   readonly keep_ms: number;
-  readonly first: number;
-  readonly last: number;
+  readonly firstEventNumber: number;
+  readonly lastEventNumber: number;
 }
 
 const RETENTION_FIELDS = tuple(u53, u53, u53);
 const RETENTION_ROW: RowCodec<unknown, EventRetention> = {
   since: 4,
-  pack: ({ keep_ms, first, last }) => [keep_ms, first, last],
+  pack: ({ keep_ms, firstEventNumber, lastEventNumber }) => [keep_ms, firstEventNumber, lastEventNumber],
   unpack(packed) {
-    const [keep_ms, first, last] = RETENTION_FIELDS.check(packed);
-    return { keep_ms, first, last };
+    const [keep_ms, firstEventNumber, lastEventNumber] = RETENTION_FIELDS.check(packed);
+    return { keep_ms, firstEventNumber, lastEventNumber };
   },
 };
 const compareExpiryKeys = tupleKey('number', 'string').compare;
@@ -77,8 +77,11 @@ export class JobEvents {
   /** The queues by the wall-clock time at which their oldest job event expires. */
   readonly #queuesByExpiry: SortedIndex<readonly [number, string], null> = createIndex(compareExpiryKeys);
   readonly #queuesByEventCount = new UsageRanking((queue) => {
-    const { first, last } = this.#retentionByQueue.get(queue) ?? { first: 1, last: 0 };
-    return last - first + 1;
+    const { firstEventNumber, lastEventNumber } = this.#retentionByQueue.get(queue) ?? {
+      firstEventNumber: 1,
+      lastEventNumber: 0,
+    };
+    return lastEventNumber - firstEventNumber + 1;
   });
   readonly #queuesByEventBytes = new UsageRanking((queue) => this.#log.valueBytesOf(queue));
 
@@ -86,7 +89,7 @@ export class JobEvents {
     this.#retentionByQueue = tables.open('queues.kept', stringKey, RETENTION_ROW);
     this.#log = new JobEventLog(tables);
     this.#listeners = new EventListeners(tables, {
-      lastEventNumber: (queue) => this.#retentionByQueue.get(queue)?.last ?? 0,
+      lastEventNumber: (queue) => this.#retentionByQueue.get(queue)?.lastEventNumber ?? 0,
       readPage: (queue, after, limit, allKinds, at) => this.#readPage(queue, after, limit, allKinds, at),
     });
     this.#limits = limits;
@@ -117,12 +120,12 @@ export class JobEvents {
   /** Sets the queue's retention period. Event numbers are not reset, because clients may be listening. */
   setRetention(queue: string, keep_ms: number, at: Instant): void {
     // Wake the listeners, which would otherwise learn only at their timeout that no more events will come.
-    if (keep_ms === 0 && at.rules >= RULES_V4 && this.#listeners.hasListeners(queue))
+    if (keep_ms === 0 && at.rulesVersion >= RULES_V4 && this.#listeners.hasListeners(queue))
       this.#append(queue, 0, WAKE_UP_KIND, null, at);
     const previous = this.#retentionByQueue.get(queue);
     if (previous === undefined && keep_ms === 0) return;
-    const { first, last } = previous ?? { first: 1, last: 0 };
-    this.#retentionByQueue.put(queue, { keep_ms, first, last });
+    const { firstEventNumber, lastEventNumber } = previous ?? { firstEventNumber: 1, lastEventNumber: 0 };
+    this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
     const oldest = this.#log.oldestTimestamp(queue);
     this.#updateExpiry(queue, expiryOf(oldest, previous?.keep_ms ?? 0), expiryOf(oldest, keep_ms));
   }
@@ -134,30 +137,36 @@ export class JobEvents {
 
   /** Records a job event only under `RULES_V4`, because release 0.2.0 did not record it. */
   recordSinceV4(queue: string, id: number, event: JobEventKind, at: Instant): void {
-    if (at.rules >= RULES_V4) this.record(queue, id, event, null, at);
+    if (at.rulesVersion >= RULES_V4) this.record(queue, id, event, null, at);
   }
 
   /** Records an event for many jobs, under `RULES_V4` only. Nearby job IDs share one range event, to save space. */
   recordMany(queue: string, ids: readonly number[], event: 'purged' | 'redriven', at: Instant): void {
-    if (at.rules < RULES_V4 || this.retentionOf(queue) === 0) return;
+    if (at.rulesVersion < RULES_V4 || this.retentionOf(queue) === 0) return;
     const sorted = [...ids].sort((a, b) => a - b);
     for (let from = 0, to = 0; from < sorted.length; from = to) {
       const first = sorted[from] as number;
-      while (to < sorted.length && spanOf(sorted[to] as number) === spanOf(first)) to++;
+      while (to < sorted.length && rangeSpanOf(sorted[to] as number) === rangeSpanOf(first)) to++;
       this.record(queue, first, event, to - from === 1 ? null : encodeIdBitmap(sorted.slice(from, to)), at);
     }
   }
 
-  #append(queue: string, jobId: number, kind: number, value: Buffer | null, { date: timestamp, rules }: Instant): void {
+  #append(
+    queue: string,
+    jobId: number,
+    kind: number,
+    value: Buffer | null,
+    { date: timestamp, rulesVersion }: Instant,
+  ): void {
     const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.keep_ms === 0) return;
-    const { keep_ms, first } = retention;
-    const last = retention.last + 1;
-    this.#log.append(queue, last, { timestamp, kind, jobId, value: value && Buffer.from(value) });
-    this.#retentionByQueue.put(queue, { keep_ms, first, last });
+    const { keep_ms, firstEventNumber } = retention;
+    const lastEventNumber = retention.lastEventNumber + 1;
+    this.#log.append(queue, lastEventNumber, { timestamp, kind, jobId, value: value && Buffer.from(value) });
+    this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
     this.#onUsageChanged(queue);
-    if (first === last) this.#updateExpiry(queue, undefined, expiryOf(timestamp, keep_ms));
-    if (rules >= RULES_V4) this.#evict();
+    if (firstEventNumber === lastEventNumber) this.#updateExpiry(queue, undefined, expiryOf(timestamp, keep_ms));
+    if (rulesVersion >= RULES_V4) this.#evict();
     // Release 0.2.0 evicted from the queue that records the event.
     else while (this.#isOverLimit && this.#removeOldest(queue));
     this.#listeners.onEventRecorded(queue);
@@ -175,14 +184,14 @@ export class JobEvents {
     const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.keep_ms === 0)
       return rejection('INVALID', `queue ${queue} does not retain job events: set its keep_ms first`);
-    if (after === null) return result(encode([retention.last, 0, []]));
-    if (after !== retention.last || wait_ms === 0) return this.#readPage(queue, after, limit, allKinds, at);
+    if (after === null) return result(encode([retention.lastEventNumber, 0, []]));
+    if (after !== retention.lastEventNumber || wait_ms === 0) return this.#readPage(queue, after, limit, allKinds, at);
     if (!effects.canWait(command.session)) return TOO_MANY_PENDING;
     if (this.#listeners.size >= this.#limits.waiters_max)
       return rejection('WAIT_LIMIT', 'too many commands are waiting for job events');
-    const { session, lane } = command;
+    const { session, sequence } = command;
     const deadline = at.time + wait_ms;
-    this.#listeners.add({ name: queue, logIndex: at.index, session, lane, deadline, after, limit, allKinds });
+    this.#listeners.add({ name: queue, logIndex: at.index, session, sequence, deadline, after, limit, allKinds });
     return PENDING;
   }
 
@@ -195,7 +204,7 @@ export class JobEvents {
 
   recentProgress(queue: string): number[] {
     const retention = this.#retentionByQueue.size === 0 ? undefined : this.#retentionByQueue.get(queue);
-    return retention === undefined ? [] : this.#log.recentProgress(queue, retention.first);
+    return retention === undefined ? [] : this.#log.recentProgress(queue, retention.firstEventNumber);
   }
 
   /** Responds to listeners with unread job events. Call at the end of each log entry that can record events. */
@@ -205,8 +214,8 @@ export class JobEvents {
 
   /** Removes expired job events and those over the shard's limits, and responds to listeners that have timed out. */
   advance(at: Position, effects: Effects): void {
-    const bytes_min = at.rules < RULES_V4 ? -1 : this.#log.totalValueBytes - REMOVED_BYTES_PER_ENTRY_MAX;
-    for (let i = 0; i < REMOVALS_PER_ENTRY_MAX && this.#log.totalValueBytes > bytes_min; i++) {
+    const bytes_min = at.rulesVersion < RULES_V4 ? -1 : this.#log.totalValueBytes - REMOVED_BYTES_PER_ENTRY_MAX;
+    for (let i = 0; i < REMOVED_EVENTS_PER_ENTRY_MAX && this.#log.totalValueBytes > bytes_min; i++) {
       const [[expiresAt, oldestQueue]] = this.#queuesByExpiry.first() ?? [[Number.POSITIVE_INFINITY]];
       const queue = expiresAt <= at.date ? oldestQueue : this.#chooseEvictionQueue();
       if (queue === undefined) break;
@@ -232,20 +241,24 @@ export class JobEvents {
   }
 
   dateDeadline(): number {
-    return earliest(this.#queuesByExpiry);
+    return lowestKeyElement(this.#queuesByExpiry);
   }
 
   /** Builds the response to `queue.listen`: [last event number, missed events, [[id, event, ms ago, value]...]]. */
-  #readPage(queue: string, after: number, limit: number, allKinds: boolean, { date, rules }: Position): Outcome {
-    const { first, last } = this.#retentionByQueue.get(queue) ?? { first: 1, last: 0 };
-    const lastSeen = Math.min(after, last);
-    const start = Math.max(first, lastSeen + 1);
-    const rowsUpTo = (count: number) => this.#responseRows(queue, start, Math.min(last, start + count - 1), date);
+  #readPage(queue: string, after: number, limit: number, allKinds: boolean, { date, rulesVersion }: Position): Outcome {
+    const { firstEventNumber, lastEventNumber } = this.#retentionByQueue.get(queue) ?? {
+      firstEventNumber: 1,
+      lastEventNumber: 0,
+    };
+    const lastSeen = Math.min(after, lastEventNumber);
+    const start = Math.max(firstEventNumber, lastSeen + 1);
+    const rowsUpTo = (count: number) =>
+      this.#responseRows(queue, start, Math.min(lastEventNumber, start + count - 1), date);
     // Release 0.2.0 ignored the list's declared maximum length. Keep its responses, except those that crashed it.
-    let rows = rules < RULES_V4 ? [...rowsUpTo(Math.min(limit, V3_EVENTS_MAX + 1))] : undefined;
-    if (rows === undefined || rows.length > V3_EVENTS_MAX)
+    let rows = rulesVersion < RULES_V4 ? [...rowsUpTo(Math.min(limit, V3_RESPONSE_EVENTS_MAX + 1))] : undefined;
+    if (rows === undefined || rows.length > V3_RESPONSE_EVENTS_MAX)
       rows = fillPage(rowsUpTo(Math.min(limit, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
-    const visible = rows.filter(([, event]) => event !== undefined && (allKinds || isBasicEvent(event)));
+    const visible = rows.filter(([, event]) => event !== undefined && (allKinds || isLegacyEvent(event)));
     return result(encode([start - 1 + rows.length, start - 1 - lastSeen, visible]));
   }
 
@@ -291,11 +304,11 @@ export class JobEvents {
   /** Removes the queue's oldest job event. Returns false if it has none. */
   #removeOldest(queue: string): boolean {
     const retention = this.#retentionByQueue.get(queue);
-    if (retention === undefined || retention.first > retention.last) return false;
-    const { keep_ms, first, last } = retention;
+    if (retention === undefined || retention.firstEventNumber > retention.lastEventNumber) return false;
+    const { keep_ms, firstEventNumber, lastEventNumber } = retention;
     const oldExpiry = expiryOf(this.#log.oldestTimestamp(queue), keep_ms);
-    this.#log.removeOldest(queue, first, first === last);
-    this.#retentionByQueue.put(queue, { keep_ms, first: first + 1, last });
+    this.#log.removeOldest(queue, firstEventNumber, firstEventNumber === lastEventNumber);
+    this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber: firstEventNumber + 1, lastEventNumber });
     this.#updateExpiry(queue, oldExpiry, expiryOf(this.#log.oldestTimestamp(queue), keep_ms));
     this.#onUsageChanged(queue);
     return true;
@@ -310,7 +323,7 @@ export class JobEvents {
 }
 
 /** True for the kinds of job events that clients of release 0.2.0 know. */
-export function isBasicEvent(event: JobEventKind): boolean {
+export function isLegacyEvent(event: JobEventKind): boolean {
   return (LEGACY_EVENTS as readonly JobEventKind[]).includes(event);
 }
 

@@ -5,7 +5,7 @@
 
 import { tuple, u53 } from '../../../protocol/encoding/fields.js';
 import type { RowCodec } from '../../engine/tables/stored-table.js';
-import { createIndex, earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
@@ -86,7 +86,7 @@ export class GroupHolds {
   }
 
   deadline(): number {
-    return earliest(this.#byDeadline);
+    return lowestKeyElement(this.#byDeadline);
   }
 
   #indexHold(job: JobKey, { session, expiresAt }: GroupHold): void {

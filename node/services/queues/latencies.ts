@@ -8,31 +8,31 @@ const SAMPLE_AGE_MS_MAX = 86_400_000;
 
 export class MessageLatencies {
   /** Time from when a message became ready until its delivery. */
-  readonly waiting = new Histogram(1000);
+  readonly waitTimes = new Histogram(1000);
   /** Time from a message's delivery until its acknowledgement. */
-  readonly processing = new Histogram(1000);
+  readonly processingTimes = new Histogram(1000);
   /** Parallel arrays, indexed by the low bits of the message ID: the queue, ID and start time of each measurement. */
   readonly #queues: string[] = new Array(SAMPLE_SLOTS).fill('');
-  readonly #ids = new Float64Array(SAMPLE_SLOTS);
+  readonly #messageIds = new Float64Array(SAMPLE_SLOTS);
   readonly #startTimes = new Float64Array(SAMPLE_SLOTS);
 
   startTiming(queue: string, id: number, time: number): void {
     const slot = id % SAMPLE_SLOTS;
     const isFree =
-      this.#ids[slot] === 0 ||
-      (this.#ids[slot] === id && this.#queues[slot] === queue) ||
+      this.#messageIds[slot] === 0 ||
+      (this.#messageIds[slot] === id && this.#queues[slot] === queue) ||
       time - (this.#startTimes[slot] ?? 0) > SAMPLE_AGE_MS_MAX;
     if (!isFree) return;
     this.#queues[slot] = queue;
-    this.#ids[slot] = id;
+    this.#messageIds[slot] = id;
     this.#startTimes[slot] = time;
   }
 
   /** Stops timing a message, and records the duration in `histogram` if one is passed. */
   stopTiming(queue: string, id: number, time: number, histogram?: Histogram): void {
     const slot = id % SAMPLE_SLOTS;
-    if (this.#ids[slot] !== id || this.#queues[slot] !== queue) return;
-    this.#ids[slot] = 0;
+    if (this.#messageIds[slot] !== id || this.#queues[slot] !== queue) return;
+    this.#messageIds[slot] = 0;
     histogram?.record(time - (this.#startTimes[slot] ?? 0));
   }
 }

@@ -9,8 +9,8 @@ import type { MessageLifecycle } from './message-lifecycle.js';
 import { STATE_MASKS, stateNameAt } from './state-names.js';
 
 /** Maximum number of messages, and of body bytes, that one call of `repairPriorities` moves. */
-const REPAIRED_MESSAGES_MAX = 1000;
-const REPAIRED_BYTES_MAX = 4 << 20;
+const PRIORITY_REPAIR_MESSAGES_MAX = 1000;
+const PRIORITY_REPAIR_BYTES_MAX = 4 << 20;
 
 /** Requeues up to `limit` dead letters with a failure count of 0, while the queue has capacity. Returns the count. */
 export function redriveDeadLetters(lifecycle: MessageLifecycle, queue: string, limit: number, at: Instant): number {
@@ -71,10 +71,10 @@ export function removeMessage(
 export function repairPriorities(
   lifecycle: MessageLifecycle,
   queue: MessageQueue | undefined,
-  { rules }: Instant,
+  { rulesVersion }: Instant,
 ): void {
-  if (queue?.hasInvalidPriorities !== true || rules < RULES_V4) return;
-  for (let count = 0, bytes = 0; count < REPAIRED_MESSAGES_MAX && bytes < REPAIRED_BYTES_MAX; count++) {
+  if (queue?.hasInvalidPriorities !== true || rulesVersion < RULES_V4) return;
+  for (let count = 0, bytes = 0; count < PRIORITY_REPAIR_MESSAGES_MAX && bytes < PRIORITY_REPAIR_BYTES_MAX; count++) {
     const body = queue.shiftInvalidPriority();
     if (body === undefined) return;
     queue.append(lifecycle.ids.next(queue.name), body, PRIORITY.highest);

@@ -25,7 +25,7 @@ interface BlockedList {
 }
 
 /** Maximum length of `nextIds`. A range scan of the state store is slow, so one scan fetches this many IDs. */
-const NEXT_IDS_MAX = 32;
+const NEXT_BLOCKED_IDS_MAX = 32;
 const EMPTY_BLOCKED_LIST: BlockedList = { nextIds: [], overflowCount: 0 };
 
 const MESSAGE_KEY = tupleKey('string', 'number');
@@ -45,7 +45,7 @@ const MEMBER_ROW: PagedRowCodec<GroupMemberKey, GroupMember> = {
     return { group, state };
   },
 };
-const BLOCKED_LIST_FIELDS = tuple(list(u53, NEXT_IDS_MAX), u53);
+const BLOCKED_LIST_FIELDS = tuple(list(u53, NEXT_BLOCKED_IDS_MAX), u53);
 const BLOCKED_LIST_ROW: PagedRowCodec<GroupKey, BlockedList> = {
   bytesOf: ([queue, group], { nextIds }) => 120 + queue.length + group.length + 8 * nextIds.length,
   pack: ({ nextIds, overflowCount }) => [nextIds, overflowCount],
@@ -63,14 +63,14 @@ export class MessageGroups {
   readonly #members: PagedIndex<GroupMemberKey, GroupMember>;
   /** Derived index of blocked messages. Its split with `#overflow` differs between replicas and must not matter. */
   readonly #blockedLists: SortedIndex<GroupKey, BlockedList>;
-  readonly #overflow: PagedIndex<OverflowKey, number>;
+  readonly #overflowBlockedIds: PagedIndex<OverflowKey, number>;
   /** Derived count of grouped messages per queue, so that queues without message groups never read the state store. */
   readonly #memberCounts: SortedIndex<string, number>;
 
   constructor(tables: Tables) {
     this.#members = openPagedV5(tables, 'queues.groups', MESSAGE_KEY, {
       ...MEMBER_ROW,
-      index: ([queue, id], { group, state }) => {
+      rebuildDerivedRows: ([queue, id], { group, state }) => {
         this.#adjustMemberCount(queue, 1);
         if (state === MEMBER_STATE.dead) return;
         const blockedList = this.#blockedLists.get([queue, group]) ?? EMPTY_BLOCKED_LIST;
@@ -81,7 +81,7 @@ export class MessageGroups {
       },
     });
     this.#blockedLists = openPagedV5(tables, 'queues.groups.lines', GROUP_KEY, BLOCKED_LIST_ROW, true);
-    this.#overflow = openPagedV5(tables, 'queues.groups.overflow', OVERFLOW_KEY, OVERFLOW_ROW, true);
+    this.#overflowBlockedIds = openPagedV5(tables, 'queues.groups.overflow', OVERFLOW_KEY, OVERFLOW_ROW, true);
     this.#memberCounts = openPagedV5(tables, 'queues.groups.counts', stringKey, numberRow, true);
   }
 
@@ -148,28 +148,28 @@ export class MessageGroups {
   /** Returns the list with `id` added. A redriven message can have a lower ID than the blocked messages. */
   #addBlocked(queue: string, group: string, { nextIds, overflowCount }: BlockedList, id: number): BlockedList {
     const isLast = id > (nextIds.at(-1) ?? 0);
-    if (isLast && (overflowCount > 0 || nextIds.length === NEXT_IDS_MAX)) {
-      this.#overflow.put([queue, group, id], 0, true);
+    if (isLast && (overflowCount > 0 || nextIds.length === NEXT_BLOCKED_IDS_MAX)) {
+      this.#overflowBlockedIds.put([queue, group, id], 0, true);
       return { nextIds, overflowCount: overflowCount + 1 };
     }
     const ids = [...nextIds, id];
     if (!isLast) ids.sort((a, b) => a - b);
-    if (ids.length <= NEXT_IDS_MAX) return { nextIds: ids, overflowCount };
-    this.#overflow.put([queue, group, ids.pop() as number], 0, true);
+    if (ids.length <= NEXT_BLOCKED_IDS_MAX) return { nextIds: ids, overflowCount };
+    this.#overflowBlockedIds.put([queue, group, ids.pop() as number], 0, true);
     return { nextIds: ids, overflowCount: overflowCount + 1 };
   }
 
   #removeBlocked(queue: string, group: string, { nextIds, overflowCount }: BlockedList, id: number): BlockedList {
     if (!nextIds.includes(id)) {
-      this.#overflow.delete([queue, group, id]);
+      this.#overflowBlockedIds.delete([queue, group, id]);
       return { nextIds, overflowCount: overflowCount - 1 };
     }
     const ids = nextIds.filter((otherId) => otherId !== id);
     if (ids.length > 0 || overflowCount === 0) return { nextIds: ids, overflowCount };
     // Starting the scan at `id` skips the deleted rows of earlier messages.
-    for (const [[, , blockedId]] of this.#overflow.scan([queue, group, id]))
-      if (ids.push(blockedId) === Math.min(overflowCount, NEXT_IDS_MAX)) break;
-    for (const otherId of ids) this.#overflow.delete([queue, group, otherId]);
+    for (const [[, , blockedId]] of this.#overflowBlockedIds.scan([queue, group, id]))
+      if (ids.push(blockedId) === Math.min(overflowCount, NEXT_BLOCKED_IDS_MAX)) break;
+    for (const otherId of ids) this.#overflowBlockedIds.delete([queue, group, otherId]);
     return { nextIds: ids, overflowCount: overflowCount - ids.length };
   }
 }

@@ -12,7 +12,7 @@ import {
   BLOCKED_DUE_TIME,
   hasExpiry,
   markUnconfirmed,
-  NEW_BITS,
+  NEW_MESSAGE_BITS,
   STATES,
   stateOf,
   withExpiryFlag,
@@ -104,22 +104,22 @@ export class MessageLifecycle {
   }
 
   /** Adds a message with the initial state that the producer's options imply, and returns its ID. */
-  produce(queue: string, message: NewMessage, { date, rules }: Instant): number {
+  produce(queue: string, message: NewMessage, { date, rulesVersion }: Instant): number {
     const { body, delay_ms, priority, expire_ms, every_ms, group = '' } = message;
     if (group !== '') return this.#addToGroup(queue, group, message, date);
-    const due = delay_ms > 0 || every_ms > 0 ? dueTimeAfter({ date, rules }, delay_ms || every_ms) : 0;
+    const due = delay_ms > 0 || every_ms > 0 ? dueTimeAfter({ date, rulesVersion }, delay_ms || every_ms) : 0;
     // The expiry period starts when the delay ends.
     const expiry =
       expire_ms === 0 || every_ms > 0 ? expire_ms : saturatingAdd(saturatingAdd(date, delay_ms), expire_ms);
     if (due + expiry === 0) return this.add(queue, body, priority);
-    const bits = withExpiryFlag(due > 0 ? withState(NEW_BITS, STATES.delayed) : NEW_BITS, expiry > 0);
+    const bits = withExpiryFlag(due > 0 ? withState(NEW_MESSAGE_BITS, STATES.delayed) : NEW_MESSAGE_BITS, expiry > 0);
     return this.add(queue, body, priority, { bits, due: due || expiry, holder: every_ms, expiry });
   }
 
   #addToGroup(queue: string, group: string, { body, priority, expire_ms }: NewMessage, date: number): number {
     const expiry = expire_ms === 0 ? 0 : saturatingAdd(date, expire_ms);
     const isBlocked = this.groups.hasActiveMessage(queue, group);
-    const bits = withExpiryFlag(isBlocked ? withState(NEW_BITS, STATES.delayed) : NEW_BITS, expiry > 0);
+    const bits = withExpiryFlag(isBlocked ? withState(NEW_MESSAGE_BITS, STATES.delayed) : NEW_MESSAGE_BITS, expiry > 0);
     const id = this.add(queue, body, priority, { bits, due: isBlocked ? BLOCKED_DUE_TIME : expiry, holder: 0, expiry });
     this.groups.join(queue, group, id, true);
     return id;
@@ -137,7 +137,7 @@ export class MessageLifecycle {
   }
 
   /** Call when a worker settles the delivery of a removed job. Returns true if that unblocks a message group. */
-  endRemovedDelivery(queue: string, id: number, delivery: number): boolean {
+  endHoldOfRemovedJob(queue: string, id: number, delivery: number): boolean {
     if (!this.groupHolds.has(queue, id, delivery)) return false;
     this.endGroupHold(queue, id);
     return true;
@@ -201,12 +201,12 @@ export class MessageLifecycle {
   }
 
   /** Deletes a job that was not completed. Under `RULES_V4`, also frees its deduplication ID for immediate reuse. */
-  cancel(queue: string, location: MessageLocation, { rules }: Instant): void {
-    if (rules >= RULES_V4) {
+  cancel(queue: string, location: MessageLocation, { rulesVersion }: Instant): void {
+    if (rulesVersion >= RULES_V4) {
       this.dedupWindow.removeForMessage(queue, location.id);
       this.recurringDedupIds.removeForMessage(queue, location.id);
     }
-    this.deleteMessage(queue, location, rules >= RULES_V4 && this.#holdGroup(queue, location));
+    this.deleteMessage(queue, location, rulesVersion >= RULES_V4 && this.#holdGroup(queue, location));
   }
 
   /** If the job is in flight and has a message group, keeps the group blocked for its delivery and returns true. */
@@ -240,8 +240,8 @@ export class MessageLifecycle {
 }
 
 /** The wall-clock time at which a delay ends. `RULES_V4` keeps it below the value that marks a blocked message. */
-export function dueTimeAfter({ date, rules }: Pick<Instant, 'date' | 'rules'>, ms: number): number {
-  return Math.min(date + ms, rules >= RULES_V4 ? BLOCKED_DUE_TIME - 1 : BLOCKED_DUE_TIME);
+export function dueTimeAfter({ date, rulesVersion }: Pick<Instant, 'date' | 'rulesVersion'>, ms: number): number {
+  return Math.min(date + ms, rulesVersion >= RULES_V4 ? BLOCKED_DUE_TIME - 1 : BLOCKED_DUE_TIME);
 }
 
 /** Adds a duration to a time, capped at 2^53 - 1 because times are stored and sent as safe integers. */

@@ -6,7 +6,7 @@
 import { flag, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { PRIORITY } from '../../../protocol/schema/services/queues.js';
 import type { RowCodec } from '../../engine/tables/stored-table.js';
-import { createIndex, earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { comparePairs, type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
@@ -29,12 +29,12 @@ export interface DeliveryRank {
   readonly id: number;
 }
 /** The delivery order of quarantined messages: (queue, inverted priority, message ID). */
-const RANK_KEY = tupleKey('string', 'number', 'number');
+const DELIVERY_ORDER_KEY = tupleKey('string', 'number', 'number');
 
 interface QuarantineRecord {
   readonly priority: number;
   /** How many sessions have ended without confirming that the message arrived. */
-  readonly unconfirmedCount: number;
+  readonly unconfirmedDeliveryCount: number;
   /** Duration of the message's quarantine. 0: the message is not quarantined. */
   readonly quarantine_ms: number;
   readonly awaitsIdleSession: boolean;
@@ -45,7 +45,7 @@ interface QuarantineRecord {
 
 const EMPTY_RECORD: QuarantineRecord = {
   priority: 0,
-  unconfirmedCount: 0,
+  unconfirmedDeliveryCount: 0,
   quarantine_ms: 0,
   awaitsIdleSession: false,
   session: 0,
@@ -53,18 +53,18 @@ const EMPTY_RECORD: QuarantineRecord = {
 };
 const RECORD_FIELDS = tuple(u32, u32, u53, flag, u53, u53);
 const RECORD_ROW: RowCodec<unknown, QuarantineRecord> = {
-  pack: ({ priority, unconfirmedCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil }) => [
+  pack: ({ priority, unconfirmedDeliveryCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil }) => [
     priority,
-    unconfirmedCount,
+    unconfirmedDeliveryCount,
     quarantine_ms,
     awaitsIdleSession,
     session,
     isolatedUntil,
   ],
   unpack(packed) {
-    const [priority, unconfirmedCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil] =
+    const [priority, unconfirmedDeliveryCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil] =
       RECORD_FIELDS.check(packed);
-    return { priority, unconfirmedCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil };
+    return { priority, unconfirmedDeliveryCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil };
   },
   since: 4,
 };
@@ -74,11 +74,11 @@ export type DeliveryChoice = number | 'next' | 'later';
 
 export class PoisonQuarantine {
   /** Sessions whose isolation has ended. The code that reads this set must clear it. */
-  readonly releasedSessions = new Set<number>();
+  readonly isolationEndedSessions = new Set<number>();
   readonly #table: Table<QuarantineKey, QuarantineRecord>;
   /** Derived index of the quarantined messages that wait for an idle session, in delivery order. */
   readonly #waitingMessages: SortedIndex<TupleKey<readonly ['string', 'number', 'number']>, null> = createIndex(
-    RANK_KEY.compare,
+    DELIVERY_ORDER_KEY.compare,
   );
   readonly #waitingCountByQueue = new Map<string, number>();
   /** Derived index: (end of the isolation, session) -> the message that the session has in isolation. */
@@ -128,8 +128,13 @@ export class PoisonQuarantine {
   /** Records that a session ended before confirming the message. Returns true if it counts as received anyway. */
   recordUnconfirmed(queue: string, id: number): boolean {
     const record = this.#recordOf(queue, id);
-    if (record.unconfirmedCount >= UNCONFIRMED_DELIVERIES_MAX) return true;
-    this.#put([queue, id], { ...record, unconfirmedCount: record.unconfirmedCount + 1, session: 0, isolatedUntil: 0 });
+    if (record.unconfirmedDeliveryCount >= UNCONFIRMED_DELIVERIES_MAX) return true;
+    this.#put([queue, id], {
+      ...record,
+      unconfirmedDeliveryCount: record.unconfirmedDeliveryCount + 1,
+      session: 0,
+      isolatedUntil: 0,
+    });
     return false;
   }
 
@@ -149,7 +154,7 @@ export class PoisonQuarantine {
   }
 
   /** When a message's delay ends, starts or ends its wait for an idle session. Returns the wait in ms, or 0. */
-  toggleIdleWait(queue: string, id: number): number {
+  toggleIdleSessionWait(queue: string, id: number): number {
     const record = this.#recordOf(queue, id);
     if (record.quarantine_ms === 0) return 0;
     this.#put([queue, id], { ...record, awaitsIdleSession: !record.awaitsIdleSession });
@@ -167,7 +172,7 @@ export class PoisonQuarantine {
   }
 
   /** Ends a message's wait for an idle session, because its previous worker holds it again. */
-  cancelIdleWait(queue: string, id: number): void {
+  cancelIdleSessionWait(queue: string, id: number): void {
     const record = this.#recordOf(queue, id);
     if (record.awaitsIdleSession) this.#put([queue, id], { ...record, awaitsIdleSession: false });
   }
@@ -189,7 +194,7 @@ export class PoisonQuarantine {
 
   /** The cluster time at which the next session's isolation ends, or Infinity. */
   deadline(): number {
-    return earliest(this.#byIsolationEnd);
+    return lowestKeyElement(this.#byIsolationEnd);
   }
 
   expireIsolations(time: number): void {
@@ -236,7 +241,7 @@ export class PoisonQuarantine {
     if (session === 0) return;
     this.#byIsolationEnd.delete([isolatedUntil, session]);
     this.#isolatedSessions.delete(session);
-    this.releasedSessions.add(session);
+    this.isolationEndedSessions.add(session);
   }
 }
 

@@ -93,7 +93,7 @@ export class ProduceHandler {
     const { recurringDedupIds, dedupWindow, settings } = this.#lifecycle;
     const [body, delay_ms, priority, dedupId, expire_ms] = newMessage;
     if (every_ms > 0 && at.hasTimestamp) {
-      const existingId = recurringDedupIds.findRecurring(queue, dedupId);
+      const existingId = recurringDedupIds.findNonExpiring(queue, dedupId);
       if (existingId !== undefined) removeMessage(this.#lifecycle, queue, existingId, at);
     }
     const id = this.#lifecycle.produce(queue, { body, delay_ms, priority, expire_ms, every_ms, group }, at);

@@ -14,7 +14,7 @@ import { BLOCKED_DUE_TIME, failuresOf } from '../messages/state-bits.js';
 import type { LastJobEvent } from './events.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import type { Schedules } from './schedules.js';
-import { BASIC_STATE_MASKS, basicStateName, STATE_MASKS, stateNameAt } from './state-names.js';
+import { LEGACY_STATE_MASKS, legacyStateName, STATE_MASKS, stateNameAt } from './state-names.js';
 
 const RESPONSE_ROWS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** Maximum size of the message bodies that one response contains or loads, unless a single body is larger. */
@@ -33,7 +33,7 @@ export function peekMessages(
   now: Instant,
 ): unknown[] {
   const [state, fromPriority, id, limit] = argument;
-  const stateMask = state === '' ? ALL_STATES_MASK : (allStates ? STATE_MASKS : BASIC_STATE_MASKS)[state];
+  const stateMask = state === '' ? ALL_STATES_MASK : (allStates ? STATE_MASKS : LEGACY_STATE_MASKS)[state];
   const responsePage = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
   let bytes = 0;
   for (const [location, priority] of lifecycle.messages.find(queue)?.messagesAfter(fromPriority, id, stateMask) ?? []) {
@@ -43,7 +43,7 @@ export function peekMessages(
     if (responsePage.isFull || (responsePage.rows.length > 0 && bytes > RESPONSE_BYTES_MAX)) break;
     const body = location.backlog.bodyOf(page, location.slot);
     const { bits, due } = page.recordAt(location.slot);
-    const stateName = allStates ? stateNameAt(location) : basicStateName(bits);
+    const stateName = allStates ? stateNameAt(location) : legacyStateName(bits);
     const left_ms =
       stateName === 'ready' || due === BLOCKED_DUE_TIME
         ? 0
@@ -67,7 +67,7 @@ export function getJobStatus(
   const lastEvent = lifecycle.events.lastEventOf(queue, id, now.date);
   const [event] = lastEvent ?? [];
   // A redrive before `RULES_V4` recorded no event, so a `dead` event can be out of date.
-  const isOutdated = now.rules >= RULES_V4 && event === 'dead' && !hasEnded;
+  const isOutdated = now.rulesVersion >= RULES_V4 && event === 'dead' && !hasEnded;
   return [hasEnded, isOutdated ? null : lastEvent];
 }
 
@@ -90,7 +90,7 @@ export interface QueueView {
 
 export function toQueueView(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string): QueueView {
   const [ready = 0, delayed = 0, taken = 0, dead = 0] = LEGACY_STATES.map((state) =>
-    lifecycle.countInStates(name, BASIC_STATE_MASKS[state]),
+    lifecycle.countInStates(name, LEGACY_STATE_MASKS[state]),
   );
   const progress = lifecycle.events.recentProgress(name);
   const sessions = workerSessionsOf(lifecycle, waiters, name);
@@ -127,7 +127,7 @@ export function listQueues(
   const [glob, after, limit] = argument;
   const names = new Set([...waiters.names(), ...lifecycle.settings.configuredQueues()]);
   for (const { name } of lifecycle.messages.nonEmptyQueues()) names.add(name);
-  if (now.rules >= RULES_V4)
+  if (now.rulesVersion >= RULES_V4)
     for (const name of [
       ...schedules.queueNames(),
       ...lifecycle.events.retainingQueues(),
@@ -155,7 +155,7 @@ export function getStackTraces(lifecycle: MessageLifecycle, queue: string, [ids]
 
 /** Returns [ready, delayed, taken, dead, age of the oldest ready message, workers, settings]. */
 export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant): unknown[] {
-  const counts = LEGACY_STATES.map((state) => lifecycle.countInStates(name, BASIC_STATE_MASKS[state]));
+  const counts = LEGACY_STATES.map((state) => lifecycle.countInStates(name, LEGACY_STATE_MASKS[state]));
   const age = isFencedRead(now) ? 0 : (lifecycle.messages.find(name)?.readyAge(now.time) ?? 0);
   return [
     ...counts,
@@ -166,8 +166,8 @@ export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, 
 }
 
 /** The blocked count of `queue.list` and `queue.find`. Omitted before `RULES_V4`, as responses can be replicated. */
-export function blockedCountField(lifecycle: MessageLifecycle, name: string, { rules }: Instant): number[] {
-  return rules >= RULES_V4 ? [lifecycle.countInStates(name, STATE_MASKS.blocked)] : [];
+export function blockedCountField(lifecycle: MessageLifecycle, name: string, { rulesVersion }: Instant): number[] {
+  return rulesVersion >= RULES_V4 ? [lifecycle.countInStates(name, STATE_MASKS.blocked)] : [];
 }
 
 /** Returns rows of [name, body, priority, cron, time zone, every_ms, skips, ms until the next run or null]. */

@@ -47,7 +47,7 @@ import type { Tables } from '../../engine/tables/tables.js';
 import { type Waiter, type WaiterCodec, WaitQueues } from '../../engine/wait-queues.js';
 import { MESSAGES_TABLE, MessageStore } from '../messages/message-store.js';
 import { failuresOf } from '../messages/state-bits.js';
-import { CLOCKS } from '../messages/store-context.js';
+import { TIMER_CLOCKS } from '../messages/store-context.js';
 import { QueueCapacity } from './capacity.js';
 import { queueHoldClaims, queueWaitClaims } from './claims.js';
 import { INVALID_VISIBILITY_TIMEOUT, type QueueCommandContext, QueueCommands } from './commands.js';
@@ -62,7 +62,7 @@ import {
   hasDeliverable,
   isCurrentDelivery,
 } from './dispatch.js';
-import { isBasicEvent } from './events.js';
+import { isLegacyEvent } from './events.js';
 import { QUEUE_LIMITS, type QueueLimits } from './limits.js';
 import { repairPriorities } from './maintenance.js';
 import { MessageLifecycle } from './message-lifecycle.js';
@@ -96,7 +96,7 @@ const SINGLE_MESSAGE_REQUESTS: Record<'dequeue' | 'take', ConsumeRequest> = {
 };
 
 const SETTING_NOT_AVAILABLE = rejection('INVALID', 'this queue setting is not available until all nodes are upgraded');
-const NO_MESSAGES = writeDeliveries([]);
+const ENCODED_NO_MESSAGES = writeDeliveries([]);
 /** Maximum number of timers that one log entry fires. The next entry follows immediately and fires the rest. */
 const TIMERS_PER_ENTRY_MAX = 1000;
 
@@ -108,10 +108,10 @@ const INITIAL_RECENT_QUEUES_MAX = 1000;
 
 const WAITER_FIELDS = tuple(u53, u53, u53);
 const WAITER_ROW: WaiterCodec<Waiter> = {
-  pack: ({ session, lane, deadline }) => [session, lane, deadline],
+  pack: ({ session, sequence, deadline }) => [session, sequence, deadline],
   unpack(packed, [name, logIndex]) {
-    const [session, lane, deadline] = WAITER_FIELDS.check(packed);
-    return { name, logIndex, session, lane, deadline };
+    const [session, sequence, deadline] = WAITER_FIELDS.check(packed);
+    return { name, logIndex, session, sequence, deadline };
   },
 };
 
@@ -163,11 +163,11 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     'queue.remove': this.#wrapHandler((argument, context) => this.#commands.remove(argument, context, false)),
     'queue.discard': this.#wrapHandler((argument, context) => this.#commands.remove(argument, context, true)),
     'queue.clear': this.#wrapHandler((argument, context) => this.#commands.clear(argument, context)),
-    'queue.set': this.#wrapHandler((argument, context) => this.#commands.setPositional(argument, context)),
+    'queue.set': this.#wrapHandler((argument, context) => this.#commands.setPositionalSettings(argument, context)),
     // Reject a newer setting before any side effect, as a replica of an earlier release would reject it as malformed.
     'queue.configure': (argument, command, at, effects) => {
       const [changes] = argument;
-      const isKnown = changes.every(([name]) => QUEUE_SETTINGS[name].since <= at.rules);
+      const isKnown = changes.every(([name]) => QUEUE_SETTINGS[name].since <= at.rulesVersion);
       return isKnown ? this.#configure(argument, command, at, effects) : SETTING_NOT_AVAILABLE;
     },
     'queue.settings': withQueueName((_, queue, now) => result(encode(this.#lifecycle.settings.list(queue, now)))),
@@ -177,7 +177,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     ),
     // Before `RULES_V4`, `delayed` includes blocked messages. This error makes the client fall back to `queue.look`.
     'queue.peek': withQueueName((argument, queue, now) =>
-      now.rules < RULES_V4
+      now.rulesVersion < RULES_V4
         ? rejection('UNKNOWN_COMMAND')
         : result(encode(peekMessages(this.#lifecycle, queue, argument, true, now))),
     ),
@@ -206,7 +206,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     'queue.recall': withQueueName(([id], queue, now) => {
       const [, lastEvent] = getJobStatus(this.#lifecycle, queue, id, now);
       const [event] = lastEvent ?? [];
-      return result(encode(event !== undefined && isBasicEvent(event) ? lastEvent : null));
+      return result(encode(event !== undefined && isLegacyEvent(event) ? lastEvent : null));
     }),
     'queue.report': withQueueName(([id], queue, now) => result(encode(getJobStatus(this.#lifecycle, queue, id, now)))),
     'queue.keep': this.#wrapHandler((argument, context) => this.#commands.setRetention(argument, context)),
@@ -277,10 +277,10 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   }
 
   cancelWaits(commands: readonly CommandId[]): void {
-    for (const { session, lane } of commands) {
-      this.#waiters.cancel(session, lane);
-      this.#unconfirmed.delete(session, lane);
-      this.#lifecycle.events.cancelListener(session, lane);
+    for (const { session, sequence } of commands) {
+      this.#waiters.cancel(session, sequence);
+      this.#unconfirmed.delete(session, sequence);
+      this.#lifecycle.events.cancelListener(session, sequence);
     }
   }
 
@@ -340,8 +340,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       const waiter = this.#waiters.shiftExpired(at.time);
       if (waiter === undefined) break;
       const request = this.#requestOf(waiter);
-      this.#unconfirmed.delete(waiter.session, waiter.lane);
-      effects.settle(waiter.session, waiter.lane, emptyResponse(request));
+      this.#unconfirmed.delete(waiter.session, waiter.sequence);
+      effects.settle(waiter.session, waiter.sequence, emptyResponse(request));
     }
     const { events, rates, groupHolds } = this.#lifecycle;
     for (let ended = 0; ended < TIMERS_PER_ENTRY_MAX; ended++) {
@@ -360,7 +360,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
 
   reservedResult(session: number, lane: number): Outcome | undefined {
     const pending = this.#unconfirmed.get(session, lane);
-    if (pending === undefined || (pending.messages.length === 0 && pending.waited)) return undefined;
+    if (pending === undefined || (pending.messages.length === 0 && pending.didCommandWait)) return undefined;
     const { queue, request, messages } = pending;
     const deliveries: DeliveryTuple[] = [];
     for (const [id, delivery] of toPairs(messages)) {
@@ -386,9 +386,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     const pending = this.#unconfirmed.get(session, lane);
     if (pending === undefined || pending.messages.length === 0) return false;
     this.#confirmArrival(session, pending, at);
-    if (!pending.waited) this.#unconfirmed.markConfirmed(session, lane);
+    if (!pending.didCommandWait) this.#unconfirmed.markConfirmed(session, lane);
     else this.#unconfirmed.delete(session, lane);
-    return pending.waited;
+    return pending.didCommandWait;
   }
 
   cancel(session: number, lane: number, at: Position, effects: Effects): void {
@@ -404,7 +404,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   deadline(): number {
     const { quarantine, events, rates, groupHolds } = this.#lifecycle;
     const messageDeadline = Math.min(
-      this.#messages.nextTimerTime(CLOCKS.cluster),
+      this.#messages.nextTimerTime(TIMER_CLOCKS.cluster),
       quarantine.deadline(),
       rates.deadline(),
     );
@@ -413,7 +413,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
 
   dateDeadline(): number {
     return Math.min(
-      this.#messages.nextTimerTime(CLOCKS.wall),
+      this.#messages.nextTimerTime(TIMER_CLOCKS.wall),
       this.#lifecycle.events.dateDeadline(),
       this.schedules.deadline(),
     );
@@ -469,7 +469,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   }
 
   unplannedSchedules(): Iterable<UnplannedSchedule> {
-    return this.schedules.unplanned();
+    return this.schedules.unplannedCrons();
   }
 
   applyInternalEntry(entry: InternalEntry, at: Position): boolean {
@@ -487,7 +487,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     for (const { queue, schedule } of this.schedules.takeDue(at)) {
       const { body } = schedule;
       // Release 0.2.0 stored schedules without validating their priority.
-      const priority = at.rules >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
+      const priority = at.rulesVersion >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
       if (this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
       this.#lifecycle.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
       this.#recentQueues.touch(queue);
@@ -534,7 +534,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       return outcome;
     }
     if (wait_ms === 0) return emptyResponse(request);
-    const { session, lane } = command;
+    const { session, sequence } = command;
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
     const { waiters_max, full_queues_max } = this.#limits;
     if (waiterCount >= waiters_max || this.#waiters.size >= full_queues_max * waiters_max)
@@ -543,9 +543,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       const rejection = this.#capacity.checkNewQueue();
       if (rejection !== undefined) return rejection;
     }
-    this.#waiters.add({ name: queue, logIndex: at.index, session, lane, deadline: at.time + wait_ms });
+    this.#waiters.add({ name: queue, logIndex: at.index, session, sequence, deadline: at.time + wait_ms });
     if (request.mode !== CONSUME_MODES.dequeue)
-      this.#unconfirmed.put(session, lane, { queue, request, messages: [], waited: true });
+      this.#unconfirmed.put(session, sequence, { queue, request, messages: [], didCommandWait: true });
     return PENDING;
   }
 
@@ -563,10 +563,10 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   /** Delivers the chosen message, or as many ready ones as the limits allow. Returns undefined if there are none. */
   #deliverMessages(
     name: string,
-    { session, lane }: CommandId,
+    { session, sequence }: CommandId,
     request: ConsumeRequest,
     choice: DeliveryChoice,
-    waited: boolean,
+    didCommandWait: boolean,
     at: Position,
   ): Outcome | undefined {
     const queue = this.#messages.find(name);
@@ -591,7 +591,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       deliveries.push([id, body, delivery, failures]);
       messages.push(id, delivery);
     }
-    this.#unconfirmed.put(session, lane, { queue: name, request, messages, waited });
+    this.#unconfirmed.put(session, sequence, { queue: name, request, messages, didCommandWait });
     return deliveryResponse(request, deliveries);
   }
 
@@ -613,7 +613,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       if (next === undefined) return;
       const [waiter, choice] = next;
       const outcome = this.#deliverMessages(queue, waiter, this.#requestOf(waiter), choice, true, at);
-      if (outcome !== undefined) effects.settle(waiter.session, waiter.lane, outcome);
+      if (outcome !== undefined) effects.settle(waiter.session, waiter.sequence, outcome);
     }
   }
 
@@ -625,8 +625,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       const [waiter] = next;
       this.#waiters.remove(waiter);
       if (effects.hasCapacity(waiter.session)) return next;
-      this.#unconfirmed.delete(waiter.session, waiter.lane);
-      effects.settle(waiter.session, waiter.lane, TOO_MANY_UNCONFIRMED);
+      this.#unconfirmed.delete(waiter.session, waiter.sequence);
+      effects.settle(waiter.session, waiter.sequence, TOO_MANY_UNCONFIRMED);
     }
   }
 
@@ -647,25 +647,27 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   #serveUnblockedSessions(at: Position, effects: Effects): void {
     this.#lifecycle.events.notifyListeners(at, effects);
     const { decreasedSessions } = this.#messages.inFlight;
-    const { releasedSessions, isEmpty } = this.#lifecycle.quarantine;
-    if (isEmpty && releasedSessions.size === 0) {
+    const { isolationEndedSessions, isEmpty } = this.#lifecycle.quarantine;
+    if (isEmpty && isolationEndedSessions.size === 0) {
       decreasedSessions.clear();
       return;
     }
-    const sessions = isEmpty ? [...releasedSessions] : [...new Set([...releasedSessions, ...decreasedSessions])];
-    releasedSessions.clear();
+    const sessions = isEmpty
+      ? [...isolationEndedSessions]
+      : [...new Set([...isolationEndedSessions, ...decreasedSessions])];
+    isolationEndedSessions.clear();
     decreasedSessions.clear();
     for (const session of sessions)
       for (const { name } of [...this.#waiters.ofSession(session)]) this.#serveWaiters(name, at, effects);
   }
 
-  #requestOf({ session, lane }: CommandId): ConsumeRequest {
-    return this.#unconfirmed.get(session, lane)?.request ?? SINGLE_MESSAGE_REQUESTS.dequeue;
+  #requestOf({ session, sequence }: CommandId): ConsumeRequest {
+    return this.#unconfirmed.get(session, sequence)?.request ?? SINGLE_MESSAGE_REQUESTS.dequeue;
   }
 }
 
 function emptyResponse({ mode }: ConsumeRequest): Outcome {
-  return result(mode === CONSUME_MODES.takeAll || mode === CONSUME_MODES.work ? NO_MESSAGES : NULL_VALUE);
+  return result(mode === CONSUME_MODES.takeAll || mode === CONSUME_MODES.work ? ENCODED_NO_MESSAGES : NULL_VALUE);
 }
 
 /** Builds a response whose messages belong to the session only once it confirms the command. */

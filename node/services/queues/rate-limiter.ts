@@ -7,7 +7,7 @@
 import { list, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import { plainRow, type RowCodec } from '../../engine/tables/stored-table.js';
-import { createIndex, earliest, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import { countDeliveriesAt, type RateWindow, WINDOW_SLOTS_MAX, windowFullUntil, withDelivery } from './rate-window.js';
@@ -123,7 +123,7 @@ export class RateLimiter {
 
   /** The cluster time in ms at which the next throttled queue can deliver again, or Infinity. */
   deadline(): number {
-    return earliest(this.#throttledQueues);
+    return lowestKeyElement(this.#throttledQueues);
   }
 
   #put(queue: string, state: RateState, time: number): void {

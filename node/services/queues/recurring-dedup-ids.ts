@@ -10,7 +10,7 @@ type DedupKey = TupleKey<readonly ['string', 'string']>;
 const MESSAGE_KEY = tupleKey('string', 'number');
 /** The key of the expiry index: (expiry in cluster time, queue, deduplication ID). */
 const EXPIRY_KEY = tupleKey('number', 'string', 'string');
-const DEDUP_ROW = { ...plainRow(tuple(u53, u53)), since: 3 };
+const DEDUP_ID_ROW = { ...plainRow(tuple(u53, u53)), since: 3 };
 
 /** The expiry time of a recurring message's deduplication ID, which is valid as long as the message exists. */
 export const NEVER_EXPIRES = Number.MAX_SAFE_INTEGER;
@@ -23,7 +23,7 @@ export class RecurringDedupIds {
   readonly #byMessage: SortedIndex<TupleKey<readonly ['string', 'number']>, string> = createIndex(MESSAGE_KEY.compare);
 
   constructor(tables: Tables) {
-    this.#table = tables.open('queues.produced', DEDUP_KEY, DEDUP_ROW);
+    this.#table = tables.open('queues.produced', DEDUP_KEY, DEDUP_ID_ROW);
   }
 
   onRestored(): void {
@@ -42,7 +42,7 @@ export class RecurringDedupIds {
     return expiresAt > time ? id : undefined;
   }
 
-  findRecurring(queue: string, dedupId: string): number | undefined {
+  findNonExpiring(queue: string, dedupId: string): number | undefined {
     const [id, expiresAt] = this.#table.get([queue, dedupId]) ?? [];
     return expiresAt === NEVER_EXPIRES ? id : undefined;
   }

@@ -10,31 +10,31 @@
 import { bytes, flag, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
-import type { InternalEntry, PlannedRun, WallPlannedRun } from '../../engine/log-entries.js';
+import type { InternalEntry, PlannedCronRun, PlannedRun } from '../../engine/log-entries.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import { type Instant, type Outcome, type Position, rejection, type UnplannedSchedule } from '../../engine/service.js';
 import type { PagedIndex, PagedRowCodec } from '../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../engine/tables/paged-v5.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
 import type { SortedIndex } from '../../engine/tables/table.js';
-import { earliest } from '../../engine/tables/table.js';
+import { lowestKeyElement } from '../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
 /** A run that is more overdue than this counts as missed: the cluster was down, or the shard had no leader. */
-const MISSED_AFTER_MS = 60_000;
+const RUN_MISSED_AFTER_MS = 60_000;
 /** Runs that are at most this overdue are all produced, so a leader change loses none. Older runs merge into one. */
-export const CATCH_UP_MS = 5000;
+export const CATCH_UP_OVERDUE_MS_MAX = 5000;
 /** Schedules with a shorter interval never catch up on overdue runs, because that would delay other schedules. */
 export const CATCH_UP_INTERVAL_MS_MIN = 1000;
 const NEVER_DUE = Number.MAX_SAFE_INTEGER;
 /** The due time of a cron schedule whose next run the leader has not computed yet. */
-const UNPLANNED = 0;
+const DUE_UNPLANNED = 0;
 /** Limits on the schedules that one log entry runs, by count and body bytes. The next entry continues. */
 const RUNS_PER_ENTRY_MAX = 1000;
 const RUN_BYTES_PER_ENTRY_MAX = 4 << 20;
 /** Maximum message body bytes that one log entry rewrites to store next run times. The leader replans the rest. */
-const PLANNED_BYTES_MAX = 16 << 20;
+const PLAN_BYTES_PER_ENTRY_MAX = 16 << 20;
 
 export interface StoredSchedule {
   readonly body: Buffer;
@@ -50,9 +50,9 @@ export interface StoredSchedule {
   /** Time of the next run on the Raft group's timeline, in ms, or `UNPLANNED` or `NEVER_DUE`. */
   readonly due: number;
   /** For a cron schedule, the time of the next run by the wall clock, in ms since 1970. */
-  readonly wallTime: number;
+  readonly nextRunWallTime: number;
   /** Set if the schedule is due by the wall clock at `wallTime` (0: never). `due` is then `NEVER_DUE`. */
-  readonly wallPlan?: Pick<PlannedCron, 'last' | 'problem'> | undefined;
+  readonly wallPlan?: Pick<PlannedCron, 'lastRunAt' | 'problem'> | undefined;
 }
 
 /** A cron schedule whose next run has been computed, without its message body. */
@@ -66,15 +66,25 @@ export interface PlannedCron extends UnplannedSchedule {
 }
 
 const NAME_FIELD = text(LIMITS.name_length_max);
-const PROBLEM_FIELD = text(LIMITS.message_length_max);
-const COMMON_FIELDS = [bytes(LIMITS.body_bytes_max), u32, NAME_FIELD, NAME_FIELD, u53, flag, u53, u53, u53] as const;
-const SCHEDULE_FIELDS = tuple(...COMMON_FIELDS);
+const CRON_PROBLEM_FIELD = text(LIMITS.message_length_max);
+const SCHEDULE_BASE_FIELDS = [
+  bytes(LIMITS.body_bytes_max),
+  u32,
+  NAME_FIELD,
+  NAME_FIELD,
+  u53,
+  flag,
+  u53,
+  u53,
+  u53,
+] as const;
+const SCHEDULE_FIELDS = tuple(...SCHEDULE_BASE_FIELDS);
 /** The row format with a wall-clock plan. Written only under `RULES_V4`. */
-const WALL_SCHEDULE_FIELDS = tuple(...COMMON_FIELDS, tuple(u53, PROBLEM_FIELD));
+const WALL_SCHEDULE_FIELDS = tuple(...SCHEDULE_BASE_FIELDS, tuple(u53, CRON_PROBLEM_FIELD));
 const SCHEDULE_ROW: PagedRowCodec<ScheduleKey, StoredSchedule> = {
   since: 4,
   bytesOf: ([queue, name], { body, cron }) => 250 + queue.length + name.length + cron.length + body.length,
-  pack: ({ body, priority, cron, timezone, every_ms, skipsMissed, changedAtIndex, due, wallTime, wallPlan }) => [
+  pack: ({ body, priority, cron, timezone, every_ms, skipsMissed, changedAtIndex, due, nextRunWallTime, wallPlan }) => [
     body,
     priority,
     cron,
@@ -83,17 +93,27 @@ const SCHEDULE_ROW: PagedRowCodec<ScheduleKey, StoredSchedule> = {
     skipsMissed,
     changedAtIndex,
     due,
-    wallTime,
-    ...(wallPlan === undefined ? [] : [[wallPlan.last, wallPlan.problem]]),
+    nextRunWallTime,
+    ...(wallPlan === undefined ? [] : [[wallPlan.lastRunAt, wallPlan.problem]]),
   ],
   unpack(packed) {
     const format =
-      Array.isArray(packed) && packed.length > COMMON_FIELDS.length ? WALL_SCHEDULE_FIELDS : SCHEDULE_FIELDS;
-    const [body, priority, cron, timezone, every_ms, skipsMissed, changedAtIndex, due, wallTime, packedWallPlan] =
-      format.check(packed);
-    const [last = 0, problem = ''] = packedWallPlan ?? [];
-    const wallPlan = packedWallPlan && { last, problem };
-    return { body, priority, cron, timezone, every_ms, skipsMissed, changedAtIndex, due, wallTime, wallPlan };
+      Array.isArray(packed) && packed.length > SCHEDULE_BASE_FIELDS.length ? WALL_SCHEDULE_FIELDS : SCHEDULE_FIELDS;
+    const [
+      body,
+      priority,
+      cron,
+      timezone,
+      every_ms,
+      skipsMissed,
+      changedAtIndex,
+      due,
+      nextRunWallTime,
+      packedWallPlan,
+    ] = format.check(packed);
+    const [lastRunAt = 0, problem = ''] = packedWallPlan ?? [];
+    const wallPlan = packedWallPlan && { lastRunAt, problem };
+    return { body, priority, cron, timezone, every_ms, skipsMissed, changedAtIndex, due, nextRunWallTime, wallPlan };
   },
 };
 
@@ -101,36 +121,36 @@ const SCHEDULE_KEY = tupleKey('string', 'string');
 type ScheduleKey = TupleKey<readonly ['string', 'string']>;
 const DUE_KEY = tupleKey('number', 'string', 'string');
 export type ScheduleDueKey = TupleKey<readonly ['number', 'string', 'string']>;
-const DUE_ROW: PagedRowCodec<ScheduleDueKey, number> = {
+const DUE_INDEX_ROW: PagedRowCodec<ScheduleDueKey, number> = {
   ...numberRow,
   bytesOf: ([, queue, name]) => queue.length + name.length,
 };
-const UNPLANNED_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53);
+const UNPLANNED_CRON_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53);
 /** The fields that the leader needs to compute a schedule's next run without reading its message body. */
 const UNPLANNED_ROW: PagedRowCodec<ScheduleKey, UnplannedSchedule> = {
   bytesOf: ([queue, name], { cron }) => 120 + queue.length + name.length + cron.length,
-  pack: ({ made, cron, timezone, last }) => [made, cron, timezone, last],
+  pack: ({ timingIndex, cron, timezone, lastRunAt }) => [timingIndex, cron, timezone, lastRunAt],
   unpack(packed, [queue, name]) {
-    const [made, cron, timezone, last] = UNPLANNED_FIELDS.check(packed);
-    return { queue, name, made, cron, timezone, last };
+    const [timingIndex, cron, timezone, lastRunAt] = UNPLANNED_CRON_FIELDS.check(packed);
+    return { queue, name, timingIndex, cron, timezone, lastRunAt };
   },
 };
 
-const CRON_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53, u53, PROBLEM_FIELD, flag);
+const CRON_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53, u53, CRON_PROBLEM_FIELD, flag);
 const CRON_ROW: PagedRowCodec<ScheduleDueKey, PlannedCron> = {
   bytesOf: ([, queue, name], { cron, problem }) => 150 + queue.length + name.length + cron.length + problem.length,
-  pack: ({ made, cron, timezone, last, next, problem, isOnTimeline }) => [
-    made,
+  pack: ({ timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline }) => [
+    timingIndex,
     cron,
     timezone,
-    last,
+    lastRunAt,
     next,
     problem,
     isOnTimeline,
   ],
   unpack(packed, [, queue, name]) {
-    const [made, cron, timezone, last, next, problem, isOnTimeline] = CRON_FIELDS.check(packed);
-    return { queue, name, made, cron, timezone, last, next, problem, isOnTimeline };
+    const [timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline] = CRON_FIELDS.check(packed);
+    return { queue, name, timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline };
   },
 };
 
@@ -142,9 +162,9 @@ interface DueSchedule {
 
 export class Schedules {
   /** Number of plan entries that this process has applied. Not replicated: the planner waits for it to change. */
-  plansApplied = 0;
+  appliedPlanCount = 0;
   /** Number of applied `wallPlan` entries that stopped early at `PLANNED_BYTES_MAX`. */
-  plansTruncated = 0;
+  truncatedPlanCount = 0;
   readonly #table: SortedIndex<ScheduleKey, StoredSchedule>;
   /** Derived index of the schedules that are due on the timeline, by (due time, queue, name). */
   readonly #byDueTime: PagedIndex<ScheduleDueKey, number>;
@@ -158,12 +178,12 @@ export class Schedules {
   constructor(tables: Tables, schedules_max: number) {
     this.#table = openPagedV5(tables, 'queues.schedules', SCHEDULE_KEY, {
       ...SCHEDULE_ROW,
-      index: ([queue, name], schedule) => {
+      rebuildDerivedRows: ([queue, name], schedule) => {
         this.#addToIndexes(queue, name, schedule);
         this.#adjustCount(queue, 1);
       },
     });
-    this.#byDueTime = openPagedV5(tables, 'queues.schedules.due', DUE_KEY, DUE_ROW, true);
+    this.#byDueTime = openPagedV5(tables, 'queues.schedules.due', DUE_KEY, DUE_INDEX_ROW, true);
     this.#unplannedIndex = openPagedV5(tables, 'queues.schedules.unplanned', SCHEDULE_KEY, UNPLANNED_ROW, true);
     this.#byWallTime = openPagedV5(tables, 'queues.schedules.wall', DUE_KEY, CRON_ROW, true);
     this.#countsByQueue = openPagedV5(tables, 'queues.schedules.counts', stringKey, numberRow, true);
@@ -184,7 +204,7 @@ export class Schedules {
     const hasSameTiming = previous?.cron === cron && previous.timezone === timezone && previous.every_ms === every_ms;
     const timing = hasSameTiming
       ? previous
-      : { changedAtIndex: index, due: cron === '' ? addClamped(date, every_ms) : UNPLANNED, wallTime: 0 };
+      : { changedAtIndex: index, due: cron === '' ? addClamped(date, every_ms) : DUE_UNPLANNED, nextRunWallTime: 0 };
     this.#put(queue, name, previous, {
       ...timing,
       body: Buffer.from(body),
@@ -207,11 +227,11 @@ export class Schedules {
     return this.#table.delete([queue, name]);
   }
 
-  get hasUnplanned(): boolean {
+  get hasUnplannedCrons(): boolean {
     return this.#unplannedIndex.size > 0;
   }
 
-  get hasPlanned(): boolean {
+  get hasPlannedCrons(): boolean {
     return this.#byWallTime.size > 0;
   }
 
@@ -240,44 +260,44 @@ export class Schedules {
   }
 
   /** Yields the schedules whose next run the leader must compute. Valid only in the current loop iteration. */
-  *unplanned(from?: ScheduleKey): IterableIterator<UnplannedSchedule> {
-    if (!this.hasUnplanned) return;
+  *unplannedCrons(from?: ScheduleKey): IterableIterator<UnplannedSchedule> {
+    if (!this.hasUnplannedCrons) return;
     for (const [, schedule] of this.#unplannedIndex.scan(from)) yield schedule;
   }
 
   /** Yields the planned cron schedules, starting at the key `from`. Valid only in the current loop iteration. */
-  *planned(from?: ScheduleDueKey): IterableIterator<[ScheduleDueKey, PlannedCron]> {
-    if (this.hasPlanned) yield* this.#byWallTime.scan(from);
+  *plannedCrons(from?: ScheduleDueKey): IterableIterator<[ScheduleDueKey, PlannedCron]> {
+    if (this.hasPlannedCrons) yield* this.#byWallTime.scan(from);
   }
 
   /** Applies a log entry with the next runs that the leader has computed. Returns false for any other entry. */
   applyPlanEntry(entry: InternalEntry, at: Instant): boolean {
-    if (entry.kind === 'plan') this.#applyTimelinePlans(entry.wall, entry.plans, at);
-    else if (entry.kind === 'wallPlan' && at.rules >= RULES_V4) this.#applyWallPlans(entry.plans);
+    if (entry.kind === 'plan') this.#applyLegacyPlans(entry.wall, entry.plans, at);
+    else if (entry.kind === 'wallPlan' && at.rulesVersion >= RULES_V4) this.#applyWallPlans(entry.plans);
     else return false;
-    this.plansApplied++;
+    this.appliedPlanCount++;
     return true;
   }
 
   /** Applies a `plan` entry. `leaderWallTime` is the leader's wall-clock time when it computed the next runs. */
-  #applyTimelinePlans(leaderWallTime: number, plans: readonly PlannedRun[], { date, rules }: Instant): void {
+  #applyLegacyPlans(leaderWallTime: number, plans: readonly PlannedRun[], { date, rulesVersion }: Instant): void {
     let bytes = 0;
     for (const [queue, name, made, next] of plans) {
-      if (bytes >= PLANNED_BYTES_MAX && rules >= RULES_V4) return;
+      if (bytes >= PLAN_BYTES_PER_ENTRY_MAX && rulesVersion >= RULES_V4) return;
       const schedule = this.#table.get([queue, name]);
       bytes += schedule?.body.length ?? 0;
       // Skip the plan if the schedule changed after it was computed, or if it was proposed twice.
-      if (schedule === undefined || schedule.changedAtIndex !== made || schedule.due !== UNPLANNED) continue;
+      if (schedule === undefined || schedule.changedAtIndex !== made || schedule.due !== DUE_UNPLANNED) continue;
       const due = next === 0 ? NEVER_DUE : addClamped(date, Math.max(1, next - leaderWallTime));
-      this.#put(queue, name, schedule, { ...schedule, due, wallTime: next });
+      this.#put(queue, name, schedule, { ...schedule, due, nextRunWallTime: next });
     }
   }
 
-  #applyWallPlans(plans: readonly WallPlannedRun[]): void {
+  #applyWallPlans(plans: readonly PlannedCronRun[]): void {
     let bytes = 0;
     for (const [queue, name, made, last, next, problem] of plans) {
-      if (bytes >= PLANNED_BYTES_MAX) {
-        this.plansTruncated++;
+      if (bytes >= PLAN_BYTES_PER_ENTRY_MAX) {
+        this.truncatedPlanCount++;
         return;
       }
       const schedule = this.#table.get([queue, name]);
@@ -291,8 +311,8 @@ export class Schedules {
       )
         continue;
       // A next run at or before the last run means that the clocks were wrong then, so the last run is disregarded.
-      const wallPlan = { last: next !== 0 && next <= last ? 0 : last, problem };
-      this.#put(queue, name, schedule, { ...schedule, due: NEVER_DUE, wallTime: next, wallPlan });
+      const wallPlan = { lastRunAt: next !== 0 && next <= last ? 0 : last, problem };
+      this.#put(queue, name, schedule, { ...schedule, due: NEVER_DUE, nextRunWallTime: next, wallPlan });
     }
   }
 
@@ -308,11 +328,12 @@ export class Schedules {
       for (const { queue, name, overdue_ms } of due) {
         const schedule = this.#table.get([queue, name]);
         if (schedule === undefined) throw new Error(`schedule ${name} of queue ${queue} is due, but does not exist`);
-        const isSkipped = schedule.skipsMissed && overdue_ms > MISSED_AFTER_MS;
+        const isSkipped = schedule.skipsMissed && overdue_ms > RUN_MISSED_AFTER_MS;
         this.#put(queue, name, schedule, advanceSchedule(schedule, overdue_ms, isSkipped, at));
         if (!isSkipped) yield { queue, schedule };
         bytes += schedule.body.length;
-        if (++runCount === RUNS_PER_ENTRY_MAX || (bytes >= RUN_BYTES_PER_ENTRY_MAX && at.rules >= RULES_V4)) return;
+        if (++runCount === RUNS_PER_ENTRY_MAX || (bytes >= RUN_BYTES_PER_ENTRY_MAX && at.rulesVersion >= RULES_V4))
+          return;
       }
   }
 
@@ -338,10 +359,14 @@ export class Schedules {
   }
 
   #addToIndexes(queue: string, name: string, schedule: StoredSchedule): void {
-    const { due, changedAtIndex, cron, timezone, wallTime, wallPlan } = schedule;
-    const last = lastRunOf(schedule);
-    if (due === UNPLANNED) {
-      this.#unplannedIndex.put([queue, name], { queue, name, made: changedAtIndex, cron, timezone, last }, true);
+    const { due, changedAtIndex, cron, timezone, nextRunWallTime, wallPlan } = schedule;
+    const lastRunAt = lastRunOf(schedule);
+    if (due === DUE_UNPLANNED) {
+      this.#unplannedIndex.put(
+        [queue, name],
+        { queue, name, timingIndex: changedAtIndex, cron, timezone, lastRunAt },
+        true,
+      );
       return;
     }
     const isOnTimeline = wallPlan === undefined;
@@ -350,11 +375,11 @@ export class Schedules {
     const state = {
       queue,
       name,
-      made: changedAtIndex,
+      timingIndex: changedAtIndex,
       cron,
       timezone,
-      last,
-      next: wallTime,
+      lastRunAt,
+      next: nextRunWallTime,
       problem: wallPlan?.problem ?? '',
       isOnTimeline,
     };
@@ -363,7 +388,7 @@ export class Schedules {
 
   #removeFromIndexes(queue: string, name: string, schedule: StoredSchedule): void {
     const { due, cron, wallPlan } = schedule;
-    if (due === UNPLANNED) {
+    if (due === DUE_UNPLANNED) {
       this.#unplannedIndex.delete([queue, name]);
       return;
     }
@@ -382,31 +407,32 @@ function advanceSchedule(
   schedule: StoredSchedule,
   overdue_ms: number,
   isSkipped: boolean,
-  { date, wall = 0, rules }: Instant,
+  { date, wall = 0, rulesVersion }: Instant,
 ): StoredSchedule {
   const { every_ms } = schedule;
   if (every_ms > 0) {
-    const catchesUp = rules >= RULES_V4 && overdue_ms <= CATCH_UP_MS && every_ms >= CATCH_UP_INTERVAL_MS_MIN;
+    const catchesUp =
+      rulesVersion >= RULES_V4 && overdue_ms <= CATCH_UP_OVERDUE_MS_MAX && every_ms >= CATCH_UP_INTERVAL_MS_MIN;
     return { ...schedule, due: addClamped(date, every_ms - (catchesUp ? overdue_ms : overdue_ms % every_ms)) };
   }
   // The leader plans the first run after `last`, or after the current time if `last` is 0.
-  const isCoalesced = rules >= RULES_V4 && overdue_ms > CATCH_UP_MS;
-  const last = !isCoalesced ? schedule.wallTime : isSkipped ? 0 : Math.min(wall, NEVER_DUE);
-  return { ...schedule, due: UNPLANNED, wallTime: last, wallPlan: undefined };
+  const isCoalesced = rulesVersion >= RULES_V4 && overdue_ms > CATCH_UP_OVERDUE_MS_MAX;
+  const last = !isCoalesced ? schedule.nextRunWallTime : isSkipped ? 0 : Math.min(wall, NEVER_DUE);
+  return { ...schedule, due: DUE_UNPLANNED, nextRunWallTime: last, wallPlan: undefined };
 }
 
 /** The wall-clock time up to which a cron schedule's runs have been produced, or 0 if unknown. */
-function lastRunOf({ due, wallTime, wallPlan }: StoredSchedule): number {
-  return due === UNPLANNED ? wallTime : (wallPlan?.last ?? 0);
+function lastRunOf({ due, nextRunWallTime, wallPlan }: StoredSchedule): number {
+  return due === DUE_UNPLANNED ? nextRunWallTime : (wallPlan?.lastRunAt ?? 0);
 }
 
-function dueWallTimeOf({ wallTime, wallPlan }: StoredSchedule): number {
-  return wallPlan === undefined || wallTime === 0 ? NEVER_DUE : wallTime;
+function dueWallTimeOf({ nextRunWallTime, wallPlan }: StoredSchedule): number {
+  return wallPlan === undefined || nextRunWallTime === 0 ? NEVER_DUE : nextRunWallTime;
 }
 
 function timeUntilNextRun(schedule: StoredSchedule, { date, wall = 0 }: Instant): number | null {
   const [due, now] = schedule.wallPlan === undefined ? [schedule.due, date] : [dueWallTimeOf(schedule), wall];
-  return due === UNPLANNED || due === NEVER_DUE ? null : Math.max(0, due - now);
+  return due === DUE_UNPLANNED || due === NEVER_DUE ? null : Math.max(0, due - now);
 }
 
 function scanDue(index: SortedIndex<ScheduleDueKey, unknown>, now: number, limit: number): DueSchedule[] {
@@ -420,7 +446,7 @@ function scanDue(index: SortedIndex<ScheduleDueKey, unknown>, now: number, limit
 }
 
 function earliestDueIn(index: SortedIndex<ScheduleDueKey, unknown>): number {
-  const due = earliest(index);
+  const due = lowestKeyElement(index);
   return due === NEVER_DUE ? Number.POSITIVE_INFINITY : due;
 }
 

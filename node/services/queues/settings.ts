@@ -65,10 +65,10 @@ export class QueueSettingsStore {
   }
 
   /** Returns [name, value] pairs of only the settings that all replicas know, because responses are replicated. */
-  list(queue: string, { rules }: Instant): unknown[] {
+  list(queue: string, { rulesVersion }: Instant): unknown[] {
     const { events, rates } = this.#dependents;
     const values = { ...this.get(queue), keep_ms: events.retentionOf(queue), rate: rates.rateOf(queue) };
-    return SETTING_ENTRIES.filter(([, { since }]) => since <= rules).map(([name]) => [name, values[name]]);
+    return SETTING_ENTRIES.filter(([, { since }]) => since <= rulesVersion).map(([name]) => [name, values[name]]);
   }
 
   *configuredQueues(): IterableIterator<string> {
@@ -95,7 +95,7 @@ export class QueueSettingsStore {
     else if (Object.keys(rowChanges).length > 0) this.#table.put(queue, row);
     if (change.dedup_window_ms !== undefined) this.#dependents.onDedupWindowChanged(queue);
     if (keep_ms !== undefined) events.setRetention(queue, keep_ms, at);
-    if (rate !== undefined) rates.set(queue, rate, at.time, at.rules);
+    if (rate !== undefined) rates.set(queue, rate, at.time, at.rulesVersion);
     return undefined;
   }
 

@@ -4,7 +4,7 @@ import { ACK_STATUS } from '../../../protocol/schema/services/queues.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import type { Instant } from '../../engine/service.js';
 import type { MessageLocation } from '../messages/backlog.js';
-import { counterOf } from '../messages/message-ids.js';
+import { counterIndexOf } from '../messages/message-ids.js';
 import type { StateRecord } from '../messages/message-page.js';
 import type { MessageQueue } from '../messages/message-queue.js';
 import type { DueMessage } from '../messages/message-store.js';
@@ -69,7 +69,7 @@ export function completeJob(
   const { latencies } = lifecycle.counts;
   lifecycle.events.record(queue, location.id, 'completed', jobResult, at);
   if (location.page.stateAt(location.slot) === STATES.taken)
-    latencies.stopTiming(queue, location.id, lifecycle.messages.time, latencies.processing);
+    latencies.stopTiming(queue, location.id, lifecycle.messages.time, latencies.processingTimes);
   lifecycle.deleteMessage(queue, location);
   lifecycle.counts.acknowledged++;
 }
@@ -82,7 +82,7 @@ export function failJob(
   cause: DeliveryFailureCause,
   delay_ms: number | null,
   at: Instant,
-  details: FailureDetails = (at.rules >= RULES_V4 ? DEFAULT_REASONS : DEFAULT_REASONS_V3)[cause],
+  details: FailureDetails = (at.rulesVersion >= RULES_V4 ? DEFAULT_REASONS : DEFAULT_REASONS_V3)[cause],
 ): void {
   const messageQueue = lifecycle.messages.getOrCreate(queue);
   const bits = withoutExpiry(incrementFailures(location.page.recordAt(location.slot).bits));
@@ -181,7 +181,14 @@ export function fireTimer(lifecycle: MessageLifecycle, { queue, id, overdue_ms }
       break;
     case STATES.delayed:
       if (record.holder > 0) produceRecurrence(lifecycle, messageQueue, location, record, overdue_ms, at);
-      else lifecycle.requeue(messageQueue, location, record.bits, at, lifecycle.quarantine.toggleIdleWait(queue, id));
+      else
+        lifecycle.requeue(
+          messageQueue,
+          location,
+          record.bits,
+          at,
+          lifecycle.quarantine.toggleIdleSessionWait(queue, id),
+        );
       break;
     default:
       lifecycle.expire(queue, location, at);
@@ -216,17 +223,17 @@ function withoutExpiry(bits: number): number {
 /** The retry delay in ms: exponential in `failures`, and up to half shorter so that retries do not arrive together. */
 export function backoffDelay(queue: string, id: number, failures: number): number {
   const ceiling_ms = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.min(failures - 1, 30));
-  return Math.ceil(ceiling_ms * (1 - jitter(queue, id, failures) / 2));
+  return Math.ceil(ceiling_ms * (1 - jitterFraction(queue, id, failures) / 2));
 }
 
 /** Returns a deterministic pseudo-random delay of 1 to 1,000 ms. */
 export function jitterDelay(queue: string, id: number, delivery: number): number {
-  return 1 + Math.floor(BACKOFF_MIN_MS * jitter(queue, id, delivery));
+  return 1 + Math.floor(BACKOFF_MIN_MS * jitterFraction(queue, id, delivery));
 }
 
 /** Returns a number in [0, 1). It is a hash of the arguments, so that all replicas compute the same value. */
-function jitter(queue: string, id: number, attempt: number): number {
-  let hash = Math.imul(id ^ counterOf(queue), 0x9e3779b1) ^ Math.imul(attempt, 0x85ebca6b);
+function jitterFraction(queue: string, id: number, attempt: number): number {
+  let hash = Math.imul(id ^ counterIndexOf(queue), 0x9e3779b1) ^ Math.imul(attempt, 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d);
   hash = Math.imul(hash ^ (hash >>> 12), 0x297a2d39);
   return ((hash ^ (hash >>> 15)) >>> 0) / 2 ** 32;

@@ -24,7 +24,7 @@ export interface UnconfirmedDelivery {
   /** Flattened (message ID, delivery number) pairs. Empty if the command is waiting, or was already confirmed. */
   readonly messages: readonly number[];
   /** True if the command waited for messages. It is then confirmed individually, not by a cumulative confirmation. */
-  readonly waited: boolean;
+  readonly didCommandWait: boolean;
 }
 
 const NO_MESSAGES: readonly number[] = [];
@@ -33,22 +33,22 @@ const CONFIRMED_PLACEHOLDER: UnconfirmedDelivery = {
   queue: '',
   request: { mode: CONSUME_MODES.take, messages_max: 0, visibility_ms: 0 },
   messages: NO_MESSAGES,
-  waited: false,
+  didCommandWait: false,
 };
 
 const DELIVERY_FIELDS = tuple(text(LIMITS.name_length_max), u32, u32, u32, list(u53, LIMITS.items_max), flag);
 const DELIVERY_ROW: RowCodec<unknown, UnconfirmedDelivery> = {
-  pack: ({ queue, request: { mode, messages_max, visibility_ms }, messages, waited }) => [
+  pack: ({ queue, request: { mode, messages_max, visibility_ms }, messages, didCommandWait }) => [
     queue,
     mode,
     messages_max,
     visibility_ms,
     messages,
-    waited,
+    didCommandWait,
   ],
   unpack(packed) {
-    const [queue, mode, messages_max, visibility_ms, messages, waited] = DELIVERY_FIELDS.check(packed);
-    return { queue, request: { mode, messages_max, visibility_ms }, messages, waited };
+    const [queue, mode, messages_max, visibility_ms, messages, didCommandWait] = DELIVERY_FIELDS.check(packed);
+    return { queue, request: { mode, messages_max, visibility_ms }, messages, didCommandWait };
   },
   since: 3,
 };
@@ -57,14 +57,15 @@ const DELIVERY_ROW: RowCodec<unknown, UnconfirmedDelivery> = {
 export class UnconfirmedDeliveries {
   readonly #table: Table<readonly [number, number], UnconfirmedDelivery>;
   /** Derived index: for each session, the ascending sequence numbers of its commands that did not wait. */
-  readonly #immediateBySession = new Map<number, number[]>();
+  readonly #nonWaitingLanesBySession = new Map<number, number[]>();
 
   constructor(tables: Tables) {
     this.#table = tables.open('queues.loans', pairKey, DELIVERY_ROW);
   }
 
   onRestored(): void {
-    for (const [[session, lane], { waited }] of this.#table.scan()) if (!waited) this.#indexImmediate(session, lane);
+    for (const [[session, lane], { didCommandWait }] of this.#table.scan())
+      if (!didCommandWait) this.#indexNonWaiting(session, lane);
   }
 
   get(session: number, lane: number): UnconfirmedDelivery | undefined {
@@ -74,7 +75,7 @@ export class UnconfirmedDeliveries {
   /** A session's commands must be added in ascending sequence number, except for commands that waited. */
   put(session: number, lane: number, delivery: UnconfirmedDelivery): void {
     this.#table.put([session, lane], delivery);
-    if (!delivery.waited) this.#indexImmediate(session, lane);
+    if (!delivery.didCommandWait) this.#indexNonWaiting(session, lane);
   }
 
   delete(session: number, lane: number): void {
@@ -88,7 +89,7 @@ export class UnconfirmedDeliveries {
 
   /** Removes and returns the deliveries to commands that did not wait, up to the given sequence number. */
   removeUpTo(session: number, lane: number): readonly UnconfirmedDelivery[] {
-    const sequenceNumbers = this.#immediateBySession.get(session);
+    const sequenceNumbers = this.#nonWaitingLanesBySession.get(session);
     if (sequenceNumbers === undefined) return NO_DELIVERIES;
     const deliveries: UnconfirmedDelivery[] = [];
     const count = sequenceNumbers.findIndex((sequence) => sequence > lane);
@@ -97,27 +98,27 @@ export class UnconfirmedDeliveries {
       this.#table.delete([session, sequence]);
       if (delivery !== undefined) deliveries.push(delivery);
     }
-    if (sequenceNumbers.length === 0) this.#immediateBySession.delete(session);
+    if (sequenceNumbers.length === 0) this.#nonWaitingLanesBySession.delete(session);
     return deliveries;
   }
 
   removeSessions(sessions: readonly number[]): UnconfirmedDelivery[] {
     // The index can still have sequence numbers whose rows were deleted, so check both.
-    if (this.#table.size === 0 && this.#immediateBySession.size === 0) return [];
+    if (this.#table.size === 0 && this.#nonWaitingLanesBySession.size === 0) return [];
     const deliveries: UnconfirmedDelivery[] = [];
     for (const session of sessions) {
       for (const [key, delivery] of this.#table.scan([session, 0], [session + 1, 0])) {
         this.#table.delete(key);
         deliveries.push(delivery);
       }
-      this.#immediateBySession.delete(session);
+      this.#nonWaitingLanesBySession.delete(session);
     }
     return deliveries;
   }
 
-  #indexImmediate(session: number, lane: number): void {
-    const sequenceNumbers = this.#immediateBySession.get(session);
-    if (sequenceNumbers === undefined) this.#immediateBySession.set(session, [lane]);
+  #indexNonWaiting(session: number, lane: number): void {
+    const sequenceNumbers = this.#nonWaitingLanesBySession.get(session);
+    if (sequenceNumbers === undefined) this.#nonWaitingLanesBySession.set(session, [lane]);
     else sequenceNumbers.push(lane);
   }
 }

@@ -7,7 +7,9 @@ export class UsageRanking {
   readonly #changedQueues = new Set<string>();
   readonly #usageByQueue = new Map<string, number>();
   /** Keys are (negated usage, queue), so that the largest queue sorts first. */
-  readonly #ranks: SortedIndex<readonly [number, string], null> = createIndex(tupleKey('number', 'string').compare);
+  readonly #queuesByUsage: SortedIndex<readonly [number, string], null> = createIndex(
+    tupleKey('number', 'string').compare,
+  );
 
   constructor(usageOf: (queue: string) => number) {
     this.#usageOf = usageOf;
@@ -24,12 +26,12 @@ export class UsageRanking {
       const previous = this.#usageByQueue.get(queue) ?? 0;
       const usage = this.#usageOf(queue);
       if (usage === previous) continue;
-      if (previous > 0) this.#ranks.delete([-previous, queue]);
-      if (usage > 0) this.#ranks.put([-usage, queue], null);
+      if (previous > 0) this.#queuesByUsage.delete([-previous, queue]);
+      if (usage > 0) this.#queuesByUsage.put([-usage, queue], null);
       this.#usageByQueue.set(queue, usage);
     }
     this.#changedQueues.clear();
-    const [[, largest]] = this.#ranks.first() ?? [[]];
+    const [[, largest]] = this.#queuesByUsage.first() ?? [[]];
     return largest;
   }
 }

@@ -58,10 +58,10 @@ const SEMAPHORE_ROW: RowCodec<unknown, SemaphoreRow> = {
 };
 const WAITER_FIELDS = tuple(u53, u53, u53, u53, u53);
 const WAITER_ROW: WaiterCodec<PermitWaiter> = {
-  pack: ({ session, lane, owner, permits, deadline }) => [session, lane, owner, permits, deadline],
+  pack: ({ session, sequence, owner, permits, deadline }) => [session, sequence, owner, permits, deadline],
   unpack(packed, [name, logIndex]) {
-    const [session, lane, owner, permits, deadline] = WAITER_FIELDS.check(packed);
-    return { name, logIndex, session, lane, owner, permits, deadline };
+    const [session, sequence, owner, permits, deadline] = WAITER_FIELDS.check(packed);
+    return { name, logIndex, session, sequence, owner, permits, deadline };
   },
 };
 
@@ -75,7 +75,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   readonly #semaphores: Table<string, SemaphoreRow>;
   readonly #permits: Table<PermitKey, number>;
   /** Derived index: the `permits` table, keyed by semaphore name first. */
-  readonly #holders: SortedIndex<HolderKey, number> = createIndex(HOLDER_KEY.compare);
+  readonly #permitsByHolder: SortedIndex<HolderKey, number> = createIndex(HOLDER_KEY.compare);
   readonly #waiters: WaitQueues<PermitWaiter>;
   readonly #clientOf: ClientNameLookup;
   readonly #limits: SemaphoreLimits;
@@ -97,7 +97,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   onRestored(): void {
     this.#waiters.onRestored();
     for (const [[session, owner, name], permits] of this.#permits.scan()) {
-      this.#holders.put([name, session, owner], permits);
+      this.#permitsByHolder.put([name, session, owner], permits);
       const semaphore = this.#semaphores.get(name);
       if (semaphore !== undefined) semaphore.held += permits;
     }
@@ -107,7 +107,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     const semaphore = this.#semaphores.get(name);
     if (semaphore === undefined) return result(NULL_VALUE);
     const holders = new ResponsePage(LOCK_SERVICE.limits.lock_rows_max.value);
-    for (const [[holderSemaphore, session, owner], permits] of this.#holders.scan([name, 0, 0])) {
+    for (const [[holderSemaphore, session, owner], permits] of this.#permitsByHolder.scan([name, 0, 0])) {
       if (holderSemaphore !== name || !holders.add([session, this.#clientOf(session), owner, permits])) break;
     }
     return result(encode([semaphore.limit, freePermits(semaphore), holders.rows, this.#waiters.lengthOf(name)]));
@@ -119,8 +119,8 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
 
   cancelWaits(commands: readonly CommandId[], _at: Position, effects: Effects): void {
     const names = new Set<string>();
-    for (const { session, lane } of commands) {
-      const waiter = this.#waiters.cancel(session, lane);
+    for (const { session, sequence } of commands) {
+      const waiter = this.#waiters.cancel(session, sequence);
       if (waiter !== undefined) names.add(waiter.name);
     }
     for (const name of [...names].sort(compareStrings)) this.#serveWaiters(name, effects);
@@ -128,8 +128,8 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
 
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
-      for (const { name, lane } of this.#waiters.ofSession(session))
-        yield { session, lane, need: writeAccess('sem', name) };
+      for (const { name, sequence } of this.#waiters.ofSession(session))
+        yield { session, sequence, requirement: writeAccess('sem', name) };
   }
 
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
@@ -140,7 +140,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
           this.onPermitsRevoked(session, owner, name, effects);
           this.#serveWaiters(name, effects);
         };
-        yield { session, need: writeAccess('sem', name), end };
+        yield { session, requirement: writeAccess('sem', name), end };
       }
   }
 
@@ -162,10 +162,10 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
       waiter !== undefined;
       waiter = this.#waiters.shiftExpired(time)
     ) {
-      const { name, permits, session, lane } = waiter;
+      const { name, permits, session, sequence } = waiter;
       const semaphore = this.#semaphores.get(name);
       const message = `${this.#describeShortage(name, permits, semaphore)}; timed out waiting for ${permits}`;
-      effects.settle(session, lane, rejection('LOCK_TIMEOUT', message, { name, free: freePermits(semaphore) }));
+      effects.settle(session, sequence, rejection('LOCK_TIMEOUT', message, { name, free: freePermits(semaphore) }));
       this.#serveWaiters(name, effects);
     }
   }
@@ -199,7 +199,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   }
 
   #acquire(command: Command, argument: ArgumentOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
-    const { session, lane } = command;
+    const { session, sequence } = command;
     const [owner, name, permits, wait_ms] = argument;
     const semaphore = this.#semaphores.get(name);
     if (semaphore === undefined) return noSuchSemaphoreError(name);
@@ -217,7 +217,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
     if (this.#waiters.size >= this.#limits.semaphore_waiters_max)
       return rejection('WAIT_LIMIT', 'too many commands are waiting for semaphore permits');
-    this.#waiters.add({ name, logIndex: at.index, session, lane, owner, permits, deadline: at.time + wait_ms });
+    this.#waiters.add({ name, logIndex: at.index, session, sequence, owner, permits, deadline: at.time + wait_ms });
     return PENDING;
   }
 
@@ -226,7 +226,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     const summary = `semaphore ${name} has ${available} of ${semaphore?.limit ?? 0} permits free`;
     if (permits <= available) return `${summary}, but an earlier request is waiting for them`;
     const holders: string[] = [];
-    for (const [[holderSemaphore, session], heldPermits] of this.#holders.scan([name, 0, 0])) {
+    for (const [[holderSemaphore, session], heldPermits] of this.#permitsByHolder.scan([name, 0, 0])) {
       if (holderSemaphore !== name) break;
       if (holders.length === HOLDERS_IN_MESSAGE_MAX) {
         holders.push('other clients hold the rest');
@@ -260,7 +260,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     for (const waiter of this.#waiters.waitersFor(name)) {
       if (waiter.permits > freePermits(semaphore)) return;
       this.#waiters.remove(waiter);
-      effects.settle(waiter.session, waiter.lane, this.#grantToWaiter(waiter, semaphore, effects));
+      effects.settle(waiter.session, waiter.sequence, this.#grantToWaiter(waiter, semaphore, effects));
     }
     if (semaphore.limit === 0 && semaphore.held === 0) this.#semaphores.delete(name);
   }
@@ -275,7 +275,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     for (const waiter of this.#waiters.waitersFor(name)) {
       if (waiter.permits <= limit) continue;
       this.#waiters.remove(waiter);
-      effects.settle(waiter.session, waiter.lane, tooManyPermitsError(name, waiter.permits, limit));
+      effects.settle(waiter.session, waiter.sequence, tooManyPermitsError(name, waiter.permits, limit));
     }
   }
 
@@ -286,10 +286,10 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     const heldPermits = (this.#permits.get([session, owner, name]) ?? 0) + delta;
     if (heldPermits === 0) {
       this.#permits.delete([session, owner, name]);
-      this.#holders.delete([name, session, owner]);
+      this.#permitsByHolder.delete([name, session, owner]);
     } else {
       this.#permits.put([session, owner, name], heldPermits);
-      this.#holders.put([name, session, owner], heldPermits);
+      this.#permitsByHolder.put([name, session, owner], heldPermits);
     }
     return heldPermits;
   }

@@ -52,7 +52,7 @@ export const DEFERRED_CLOSE_SINCE = 2;
 /** From this entry format version on, `session.open` records the session's user. */
 export const SESSION_USER_SINCE = 3;
 
-const USER_ROW = { ...plainRow(text(LIMITS.name_length_max)), since: 4 };
+const SESSION_USER_ROW = { ...plainRow(text(LIMITS.name_length_max)), since: 4 };
 
 /** Provides the current session service. Installing a snapshot replaces that service, so do not cache it. */
 export interface SessionsProvider {
@@ -85,7 +85,7 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
     this.#table = tables.open('sessions', numberKey, SESSION_ROW);
     this.#expiringSessions = tables.open('sessions.leaving', numberKey, { ...numberRow, since: 3 });
     this.#cacheLookalikes = tables.open('sessions.namesakes', numberKey, { ...numberRow, since: 4 });
-    this.#userBySession = tables.open('sessions.users', numberKey, USER_ROW);
+    this.#userBySession = tables.open('sessions.users', numberKey, SESSION_USER_ROW);
     this.#sessions_max = sessions_max;
   }
 

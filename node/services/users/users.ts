@@ -158,7 +158,7 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
 
   #revokeSessions(user: string, at: Position): void {
     this.#onChange({ user, revocation: { rights: [], sessions: this.#sessions.sessionsOf(user) } });
-    if (at.rules >= RULES_V4) this.#sessions.stopRenewals(user, at);
+    if (at.rulesVersion >= RULES_V4) this.#sessions.stopRenewals(user, at);
   }
 
   #list([after, limit]: ArgumentOf<'user.list'>, time: number): ResponsePage {
@@ -199,7 +199,7 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
 
   #set([name, packedPermissions, secretsToKeep, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position): Outcome {
     // Release 0.2.0 cannot parse this permission, and its replicas must reach the same result.
-    if (at.rules < RULES_V4 && packedPermissions?.some(([level]) => level === 'backup'))
+    if (at.rulesVersion < RULES_V4 && packedPermissions?.some(([level]) => level === 'backup'))
       return rejectMalformed('user.set');
     const existing = this.#table.get(name);
     if (!USER_NAME_PATTERN.test(name)) return rejection('INVALID', `a user name must be ${USER_NAME_RULE}`);

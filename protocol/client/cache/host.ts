@@ -582,7 +582,7 @@ function hasValue({ record }: GiveAction): boolean {
 }
 
 function hasExpiry({ record }: GiveAction): boolean {
-  return record !== null && record.until_ms !== Number.POSITIVE_INFINITY;
+  return record !== null && record.expiresAt_ms !== Number.POSITIVE_INFINITY;
 }
 
 /** Returns how many cache lines from the start of the list fit in one command: always at least one. */

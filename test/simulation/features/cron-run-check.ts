@@ -66,10 +66,10 @@ export class CronRunChecker {
     const previous = this.#schedules;
     this.#schedules = new Map();
     this.#isPredictable = true;
-    const now = { time: 0, date: 0, hasTimestamp: true, rules: machine.rules.version };
+    const now = { time: 0, date: 0, hasTimestamp: true, rulesVersion: machine.rules.version };
     for (const [name, schedule] of machine.service(ShardQueueService)?.schedules.listForQueue(this.#queue, '', now) ??
       []) {
-      const { cron, changedAtIndex, skipsMissed, due, wallTime, wallPlan } = schedule;
+      const { cron, changedAtIndex, skipsMissed, due, nextRunWallTime, wallPlan } = schedule;
       if (wallPlan === undefined && due !== 0) {
         this.#isPredictable = false;
         continue;
@@ -81,7 +81,7 @@ export class CronRunChecker {
         createdAt: changedAtIndex,
         period_ms,
         skipsMissed,
-        nextRunAt: wallPlan === undefined ? 0 : wallTime,
+        nextRunAt: wallPlan === undefined ? 0 : nextRunWallTime,
         coveredUntil,
       });
     }

@@ -392,7 +392,7 @@ export class CacheSimulation {
           cache.toShard.push({ command: action, left_ms: 0 });
           break;
         case 'give': {
-          const until_ms = action.record?.until_ms ?? Number.POSITIVE_INFINITY;
+          const until_ms = action.record?.expiresAt_ms ?? Number.POSITIVE_INFINITY;
           const left_ms = until_ms === Number.POSITIVE_INFINITY ? 0 : Math.max(1, until_ms - this.#localTime(cache));
           cache.toShard.push({ command: action, left_ms });
           break;

@@ -2,7 +2,7 @@
  * Randomized simulation of cluster bootstrap: three nodes connect in any order, crash between any two steps, and can
  * lose a data directory.
  */
-import { Bootstrap, isComplete, type PeerIntroduction } from '../../../node/network/bootstrap.js';
+import { Bootstrap, hasMembersDigest, type PeerIntroduction } from '../../../node/network/bootstrap.js';
 import { type Identity, newIdentity } from '../../../node/storage/identity.js';
 import type { Random } from '../../../protocol/platform/env.js';
 
@@ -192,7 +192,7 @@ export class BootstrapSimulation {
   }
 
   #sendIntroduction(from: BootstrappingNode, to: BootstrappingNode): void {
-    if (isComplete(from.bootstrap.durableIdentity)) this.#send(from, to, 'introduction');
+    if (hasMembersDigest(from.bootstrap.durableIdentity)) this.#send(from, to, 'introduction');
   }
 
   #send(from: BootstrappingNode, to: BootstrappingNode, kind: HandshakeMessage['kind']): void {

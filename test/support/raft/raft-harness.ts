@@ -236,7 +236,7 @@ export class RaftHarness {
 
   /** Compacts the log up to `index`, as if a checkpoint that covers it had been flushed. */
   compact(index: number): this {
-    this.raft.compact(index, Math.max(index, this.raft.view().snapshot));
+    this.raft.compact(index, Math.max(index, this.raft.view().checkpointIndex));
     return this.#collectOutput();
   }
 
@@ -284,13 +284,14 @@ export class RaftHarness {
   }
 
   #collectOutput(): this {
-    const { messages, reads, loads, snapshots, repaired, changed } = this.raft.takeOutbox();
-    this.snapshots.push(...snapshots);
-    if (repaired) this.repaired++;
-    if (changed) this.changed++;
+    const { messages, readResults, batchesToLoad, snapshotTargets, isRepairComplete, hasStateChanged } =
+      this.raft.takeOutbox();
+    this.snapshots.push(...snapshotTargets);
+    if (isRepairComplete) this.repaired++;
+    if (hasStateChanged) this.changed++;
     this.sent.push(...messages);
-    this.reads.push(...reads);
-    this.loads.push(...loads);
+    this.reads.push(...readResults);
+    this.loads.push(...batchesToLoad);
     this.raft.checkInvariants();
     return this;
   }

@@ -153,11 +153,11 @@ export class LogWithModel {
 
   #checkSlice(from: number, bytes_max: number, runs_max: number): void {
     if (from > this.log.last || from <= this.startIndex) return;
-    const { batches, bytes, last, missing } = this.log.slice(from, bytes_max, runs_max);
-    expect(batches.length === 0, 'returns either entry batches or missing batches').to.equal(missing.length > 0);
-    if (missing.length > 0) {
-      expect(this.log.batchAt(from)).to.equal(missing[0]);
-      for (const batch of missing) expect(batch.bytes).to.equal(null);
+    const { batches, bytes, last, batchesToLoad } = this.log.slice(from, bytes_max, runs_max);
+    expect(batches.length === 0, 'returns either entry batches or missing batches').to.equal(batchesToLoad.length > 0);
+    if (batchesToLoad.length > 0) {
+      expect(this.log.batchAt(from)).to.equal(batchesToLoad[0]);
+      for (const batch of batchesToLoad) expect(batch.bytes).to.equal(null);
       return;
     }
     expect(batches.length).to.be.at.most(runs_max);

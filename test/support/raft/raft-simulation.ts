@@ -141,15 +141,15 @@ export class RaftSimulation {
     multi.sendHeartbeatsIfDue(this.now);
     for (const raft of multi.groups.values()) {
       const out = raft.takeOutbox();
-      if (out.changed)
+      if (out.hasStateChanged)
         this.addTrace(
           `${machine.id} ${raft.id} ${raft.view().role} term ${raft.term} leader ${raft.leader} ${out.stepDownReason}`,
         );
       for (const { to, message } of out.messages) this.#send(machine, to, message);
-      for (const batch of out.loads) this.#loadBatch(machine, raft, batch);
-      for (const peer of out.snapshots) this.#sendSnapshot(machine, raft, peer);
-      if (out.repaired) this.#finishRepair(machine, raft);
-      for (const result of out.reads) this.#onReadResult(machine, result);
+      for (const batch of out.batchesToLoad) this.#loadBatch(machine, raft, batch);
+      for (const peer of out.snapshotTargets) this.#sendSnapshot(machine, raft, peer);
+      if (out.isRepairComplete) this.#finishRepair(machine, raft);
+      for (const result of out.readResults) this.#onReadResult(machine, result);
       machine.apply(raft);
     }
     for (const { to, message } of multi.takeMessages()) this.#send(machine, to, message);

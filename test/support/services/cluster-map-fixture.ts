@@ -6,7 +6,7 @@ import {
   encodeBootstrapEntry,
   encodePlaceEntry,
   encodeRemovalEntry,
-  encodeSettledEntry,
+  encodeShardsSettledEntry,
   type JoiningNode,
   type ShardMove,
 } from '../../../node/engine/log-entries.js';
@@ -57,7 +57,7 @@ export class ClusterMapFixture {
   }
 
   settlePlacement(group: string, epoch: number): this {
-    return this.applyEntry(encodeSettledEntry([[group, epoch]]));
+    return this.applyEntry(encodeShardsSettledEntry([[group, epoch]]));
   }
 
   /** Completes the removal of leaving members, as the leader does. */

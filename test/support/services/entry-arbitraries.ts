@@ -4,11 +4,11 @@ import {
   ENTRY_KINDS,
   encodeCommandEntry,
   encodeExpireEntry,
-  encodeFencesEntry,
   encodeFirstCommandEntry,
   encodeSweepEntry,
   encodeTickEntry,
   encodeTimestampEntry,
+  encodeTokenFloorEntry,
 } from '../../../node/engine/log-entries.js';
 import type { OPERATIONS } from '../../../protocol/schema/operations.js';
 import { anyValue, commandEnvelope, encodedValue } from './test-replica.js';
@@ -94,7 +94,7 @@ const anyValidEntry = (group: 'c' | 's0') =>
     },
     { weight: 1, arbitrary: fc.array(anySessionId).map(encodeExpireEntry) },
     { weight: 1, arbitrary: fc.constant(encodeTickEntry()) },
-    { weight: 1, arbitrary: fc.nat(9).map(encodeFencesEntry) },
+    { weight: 1, arbitrary: fc.nat(9).map(encodeTokenFloorEntry) },
     { weight: 1, arbitrary: anyTimestampEntry },
   );
 /** Generates log entries that are valid, have one wrong byte, are truncated, or are random bytes. */

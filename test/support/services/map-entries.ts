@@ -7,7 +7,7 @@ import {
   encodeCommandEntry,
   encodePlaceEntry,
   encodeRemovalEntry,
-  encodeSettledEntry,
+  encodeShardsSettledEntry,
 } from '../../../node/engine/log-entries.js';
 import { createCoordinationMachine } from '../../../node/state-machine/create-machines.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
@@ -67,7 +67,7 @@ export function mapEntries(steps: readonly (typeof anyMapStep extends fc.Arbitra
       );
     } else if ('settle' in change) {
       const epoch = (cluster.placement(change.settle)?.epoch ?? 1) - change.late;
-      applyEntry(encodeSettledEntry([[change.settle, Math.max(0, epoch)]]));
+      applyEntry(encodeShardsSettledEntry([[change.settle, Math.max(0, epoch)]]));
     } else {
       const since = (cluster.member(change.gone)?.since ?? 1) - change.late;
       applyEntry(encodeRemovalEntry([[change.gone, Math.max(0, since)]]));

@@ -104,7 +104,7 @@ export class TestReplica {
     const envelope = commandEnvelope(this.machine.group, session, lane, name, argument, options);
     const known = this.machine.hasLane(session) || this.machine.group === 'c';
     return this.apply(
-      known ? encodeCommandEntry(envelope) : encodeFirstCommandEntry(this.machine.sweptIndex, envelope),
+      known ? encodeCommandEntry(envelope) : encodeFirstCommandEntry(this.machine.sessionSweepIndex, envelope),
     );
   }
 

@@ -7,9 +7,9 @@ import {
   type EntryBatchHeader,
   type GroupHardState,
   type LogLocation,
+  type LogStartRecord,
   openLog,
   type RecoveredGroups,
-  type StartRecord,
   type WriteAheadLog,
 } from '../../../node/storage/write-ahead-log.js';
 import { SimulatedDisk } from '../../simulation/disk.js';
@@ -122,7 +122,11 @@ export class LogFixture {
   }
 
   /** Appends entry batches and waits until they are durable. */
-  append(entryBatches: TestEntryBatch[], hardStates: GroupHardState[] = [], starts: StartRecord[] = []): LogLocation[] {
+  append(
+    entryBatches: TestEntryBatch[],
+    hardStates: GroupHardState[] = [],
+    starts: LogStartRecord[] = [],
+  ): LogLocation[] {
     let result: LogLocation[] | null = null;
     this.log.append({ hardStates, starts, entryBatches }, (locations) => {
       result = locations;

@@ -1,5 +1,5 @@
 /** A reference model of one Raft group's entries in the write-ahead log, for the log's property test. */
-import type { CheckpointEntry, LogLocation, StartRecord } from '../../../node/storage/write-ahead-log.js';
+import type { CheckpointEntry, LogLocation, LogStartRecord } from '../../../node/storage/write-ahead-log.js';
 import type { TestEntryBatch } from './log-fixture.js';
 
 export interface ModelEntry {
@@ -32,7 +32,7 @@ export class GroupLogModel {
   }
 
   /** Applies a snapshot's start record: drops the entries that it covers, or all entries if the terms differ. */
-  applyStart({ index, term }: StartRecord | CheckpointEntry): void {
+  applyStart({ index, term }: LogStartRecord | CheckpointEntry): void {
     const matches = this.entries.get(index)?.term === term;
     for (const at of [...this.entries.keys()]) if (!matches || at <= index) this.entries.delete(at);
   }

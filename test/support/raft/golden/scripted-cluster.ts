@@ -350,14 +350,14 @@ export class ScriptedCluster {
     for (let out = group.takeOutbox(), more = true; more; out = group.takeOutbox()) {
       if (out.stepDownReason !== '') effects.push(`step-down reason: ${out.stepDownReason}`);
       for (const { to, message } of out.messages) effects.push(this.#send(machine, to, message));
-      for (const result of out.reads) effects.push(`resolves ${formatReadResult(result)}`);
-      for (const run of out.loads) {
+      for (const result of out.readResults) effects.push(`resolves ${formatReadResult(result)}`);
+      for (const run of out.batchesToLoad) {
         effects.push(`reads ${formatEntryBatch(run)} from its disk`);
         group.onBatchLoaded(run, run.location as Buffer, this.#now(machine.id));
       }
-      for (const peer of out.snapshots) effects.push(`requests a snapshot for ${peer}`);
-      if (out.repaired) effects.push('has caught up after data loss');
-      more = out.loads.length > 0;
+      for (const peer of out.snapshotTargets) effects.push(`requests a snapshot for ${peer}`);
+      if (out.isRepairComplete) effects.push('has caught up after data loss');
+      more = out.batchesToLoad.length > 0;
     }
     for (const { to, message } of multi.takeMessages()) effects.push(this.#send(machine, to, message));
     machine.apply(group);

@@ -6,7 +6,7 @@ import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
 import { STUB_HOST, STUB_PEERS } from '../../../support/cache/backup-replication-stubs.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 
-const CACHE_RECORD = { value: Buffer.from('x'), version: 2, until_ms: Number.POSITIVE_INFINITY };
+const CACHE_RECORD = { value: Buffer.from('x'), version: 2, expiresAt_ms: Number.POSITIVE_INFINITY };
 
 describe('a change of the backup replica of a cache', () => {
   it('notifies both the current and the previous backup replica once a write is in the Raft log', () => {

@@ -62,7 +62,7 @@ describe('backup replication of cache writes', () => {
   });
 
   const receiveRecord = (flushed: number, version: number) => {
-    const record = encodeBackupRecord({ value: Buffer.alloc(100), version, until_ms: Number.POSITIVE_INFINITY }, 0);
+    const record = encodeBackupRecord({ value: Buffer.alloc(100), version, expiresAt_ms: Number.POSITIVE_INFINITY }, 0);
     replication.receive('n1', { kind: 'record', owner: 1, backup: OWN_SESSION, flushed, key: 'k', record });
   };
 

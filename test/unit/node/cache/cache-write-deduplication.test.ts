@@ -7,7 +7,12 @@ import {
   WriteDeduplicator,
 } from '../../../../node/cache/write-deduplicator.js';
 
-const GENEROUS_LIMITS: DeduplicatorLimits = { writers_max: 10, writes_max: 10, bytes_max: 1000, idle_max: 10 };
+const GENEROUS_LIMITS: DeduplicatorLimits = {
+  writers_max: 10,
+  writes_per_writer_max: 10,
+  bytes_max: 1000,
+  idle_writers_max: 10,
+};
 
 describe('deduplication of cache writes', () => {
   const createOutcome = (bytes = 1): CacheWriteOutcome => ({
@@ -29,7 +34,7 @@ describe('deduplication of cache writes', () => {
   });
 
   it('discards a response once the client confirms it, and does not apply a late duplicate', () => {
-    const deduplicator = new WriteDeduplicator<object>({ ...GENEROUS_LIMITS, writes_max: 2 });
+    const deduplicator = new WriteDeduplicator<object>({ ...GENEROUS_LIMITS, writes_per_writer_max: 2 });
     for (let number = 1; number <= 100; number++) {
       expect(beginWrite(deduplicator, number, { confirmed: number - 1 }), `${number}`).to.equal(undefined);
       deduplicator.complete(1, number, createOutcome(900));
@@ -38,7 +43,11 @@ describe('deduplication of cache writes', () => {
   });
 
   it('reports `full` at the limit of writes per client or the limit of clients', () => {
-    const deduplicator = new WriteDeduplicator<object>({ ...GENEROUS_LIMITS, writers_max: 2, writes_max: 2 });
+    const deduplicator = new WriteDeduplicator<object>({
+      ...GENEROUS_LIMITS,
+      writers_max: 2,
+      writes_per_writer_max: 2,
+    });
     expect([1, 2, 3].map((number) => beginWrite(deduplicator, number))).to.deep.equal([undefined, undefined, 'full']);
     expect([2, 3].map((session) => beginWrite(deduplicator, 1, { session }))).to.deep.equal([undefined, 'full']);
     for (const number of [1, 2]) deduplicator.complete(1, number, createOutcome());

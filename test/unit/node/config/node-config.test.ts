@@ -211,7 +211,7 @@ describe('node configuration', () => {
   it('prints each setting with its value and origin for --check', () => {
     const argv = Object.entries(REQUIRED_FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
     const output = resolveConfig([...argv, '--check'], '1', { variables: {}, addresses: [] });
-    expect(output.check).to.equal(true);
+    expect(output.isCheckOnly).to.equal(true);
     expect(formatConfig(output))
       .to.match(/^id +n1 +--id\n/)
       .and.to.match(/^join +- +default$/m);

@@ -1,7 +1,7 @@
 /** Tests fencing with real locks: a holder's token is never rejected, and a request with a stale token gets no lock. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { encodeExpireEntry, encodeFencesEntry } from '../../../../node/engine/log-entries.js';
+import { encodeExpireEntry, encodeTokenFloorEntry } from '../../../../node/engine/log-entries.js';
 import {
   type CoordinationMachine,
   createCoordinationMachine,
@@ -191,7 +191,7 @@ describe('token low-water mark computed by the lock service', () => {
           else fixture.replaceSession(session);
           floors.push(fixture.group.locks.lowestHeldToken(fixture.c.index));
           // The shard receives a recent low-water mark, not always the newest.
-          s0.apply(encodeFencesEntry(floors[Math.max(0, i - (delays[i] ?? 0))] ?? 0));
+          s0.apply(encodeTokenFloorEntry(floors[Math.max(0, i - (delays[i] ?? 0))] ?? 0));
           for (const [, name, token] of fixture.currentHolds()) {
             lane++;
             const outcome = s0.execute(1, lane, 'queue.size', [], { fence: `${name}:${token}`, confirmed: lane - 1 });

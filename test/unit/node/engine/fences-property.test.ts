@@ -1,7 +1,7 @@
 /** Property test of fencing: a holder that fences its reads and writes never overwrites a later holder's update. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { encodeFencesEntry } from '../../../../node/engine/log-entries.js';
+import { encodeTokenFloorEntry } from '../../../../node/engine/log-entries.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import { encodedValue, TestReplica } from '../../../support/services/test-replica.js';
@@ -97,7 +97,7 @@ function runSteps(
     else if (action === 'lurk') startBlockingDequeue(holder);
     else {
       floor = Math.max(floor, tokenOf(holder));
-      s0.apply(encodeFencesEntry(floor));
+      s0.apply(encodeTokenFloorEntry(floor));
     }
   }
   const values: number[] = [];

@@ -4,9 +4,9 @@ import fc from 'fast-check';
 import { FencingTokens, PRUNED_TOKENS_MAX } from '../../../../node/engine/fences.js';
 import {
   ENTRY_KINDS,
-  encodeFencesEntry,
   encodeFirstCommandEntry,
   encodeSweepEntry,
+  encodeTokenFloorEntry,
 } from '../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
 import { ShardQueueService } from '../../../../node/services/queues/queues.js';
@@ -181,7 +181,7 @@ describe('fenced commands in a Raft group', () => {
     const tables = new Tables();
     s0 = new TestReplica(createShardMachine('s0', tables));
     enqueue('deploy:9');
-    s0.apply(encodeFencesEntry(4));
+    s0.apply(encodeTokenFloorEntry(4));
     dequeue('deploy:9');
     expect(responseOf(dequeue('build:6', 1000).outcome)).to.equal('PENDING');
     const { index } = s0;
@@ -284,7 +284,7 @@ describe('fenced commands in a Raft group', () => {
   describe('low-water mark (the lowest fencing token that can still be held)', () => {
     it('rejects every token below the mark, and accepts tokens at or above it', () => {
       enqueue('deploy:5');
-      s0.apply(encodeFencesEntry(8));
+      s0.apply(encodeTokenFloorEntry(8));
       for (const fence of ['deploy:5', 'deploy:7', 'other:7', 'new:1'])
         expect(enqueue(fence), fence).to.equal('FENCED');
       expect(enqueue('deploy:8')).to.equal(2);
@@ -293,7 +293,7 @@ describe('fenced commands in a Raft group', () => {
 
     it("reports the mark in the FENCED error if the lock's own token was discarded", () => {
       enqueue('deploy:5');
-      s0.apply(encodeFencesEntry(8));
+      s0.apply(encodeTokenFloorEntry(8));
       const { outcome } = s0.run(SESSION_A, nextSequence(SESSION_A), 'queue.enqueue', [encodedValue('x')], {
         fence: 'deploy:7',
       });
@@ -305,23 +305,23 @@ describe('fenced commands in a Raft group', () => {
 
     it('discards the seen tokens below the mark, and keeps the others', () => {
       for (const fence of ['a:5', 'b:6', 'c:7', 'd:8']) enqueue(fence);
-      expect(s0.machine.fences).to.include({ size: 4, lowest: 5 });
-      s0.apply(encodeFencesEntry(7));
-      expect(s0.machine.fences).to.include({ size: 2, lowest: 7 });
+      expect(s0.machine.fences).to.include({ size: 4, lowestToken: 5 });
+      s0.apply(encodeTokenFloorEntry(7));
+      expect(s0.machine.fences).to.include({ size: 2, lowestToken: 7 });
       expect(enqueue('d:7'), 'lock d still has its token 8').to.equal('FENCED');
       expect(enqueue('c:7')).to.equal(5);
     });
 
     it('ignores an entry that would lower the mark', () => {
-      s0.apply(encodeFencesEntry(8));
-      s0.apply(encodeFencesEntry(3));
+      s0.apply(encodeTokenFloorEntry(8));
+      s0.apply(encodeTokenFloorEntry(3));
       expect(enqueue('deploy:7')).to.equal('FENCED');
       expect(s0.machine.ignoredEntries).to.equal(0);
     });
 
     it('keeps waiters below the mark until a newer token of their lock arrives', () => {
       dequeue('deploy:5', 1000);
-      expect(s0.apply(encodeFencesEntry(8)).settled).to.deep.equal([]);
+      expect(s0.apply(encodeTokenFloorEntry(8)).settled).to.deep.equal([]);
       expect(
         s0.run(SESSION_B, nextSequence(SESSION_B), 'queue.size', [], { fence: 'deploy:9' }).settled,
       ).to.have.length(1);
@@ -365,7 +365,7 @@ describe('fenced commands in a Raft group', () => {
     });
 
     it('accepts another lock once the low-water mark has passed a tracked token', () => {
-      s0.apply(encodeFencesEntry(6));
+      s0.apply(encodeTokenFloorEntry(6));
       expect(enqueue('d:8')).to.equal(4);
       expect(enqueue('e:9')).to.equal('LOCK_LIMIT');
     });
@@ -421,7 +421,7 @@ describe('fenced commands in a Raft group', () => {
   it('ignores low-water mark entries in the coordination group', () => {
     const c = new TestReplica(createCoordinationMachine().machine);
     c.apply(openSessionEntry('cli-1', 10_000));
-    c.apply(encodeFencesEntry(1000));
+    c.apply(encodeTokenFloorEntry(1000));
     expect(c.machine.ignoredEntries).to.equal(1);
     expect(c.machine.fences.floor(0)).to.equal(0);
   });

@@ -4,7 +4,7 @@
 import { serialize } from 'node:v8';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { LANE_LIMITS, type LaneLimits, type LaneState, Lanes, VOIDED } from '../../../../node/engine/lanes.js';
+import { CANCELLED, LANE_LIMITS, type LaneLimits, type LaneState, Lanes } from '../../../../node/engine/lanes.js';
 import { ResponseCache } from '../../../../node/engine/response-cache.js';
 import { RULES_V3, RULES_V4 } from '../../../../node/engine/rules.js';
 import { type Outcome, PENDING, rejection, result } from '../../../../node/engine/service.js';
@@ -288,7 +288,7 @@ describe('accounted size of cached errors', () => {
   });
 
   it('keeps the VOIDED response message at the same byte length as in release 0.2.0', () => {
-    expect(Buffer.byteLength(VOIDED.message)).to.equal(37);
+    expect(Buffer.byteLength(CANCELLED.message)).to.equal(37);
   });
 });
 

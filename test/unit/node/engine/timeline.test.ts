@@ -36,18 +36,15 @@ describe('wall-clock timeline of a Raft group', () => {
   it('equals cluster time until the first timestamp entry, and continues from there without a jump', () => {
     expect([timeline.hasTimestamp, timeline.dateAt(500), timeline.clusterTimeOf(500)]).to.deep.equal([false, 500, 500]);
     applyTimestamp(1000, START_WALL_TIME);
-    expect([timeline.hasTimestamp, timeline.dateAt(1000), timeline.dateAt(1500), timeline.lastJump]).to.deep.equal([
-      true,
-      1000,
-      1500,
-      0,
-    ]);
+    expect([timeline.hasTimestamp, timeline.dateAt(1000), timeline.dateAt(1500), timeline.lastJumpIndex]).to.deep.equal(
+      [true, 1000, 1500, 0],
+    );
   });
 
   it('includes cluster downtime, during which cluster time does not advance', () => {
     applyTimestamp(1000, START_WALL_TIME);
     applyTimestamp(1100, START_WALL_TIME + 8 * HOUR);
-    expect([timeline.dateAt(1100), timeline.lastJump]).to.deep.equal([1000 + 8 * HOUR, 2]);
+    expect([timeline.dateAt(1100), timeline.lastJumpIndex]).to.deep.equal([1000 + 8 * HOUR, 2]);
     expect(timeline.clusterTimeOf(timeline.dateAt(1100) + 50)).to.equal(1150);
   });
 
@@ -149,7 +146,7 @@ describe('wall-clock timeline of a Raft group', () => {
         let wall = START_WALL_TIME;
         subject.applyTimestamp(wall, false, 0, { index: 1, term: 1, time });
         steps.forEach(({ stopped, counted, slow, fast }, i) => {
-          const [before, date, spread] = [time, subject.dateAt(time), subject.spread];
+          const [before, date, spread] = [time, subject.dateAt(time), subject.uncertainty_ms];
           time += counted;
           wall += counted + stopped;
           subject.applyTimestamp(
@@ -183,7 +180,7 @@ describe('wall-clock timeline of a Raft group', () => {
     for (const [key, value] of tables.rows()) copy.loadRow(key, value);
     copy.onRestored(0);
     copy.applyEntry(encodeTimestampEntry(START_WALL_TIME + 1000, false), { index: 2, term: 1, time: 1000, version: 4 });
-    expect([copy.timeline.dateAt(1000), copy.timeline.spread]).to.deep.equal([1000, 0]);
+    expect([copy.timeline.dateAt(1000), copy.timeline.uncertainty_ms]).to.deep.equal([1000, 0]);
   });
 
   it('is updated by timestamp entries in the state machine, and restored from stored rows', () => {

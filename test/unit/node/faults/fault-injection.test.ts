@@ -31,7 +31,7 @@ describe('fault injection', () => {
       id: 'n1',
       data,
       members: ADDRESS_BY_MEMBER,
-      holdWrites: false,
+      buffersUnsyncedWrites: false,
     }).faults;
     client = new RecordingClient();
     notifications = [];
@@ -48,7 +48,7 @@ describe('fault injection', () => {
       handleInvitation: () => {},
       handleCertificate: () => {},
       handleBackup: () => {},
-      compare: () => {},
+      compareReplicas: () => {},
       skip: () => {},
       reportException: (_, error) => {
         throw error;
@@ -60,9 +60,9 @@ describe('fault injection', () => {
       loadBatch: unexpectedCall,
       checkpointIndex: unexpectedCall,
       status: unexpectedCall,
-      sessions: unexpectedCall,
+      listSessions: unexpectedCall,
       metrics: unexpectedCall,
-      ring: unexpectedCall,
+      describePlacement: unexpectedCall,
       handleCache: unexpectedCall,
       handleFiles: unexpectedCall,
       wake: () => {},

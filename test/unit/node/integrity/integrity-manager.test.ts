@@ -4,7 +4,7 @@ import { BadRow } from '../../../../node/engine/tables/tables.js';
 import { compareDigests, replicaToRebuild, updateDifference } from '../../../../node/integrity/compare-digests.js';
 import { SkippedEntries } from '../../../../node/integrity/skipped-entries.js';
 import { InvariantError } from '../../../../node/raft/types.js';
-import { isContainable } from '../../../../node/replicas/stop.js';
+import { isConfinedToReplica } from '../../../../node/replicas/stop.js';
 import { StorageError } from '../../../../node/storage/errors.js';
 import type { SkippedEntry } from '../../../../node/storage/identity.js';
 import type { GroupState, ReplicaStop } from '../../../../protocol/schema/node-state.js';
@@ -84,10 +84,10 @@ describe('exception containment', () => {
   it('treats an exception as limited to one replica, unless it comes from the disk or from a Raft invariant', () => {
     const diskError = Object.assign(new Error('read failed'), { code: 'EIO' });
     const runtimeError = Object.assign(new RangeError('offset'), { code: 'ERR_OUT_OF_RANGE' });
-    expect([new TypeError(), new BadRow('a row'), runtimeError, undefined].every(isContainable)).to.equal(true);
-    expect([diskError, new StorageError('ROT', 'base', 0, 'bad'), new InvariantError()].some(isContainable)).to.equal(
-      false,
-    );
+    expect([new TypeError(), new BadRow('a row'), runtimeError, undefined].every(isConfinedToReplica)).to.equal(true);
+    expect(
+      [diskError, new StorageError('ROT', 'base', 0, 'bad'), new InvariantError()].some(isConfinedToReplica),
+    ).to.equal(false);
   });
 });
 

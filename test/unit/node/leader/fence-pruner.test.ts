@@ -184,7 +184,7 @@ describe('count of commands rejected with FENCED', () => {
     run('queue.size', [], 'deploy:5');
     run('queue.size', [], 'deploy:9');
     fixture.advance(200);
-    expect(fixture.replica('n1', 's0').counts.fencedCommands).to.equal(2);
-    expect(fixture.replica('n2', 's0').counts.fencedCommands).to.equal(0);
+    expect(fixture.replica('n1', 's0').counts.fenceRejections).to.equal(2);
+    expect(fixture.replica('n2', 's0').counts.fenceRejections).to.equal(0);
   });
 });

@@ -32,7 +32,7 @@ function createShardWithLeader(start: number, version = 4) {
     time: 0,
     stopped: null,
     machine,
-    findOutdated: () => (version < 4 ? 'n3' : ''),
+    findOutdatedMember: () => (version < 4 ? 'n3' : ''),
     propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
       proposals.push(Buffer.concat([Buffer.of(kind), payload])),
   };
@@ -296,7 +296,7 @@ describe('queue listing', () => {
     expect(names(leader)).to.deep.equal(['jobs']);
     leader.ask(PRODUCER, 'queue.unschedule', ['b']);
     expect(names(leader)).to.deep.equal([]);
-    expect(leader.replica.machine.service(ShardQueueService)?.schedules.hasPlanned).to.equal(false);
+    expect(leader.replica.machine.service(ShardQueueService)?.schedules.hasPlannedCrons).to.equal(false);
   });
 
   it('includes a queue whose only setting is `keep_ms`', () => {

@@ -44,14 +44,14 @@ describe('sweep of ended sessions from a shard', () => {
     const session = fixture.openSession('n2', TTL_MS);
     createLanes([session]);
     for (let i = 0; i < 10; i++) fixture.openSession('n2', LONG_TTL_MS);
-    expect(shard().sweptIndex).to.equal(0);
+    expect(shard().sessionSweepIndex).to.equal(0);
     fixture.runUntil(() => !fixture.node('n1').sessions.isOpen(session));
     const end = fixture.replica('n1', 'c').applied;
     fixture.advance(500);
     // The swept index must exceed every coordination log index at which a leader could still have seen the session
     // alive.
-    expect(shard().sweptIndex).to.be.within(end, fixture.replica('n1', 'c').applied);
-    expect(shard('n3').sweptIndex).to.equal(shard().sweptIndex);
+    expect(shard().sessionSweepIndex).to.be.within(end, fixture.replica('n1', 'c').applied);
+    expect(shard('n3').sessionSweepIndex).to.equal(shard().sessionSweepIndex);
   });
 
   it('proposes nothing while no session has ended', () => {
@@ -59,7 +59,7 @@ describe('sweep of ended sessions from a shard', () => {
     const { last } = fixture.replica('n1', 's0').raft.log;
     fixture.advance(10_000);
     expect(fixture.replica('n1', 's0').raft.log.last).to.equal(last);
-    expect(shard().sweptIndex).to.equal(0);
+    expect(shard().sessionSweepIndex).to.equal(0);
   });
 
   it("waits until the shard leader's replica of the coordination group has applied the session's end", () => {
@@ -85,7 +85,7 @@ describe('sweep of ended sessions from a shard', () => {
     expect(fixture.node('n3').sessions.isOpen(session), "n3 has not applied the session's opening").to.equal(false);
     expect(fixture.replica('n3', 's0').raft.log.last, 'nothing to propose').to.equal(last);
     expect(lanes('n3')).to.deep.equal([session]);
-    expect(shard('n3').sweptIndex).to.equal(0);
+    expect(shard('n3').sessionSweepIndex).to.equal(0);
   });
 
   it("checks all sessions again when a node becomes the shard's leader", () => {
@@ -109,7 +109,7 @@ describe('sweep of ended sessions from a shard', () => {
     fixture.makeLeader('n3', 's0');
     fixture.advance(300);
     expect(lanes('n3')).to.deep.equal([]);
-    expect(shard('n3').sweptIndex).to.be.above(session);
+    expect(shard('n3').sessionSweepIndex).to.be.above(session);
   });
 
   it("removes a lane that was created under another leader that did not know of the session's end", () => {

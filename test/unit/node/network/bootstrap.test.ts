@@ -7,7 +7,7 @@ import {
   type AdmissionResult,
   Bootstrap,
   clusterName,
-  isComplete,
+  hasMembersDigest,
   type PeerIntroduction,
 } from '../../../../node/network/bootstrap.js';
 import { type Identity, newIdentity } from '../../../../node/storage/identity.js';
@@ -54,7 +54,7 @@ describe('cluster bootstrap', () => {
       expect(bootstrapAfterMeeting(FRESH_IDENTITY, createPeer('n2')).admitPeer(createPeer('n3')).action).to.equal(
         'remember',
       );
-      expect(isComplete(bootstrap.identity)).to.equal(false);
+      expect(hasMembersDigest(bootstrap.identity)).to.equal(false);
     });
 
     it('shows its peers only the identity that it has already persisted', () => {

@@ -108,7 +108,7 @@ describe('tracking of member clocks', () => {
     expect(queries).to.deep.equal([['n2', 1000]]);
     now += 100;
     clocks.onTimeResponse('n2', 1000, NOON_MS + 100);
-    expect(clocks.time(threeVoters)).to.equal(NOON_MS + 100);
+    expect(clocks.majorityWallTime(threeVoters)).to.equal(NOON_MS + 100);
     advance(4999);
     expect(queries).to.have.length(1);
     advance(1);
@@ -121,57 +121,60 @@ describe('tracking of member clocks', () => {
     clocks.onTimeResponse('n2', 1000, NOON_MS);
     clocks.onLinkDown('n2');
     advance(HOUR_MS);
-    expect(clocks.time(threeVoters)).to.equal(NOON_MS + HOUR_MS);
+    expect(clocks.majorityWallTime(threeVoters)).to.equal(NOON_MS + HOUR_MS);
     expect(queries).to.have.length(1);
   });
 
   it('waits briefly after startup for unknown clocks if the known clocks disagree', () => {
-    expect(clocks.time(threeVoters)).to.equal(undefined);
+    expect(clocks.majorityWallTime(threeVoters)).to.equal(undefined);
     clocks.onLinkUp('n2');
     clocks.onTimeResponse('n2', 1000, NOON_MS + YEAR_MS);
-    expect(clocks.time(threeVoters)).to.equal(undefined);
-    expect(clocks.time(configurationOf(['n1', 'n2'])), 'no other voter can break the tie').to.equal(0);
+    expect(clocks.majorityWallTime(threeVoters)).to.equal(undefined);
+    expect(clocks.majorityWallTime(configurationOf(['n1', 'n2'])), 'no other voter can break the tie').to.equal(0);
     advance(3000);
-    expect(clocks.time(threeVoters)).to.equal(0);
+    expect(clocks.majorityWallTime(threeVoters)).to.equal(0);
   });
 
   for (const error_ms of [-50_000, -1000, 1000, 50_000])
     it(`reports the clock difference as uncertainty until a third clock outvotes one that is wrong by ${error_ms} ms`, () => {
       for (const id of ['n2', 'n3']) clocks.onLinkUp(id);
       clocks.onTimeResponse('n2', 1000, NOON_MS + error_ms);
-      expect(clocks.time(threeVoters), 'the third clock may still be reported').to.equal(undefined);
+      expect(clocks.majorityWallTime(threeVoters), 'the third clock may still be reported').to.equal(undefined);
       advance(3000);
-      expect([clocks.time(threeVoters), clocks.spread(threeVoters)]).to.deep.equal([
+      expect([clocks.majorityWallTime(threeVoters), clocks.uncertainty_ms(threeVoters)]).to.deep.equal([
         NOON_MS + 3000 + Math.min(0, error_ms),
         Math.abs(error_ms),
       ]);
       clocks.onTimeResponse('n3', 4000, NOON_MS + 3000);
-      expect([clocks.time(threeVoters), clocks.spread(threeVoters)]).to.deep.equal([NOON_MS + 3000, 0]);
+      expect([clocks.majorityWallTime(threeVoters), clocks.uncertainty_ms(threeVoters)]).to.deep.equal([
+        NOON_MS + 3000,
+        0,
+      ]);
     });
 
   it('reports no uncertainty in the agreed time if four of five clocks are known and only one is wrong', () => {
     const five = configurationOf(['n1', 'n2', 'n3', 'n4', 'n5']);
     clocks.onTimeResponse('n2', 1000, NOON_MS - 50_000);
     clocks.onTimeResponse('n3', 1000, NOON_MS);
-    expect(clocks.spread(five)).to.equal(50_000);
+    expect(clocks.uncertainty_ms(five)).to.equal(50_000);
     clocks.onTimeResponse('n4', 1000, NOON_MS);
-    expect([clocks.time(five), clocks.spread(five)]).to.deep.equal([NOON_MS, 0]);
+    expect([clocks.majorityWallTime(five), clocks.uncertainty_ms(five)]).to.deep.equal([NOON_MS, 0]);
   });
 
   it('discards a late response as stale, and queries the member again', () => {
     clocks.onLinkUp('n2');
     advance(600);
     clocks.onTimeResponse('n2', 1000, NOON_MS);
-    expect(clocks.time(threeVoters), 'one clock is not a majority').to.equal(undefined);
+    expect(clocks.majorityWallTime(threeVoters), 'one clock is not a majority').to.equal(undefined);
     expect(queries).to.have.length(2);
     clocks.onTimeResponse('n2', queries[1]?.[1] ?? 0, NOON_MS + 600);
-    expect(clocks.time(threeVoters)).to.equal(NOON_MS + 600);
+    expect(clocks.majorityWallTime(threeVoters)).to.equal(NOON_MS + 600);
   });
 
   it('detects a change of the local wall clock', () => {
     wallOffset = HOUR_MS;
     advance(5000);
-    expect([clocks.time(configurationOf(['n1'])), clockJumps]).to.deep.equal([NOON_MS + 5000 + HOUR_MS, 2]);
+    expect([clocks.majorityWallTime(configurationOf(['n1'])), clockJumps]).to.deep.equal([NOON_MS + 5000 + HOUR_MS, 2]);
   });
 
   it('reports wrong clocks relative to the majority, or to the local clock if there is no majority', () => {
@@ -190,8 +193,8 @@ describe('tracking of member clocks', () => {
     for (const id of ['n2', 'n3']) clocks.onTimeResponse(id, 1000, NOON_MS);
     clockJumps = 0;
     clocks.onTimeResponse('n2', 1000, NOON_MS + YEAR_MS);
-    expect([clocks.time(threeVoters), clockJumps]).to.deep.equal([NOON_MS, 1]);
+    expect([clocks.majorityWallTime(threeVoters), clockJumps]).to.deep.equal([NOON_MS, 1]);
     clocks.onTimeResponse('n3', 1000, NOON_MS + YEAR_MS);
-    expect([clocks.time(threeVoters), clockJumps]).to.deep.equal([NOON_MS + YEAR_MS, 2]);
+    expect([clocks.majorityWallTime(threeVoters), clockJumps]).to.deep.equal([NOON_MS + YEAR_MS, 2]);
   });
 });

@@ -42,7 +42,7 @@ class PlacementFixture {
     const raft = {
       isEstablishedLeader: true,
       commit: 0,
-      view: () => ({ configuration: { ...this.#targetMembers, outgoing: [] }, aim: null }),
+      view: () => ({ configuration: { ...this.#targetMembers, outgoing: [] }, targetMembers: null }),
       lastContactAt: (id: string) => {
         const since = this.#joinedAtByNode.get(id);
         return since === undefined ? undefined : Math.max(this.#markDown.get(id) ?? this.#now, since);
@@ -65,7 +65,7 @@ class PlacementFixture {
       clusterName: () => 'test#1',
       initialMembers: () => INITIAL_MEMBERS.map(testMember),
       isConnected: (id) => this.linkedNodes.has(id) || !this.#markDown.has(id),
-      requiredStay: (id) => (this.lastCopyHolders.has(id) ? 1000 : 0),
+      remainingStay_ms: (id) => (this.lastCopyHolders.has(id) ? 1000 : 0),
       repairDuration: (id) => (this.repairingNodes.has(id) ? Number.POSITIVE_INFINITY : 0),
     });
   }

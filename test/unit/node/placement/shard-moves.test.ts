@@ -1,6 +1,10 @@
 /** Tests that a shard's leader moves the replicas to match the current cluster map, even if its own copy is stale. */
 import { expect } from 'chai';
-import { encodeBootstrapEntry, encodePlaceEntry, encodeSettledEntry } from '../../../../node/engine/log-entries.js';
+import {
+  encodeBootstrapEntry,
+  encodePlaceEntry,
+  encodeShardsSettledEntry,
+} from '../../../../node/engine/log-entries.js';
 import { ShardMover } from '../../../../node/placement/shard-mover.js';
 import { toProposal } from '../../../../node/replicas/replica.js';
 import { GroupsFixture } from '../../../support/node/groups-fixture.js';
@@ -33,7 +37,7 @@ describe('moving the replicas of a shard', () => {
             const placement = fixture.node(leaderOf('c')).clusterMap.placement(group);
             return placement?.epoch === epoch && !placement.settled;
           });
-          if (unsettled.length > 0) proposeMapEntry(encodeSettledEntry(unsettled));
+          if (unsettled.length > 0) proposeMapEntry(encodeShardsSettledEntry(unsettled));
         },
       });
     });

@@ -27,7 +27,7 @@ import {
 describe('Raft log compaction', () => {
   it('discards entries up to the given index, and reports the new first index', () => {
     const core = compactedLeader(4);
-    expect(core.raft.view()).to.include({ first: 5, snapshot: 4, last: 6, commit: 6 });
+    expect(core.raft.view()).to.include({ first: 5, checkpointIndex: 4, last: 6, commit: 6 });
     expect(core.terms).to.deep.equal([1, 2]);
     expect([3, 4, 5].map((index) => core.raft.log.termAt(index))).to.deep.equal([undefined, 1, 1]);
   });
@@ -144,7 +144,7 @@ describe('Raft replica that starts from a checkpoint', () => {
     });
     expect(core.raft.view()).to.deep.include({
       commit: 4,
-      snapshot: 4,
+      checkpointIndex: 4,
       first: 5,
       last: 6,
       durable: 6,

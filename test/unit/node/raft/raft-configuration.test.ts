@@ -96,14 +96,14 @@ describe('configuration entry in the Raft log', () => {
     const changes = [append(1, 0, 0, [entryBatch(1, 1, ['a'])]), append(1, 1, 1, [configurationBatch(1, 2, next)])].map(
       (message) => {
         raft.receive('n2', message, 1, now);
-        return raft.takeOutbox().changed;
+        return raft.takeOutbox().hasStateChanged;
       },
     );
     expect(changes).to.deep.equal([false, true]);
     raft.receive('n2', append(2, 1, 1), 1, now);
     raft.takeOutbox();
     raft.receive('n2', append(2, 1, 1, [entryBatch(2, 2, ['b'])]), 1, now);
-    expect(raft.takeOutbox().changed).to.equal(true);
+    expect(raft.takeOutbox().hasStateChanged).to.equal(true);
   });
 
   it('reverts to the previous configuration when the entry is truncated', () => {

@@ -3,13 +3,13 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import {
   decodeEntryBatch,
-  ENTRIES_VERSION,
   type EntryBatch,
   EntryBatchError,
   encodeEntryBatch,
   firstEntry,
   forEachEntry,
   lastIndexOf,
+  NEWEST_ENTRY_VERSION,
   retainBatch,
   sliceBatch,
 } from '../../../../node/raft/entry-batch.js';
@@ -99,8 +99,8 @@ describe('Raft entry batch', () => {
       { kind: 16, payload: Buffer.from('a') },
       { kind: 16, payload: Buffer.from('b') },
     ]);
-    bytesOf(batch).writeUInt16BE(ENTRIES_VERSION - 1, 2 + 1 + 18);
-    expect(bytesOf(sliceBatch(batch, 2, 2)).readUInt16BE(2 + 1 + 18)).to.equal(ENTRIES_VERSION - 1);
+    bytesOf(batch).writeUInt16BE(NEWEST_ENTRY_VERSION - 1, 2 + 1 + 18);
+    expect(bytesOf(sliceBatch(batch, 2, 2)).readUInt16BE(2 + 1 + 18)).to.equal(NEWEST_ENTRY_VERSION - 1);
   });
 
   it('cannot be sliced while it is evicted from memory', () => {
@@ -145,7 +145,7 @@ describe('Raft entry batch', () => {
       ['format', (bytes) => bytes.writeUInt8(2, 0)],
       ['term', (bytes) => bytes.writeUIntBE(0, headerOffset, 6)],
       ['index', (bytes) => bytes.writeUIntBE(0, headerOffset + 6, 6)],
-      ['version', (bytes) => bytes.writeUInt16BE(ENTRIES_VERSION + 1, headerOffset + 18)],
+      ['version', (bytes) => bytes.writeUInt16BE(NEWEST_ENTRY_VERSION + 1, headerOffset + 18)],
       ['count', (bytes) => bytes.writeUInt32BE(0, headerOffset + 20)],
       ['more entries than bytes', (bytes) => bytes.writeUInt32BE(2 ** 32 - 1, headerOffset + 20)],
       ['an entry without a kind', (bytes) => bytes.writeUInt32BE(0, headerOffset + 24)],

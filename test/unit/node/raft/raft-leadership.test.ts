@@ -300,7 +300,7 @@ describe('Raft leader resignation', () => {
   it('steps down, reports the reason, and then follows the next leader', () => {
     const core = settledLeader();
     core.raft.resign('the disk is full', core.now);
-    expect(core.raft.takeOutbox()).to.include({ changed: true, stepDownReason: 'the disk is full' });
+    expect(core.raft.takeOutbox()).to.include({ hasStateChanged: true, stepDownReason: 'the disk is full' });
     expect(core.role).to.equal('follower');
     expect(core.receive('n2', append(2, 1, 1)).raft.leader).to.equal('n2');
   });

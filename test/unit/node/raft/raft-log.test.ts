@@ -98,8 +98,8 @@ describe('RaftLog', () => {
     const whole = entryBatch(2, 4, ['a', 'b', 'c', 'd']);
     const log = new RaftLog([{ ...whole, bytes: null, location: 'somewhere' }], 0, 1 << 20, { index: 5, term: 2 });
     expect([log.termAt(4), log.termAt(5), log.termAt(6)]).to.deep.equal([undefined, 2, 2]);
-    const { missing } = log.slice(6, 1000, 1);
-    expect(log.load(missing[0] as EntryBatch, whole.bytes as Buffer)).to.equal(true);
+    const { batchesToLoad } = log.slice(6, 1000, 1);
+    expect(log.load(batchesToLoad[0] as EntryBatch, whole.bytes as Buffer)).to.equal(true);
     expect(log.slice(6, 1000, 1).batches.map((bytes) => decodePayloads(decodeEntryBatch(bytes)))).to.deep.equal([
       ['c', 'd'],
     ]);
@@ -233,9 +233,9 @@ describe('RaftLog', () => {
       0,
     );
     const size = log.batchAt(1)?.size ?? 0;
-    expect(log.slice(2, 3 * size, 10).missing.map(({ first }) => first)).to.deep.equal([2, 3, 4]);
+    expect(log.slice(2, 3 * size, 10).batchesToLoad.map(({ first }) => first)).to.deep.equal([2, 3, 4]);
     expect(
-      log.slice(2, 1, 10).missing.map(({ first }) => first),
+      log.slice(2, 1, 10).batchesToLoad.map(({ first }) => first),
       'at least one',
     ).to.deep.equal([2]);
   });

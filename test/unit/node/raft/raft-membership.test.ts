@@ -62,7 +62,7 @@ describe('Raft leader with a target membership', () => {
       ['n5'],
     );
     expect(configuration(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n3'], ['n5']));
-    expect(replicateTo(core, 'n2').raft.view()).to.include({ aim: null, last: 3 });
+    expect(replicateTo(core, 'n2').raft.view()).to.include({ targetMembers: null, last: 3 });
   });
 
   it('starts no change until an entry of its own term is committed (thesis erratum on single-server changes)', () => {
@@ -91,7 +91,7 @@ describe('Raft leader with a target membership', () => {
 
   it('ignores a target that equals the current membership or has no voters', () => {
     const core = settledLeader().setTarget(['n3', 'n1', 'n2', 'n1']).setTarget([], ['n1', 'n2', 'n3']);
-    expect(core.raft.view()).to.deep.include({ last: 1, aim: null });
+    expect(core.raft.view()).to.deep.include({ last: 1, targetMembers: null });
   });
 
   it('switches to a new target while only learners have been added', () => {
@@ -105,17 +105,17 @@ describe('Raft leader with a target membership', () => {
   it('drops the target on losing leadership, and ignores a target as a follower', () => {
     const core = leaderWithLearner();
     core.receive('n2', voteRequest(2, 9, 1, { transfer: true }));
-    expect(core.raft.view()).to.include({ role: 'follower', aim: null });
-    expect(follower('n2').setTarget(['n1']).raft.view()).to.include({ last: 0, aim: null });
+    expect(core.raft.view()).to.include({ role: 'follower', targetMembers: null });
+    expect(follower('n2').setTarget(['n1']).raft.view()).to.include({ last: 0, targetMembers: null });
   });
 
   it('reports the target and the learners that it is waiting for', () => {
     const core = leaderWithLearner();
     expect(core.raft.view()).to.deep.include({
-      aim: { voters: ['n1', 'n2', 'n4'], learners: [] },
-      awaited: ['n4'],
+      targetMembers: { voters: ['n1', 'n2', 'n4'], learners: [] },
+      votersCatchingUp: ['n4'],
     });
-    expect(leaderInJointConsensus().raft.view().awaited).to.deep.equal([]);
+    expect(leaderInJointConsensus().raft.view().votersCatchingUp).to.deep.equal([]);
   });
 
   it('signals a change when the target is reached, so that callers need not poll', () => {
@@ -192,7 +192,7 @@ describe('Raft joint consensus (thesis 4.3)', () => {
     expect(configuration(core)).to.deep.equal(JOINT_CONFIGURATION);
     expect(configuration(replicateTo(core, 'n2'))).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n4']));
     expect(core.raft.view(), 'the final configuration is appended').to.include({ commit: 3, last: 4 });
-    expect(replicateTo(core, 'n4').raft.view()).to.include({ commit: 4, last: 4, aim: null });
+    expect(replicateTo(core, 'n4').raft.view()).to.include({ commit: 4, last: 4, targetMembers: null });
   });
 
   it('is completed by any leader, even one without a target membership', () => {

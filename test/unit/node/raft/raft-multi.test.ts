@@ -122,7 +122,7 @@ describe('heartbeats shared by Raft groups', () => {
     expect(node.takeHeartbeats().map(({ message }) => message.round)).to.deep.equal([2, 2]);
     expect(node.takeHeartbeats()).to.deep.equal([]);
     node.replyToRound('n2', 2);
-    for (const group of GROUP_IDS) expect(node.group(group).takeOutbox().reads).to.have.length(1);
+    for (const group of GROUP_IDS) expect(node.group(group).takeOutbox().readResults).to.have.length(1);
   });
 
   it("limits each group's commit index to the peer's match index", () => {
@@ -199,7 +199,7 @@ describe('reply to a shared Raft heartbeat', () => {
     for (const group of GROUP_IDS) node.group(group).requestReadIndex(7, node.multiRaft.nextRound, node.now);
     node.takeHeartbeats();
     node.replyToRound('n2', 2, [['b', 0]]);
-    expect(GROUP_IDS.map((group) => node.group(group).takeOutbox().reads.length)).to.deep.equal([1, 0, 1]);
+    expect(GROUP_IDS.map((group) => node.group(group).takeOutbox().readResults.length)).to.deep.equal([1, 0, 1]);
   });
 
   it('deposes the leader only in the group for which it reports a higher term', () => {
@@ -259,7 +259,7 @@ describe('reply to a shared Raft heartbeat', () => {
       node
         .group('a')
         .takeOutbox()
-        .reads.filter(({ refused }) => !refused),
+        .readResults.filter(({ refused }) => !refused),
     ).to.have.length(5500);
   });
 
@@ -268,7 +268,7 @@ describe('reply to a shared Raft heartbeat', () => {
     node.takeHeartbeats();
     node.group('a').requestReadIndex(7, node.multiRaft.nextRound, node.now);
     node.replyToRound('n2', 99);
-    expect(node.group('a').takeOutbox().reads).to.deep.equal([]);
+    expect(node.group('a').takeOutbox().readResults).to.deep.equal([]);
   });
 });
 

@@ -118,7 +118,7 @@ describe('read index request on the Raft leader', () => {
     expect(core.takeOne('read_index_reply', 'n2')).to.include({ context: 8, refused: true });
     const resigned = settledLeader().read(7);
     resigned.raft.resign('full', resigned.now);
-    expect(resigned.raft.takeOutbox().reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
+    expect(resigned.raft.takeOutbox().readResults).to.deep.equal([{ context: 7, index: 0, refused: true }]);
   });
 
   it('is rejected once timeout_now has been sent to a transfer target', () => {

@@ -104,7 +104,7 @@ function runSeed(seed: number): CoverageCounts {
   const hasReachedTarget = () => {
     cluster.start().setTarget(target);
     const view = cluster.leader() === '' ? null : cluster.group(cluster.leader()).view();
-    return view !== null && view.aim === null && view.configuration.outgoing.length === 0 && hasConverged();
+    return view !== null && view.targetMembers === null && view.configuration.outgoing.length === 0 && hasConverged();
   };
   cluster.until(hasReachedTarget, 10_000);
   const members = cluster.members();

@@ -179,7 +179,7 @@ describe('Raft follower that receives a snapshot', () => {
     expect(core.install(9, 1, { time: 700, configuration: JOINT_CONFIGURATION })).to.equal(true);
     expect(core.raft.view()).to.deep.include({
       commit: 9,
-      snapshot: 9,
+      checkpointIndex: 9,
       first: 10,
       last: 9,
       durable: 9,
@@ -198,7 +198,7 @@ describe('Raft follower that receives a snapshot', () => {
     core.apply();
     expect([core.install(1, 1), core.install(2, 1)]).to.deep.equal([false, false]);
     expect(core.startWrite().pendingWrites).to.deep.equal([]);
-    expect(core.raft.view()).to.include({ first: 1, snapshot: 0, commit: 2 });
+    expect(core.raft.view()).to.include({ first: 1, checkpointIndex: 0, commit: 2 });
   });
 
   it('installs an accepted snapshot even if it committed those entries or became leader during the write', () => {
@@ -206,10 +206,10 @@ describe('Raft follower that receives a snapshot', () => {
     expect(core.raft.canInstall(2, 1)).to.equal(true);
     core.heartbeat('n2', 1, 3);
     expect(core.install(2, 1)).to.equal(true);
-    expect(core.raft.view()).to.include({ first: 3, snapshot: 2, commit: 3, last: 3 });
+    expect(core.raft.view()).to.include({ first: 3, checkpointIndex: 2, commit: 3, last: 3 });
     const elected = newLeader({ log: [1, 1, 1] });
     expect(elected.install(2, 1)).to.equal(true);
-    expect(elected.raft.view()).to.include({ role: 'leader', first: 3, snapshot: 2, commit: 2, last: 4 });
+    expect(elected.raft.view()).to.include({ role: 'leader', first: 3, checkpointIndex: 2, commit: 2, last: 4 });
     elected.receive('n3', ack(2, 4));
     expect(elected.raft.commit).to.equal(4);
     expect(() => newLeader({ log: [1, 1, 1] }).install(9, 1), "a snapshot beyond the leader's own log").to.throw(

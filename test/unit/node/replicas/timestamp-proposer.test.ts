@@ -8,7 +8,7 @@ const NOON_MS = 1_700_000_000_000;
 
 describe('timestamp proposer', () => {
   let proposer: TimestampProposer;
-  const observe = (wall: number, spread = 0) => proposer.sample(1, { wall, spread, time: 0 }, 0);
+  const observe = (wall: number, uncertainty_ms = 0) => proposer.sample(1, { wall, uncertainty_ms, time: 0 }, 0);
 
   beforeEach(() => {
     proposer = new TimestampProposer();
@@ -17,13 +17,13 @@ describe('timestamp proposer', () => {
   it('detects a clock step if the clocks jump forward by a second', () => {
     observe(NOON_MS);
     observe(NOON_MS + 1000);
-    expect(proposer.hasJumped).to.equal(true);
+    expect(proposer.hasClockJumped).to.equal(true);
   });
 
   it('detects no clock step if the time moves within the uncertainty range', () => {
     observe(NOON_MS - 50_000, 50_000);
     observe(NOON_MS);
-    expect(proposer.hasJumped).to.equal(false);
+    expect(proposer.hasClockJumped).to.equal(false);
   });
 
   it('requests a timestamp entry before the next batch even if only the clock uncertainty has changed', () => {
@@ -41,7 +41,7 @@ describe('timestamp proposer', () => {
 
   it('keeps the last clock uncertainty while the clocks disagree', () => {
     observe(NOON_MS, 5000);
-    expect(observe(0)).to.deep.equal({ wall: NOON_MS, spread: 5000, time: 0 });
+    expect(observe(0)).to.deep.equal({ wall: NOON_MS, uncertainty_ms: 5000, time: 0 });
   });
 
   it('logs an uncertain wall-clock time as unknown until all members support log entry version 4', () => {

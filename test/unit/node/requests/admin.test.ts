@@ -47,7 +47,7 @@ describe('admin requests', () => {
       handleInvitation: () => {},
       handleCertificate: () => {},
       handleBackup: () => {},
-      compare: () => {},
+      compareReplicas: () => {},
       skip: () => {},
       reportException: (_, error) => {
         throw error;
@@ -62,9 +62,9 @@ describe('admin requests', () => {
       },
       checkpointIndex: () => checkpoint,
       status: () => ({ node: self }),
-      sessions: () => ['rows'],
+      listSessions: () => ['rows'],
       metrics: (pattern) => [[`metric ${pattern}`, {}, 1]],
-      ring: (name) => ({ name }),
+      describePlacement: (name) => ({ name }),
       handleCache: (word, argument, _, done) => done({ word, ...argument }),
       handleFiles: () => {
         throw new Error('unexpected admin request for files');

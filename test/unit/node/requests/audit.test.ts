@@ -87,13 +87,13 @@ describe('the audit log', () => {
       'invited',
     ];
     for (const requestName of [...requestNames, 'status', 'metrics', 'faults', 'cache'])
-      audit.watch(AUDITED_CLIENT, createAdminRequest(requestName)).respond(SUCCESS_RESPONSE);
+      audit.watchRequest(AUDITED_CLIENT, createAdminRequest(requestName)).respond(SUCCESS_RESPONSE);
     expect(lines.map(({ action }) => action)).to.deep.equal(requestNames);
   });
 
   it('logs the start of a backup, but not the requests that read its data', () => {
     for (const argument of [{ group: 's0' }, { reading: 1 }])
-      audit.watch(AUDITED_CLIENT, createAdminRequest('backup', argument)).respond(SUCCESS_RESPONSE);
+      audit.watchRequest(AUDITED_CLIENT, createAdminRequest('backup', argument)).respond(SUCCESS_RESPONSE);
     expect(lines.map(({ action, target }) => [action, target])).to.deep.equal([['backup', 's0']]);
   });
 
@@ -127,7 +127,7 @@ describe('the audit log', () => {
       .watchCommand(AUDITED_CLIENT, createEnvelope('user.set', [USER_SECRET, null, 1, hash, 0]))
       .respond(SUCCESS_RESPONSE);
     audit
-      .watch(
+      .watchRequest(
         AUDITED_CLIENT,
         createAdminRequest('certificate', {
           cert: SECRET_RANDOM_PART,
@@ -157,7 +157,7 @@ describe('the audit log', () => {
 
   it('rate-limits log lines for forbidden actions, but never for successful actions', () => {
     for (let i = 0; i < 150; i++) audit.logRejection(AUDITED_CLIENT, createAdminRequest('fill'), FORBIDDEN_ERROR);
-    audit.watch(AUDITED_CLIENT, createAdminRequest('heal')).respond(SUCCESS_RESPONSE);
+    audit.watchRequest(AUDITED_CLIENT, createAdminRequest('heal')).respond(SUCCESS_RESPONSE);
     audit.close();
     expect(lines.slice(100).map(({ outcome, suppressed }) => [outcome, suppressed])).to.deep.equal([
       ['ok', 0],

@@ -31,9 +31,9 @@ describe('command submission', () => {
     commands = new CommandHandler(
       {
         now: () => fixture.now,
-        notLeader: (replica) => fixture.notLeaderError(replica),
+        notLeaderError: (replica) => fixture.notLeaderError(replica),
         lacksSpace: () => isDiskFull,
-        verify: () => false,
+        verifyPreconditions: () => false,
       },
       groups,
     );

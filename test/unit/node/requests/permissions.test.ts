@@ -37,7 +37,7 @@ function errorCodeFor(permissions: string, message: WireMessage): string | undef
   run('session.open', ['own', 10_000], 'ann');
   run('session.open', ['of another', 10_000], 'ben');
   run('user.set', ['ann', packPermissions(rights), 0, SECRET_HASH, 0], '');
-  const state = { knownIndex: index, users, sessions };
+  const state = { coordinationIndex: index, users, sessions };
   return (
     checkLogin(state, { user: 'ann', hash: SECRET_HASH }) ?? checkPermissions(state, 'ann', requiredAccessOf(message))
   )?.code;

@@ -10,16 +10,16 @@ describe('placement explanation', () => {
     const nodes = NINE_NODES.slice(0, 5);
     const placements = plan(bootstrapLayout(32, nodes), nodes);
     expect(explainPlacement('images', placements, nodes)).to.deep.equal({
-      hashed: 'images',
+      hashedPart: 'images',
       hash: 0xe01fbe6a,
       group: 's10',
-      replicas: [
+      replicaVerdicts: [
         { node: 'n1', load: 19, verdict: 'chosen' },
         { node: 'n3', load: 19, verdict: 'chosen' },
         { node: 'n4', load: 20, verdict: 'full' },
         { node: 'n2', load: 19, verdict: 'chosen' },
       ],
-      leader: [{ node: 'n1', load: 6, verdict: 'chosen' }],
+      leaderVerdicts: [{ node: 'n1', load: 6, verdict: 'chosen' }],
     });
   });
 
@@ -27,19 +27,19 @@ describe('placement explanation', () => {
     fc.assert(
       fc.property(anyNodes, fc.constantFrom(1, 32, 64), fc.string(), (nodes, shards, name) => {
         const placements = plan(bootstrapLayout(shards, nodes), nodes);
-        const { group, replicas, leader } = explainPlacement(name, placements, nodes);
+        const { group, replicaVerdicts, leaderVerdicts } = explainPlacement(name, placements, nodes);
         const { replicas: actualReplicas = [], leader: actualLeader } = placements[Number(group.slice(1))] ?? {};
-        const chosen = (verdicts: typeof replicas) => verdicts.filter(({ verdict }) => verdict === 'chosen');
+        const chosen = (verdicts: typeof replicaVerdicts) => verdicts.filter(({ verdict }) => verdict === 'chosen');
         expect(
-          chosen(replicas)
+          chosen(replicaVerdicts)
             .map(({ node }) => node)
             .toSorted(),
         ).to.deep.equal(actualReplicas);
-        expect(chosen(leader).map(({ node }) => node)).to.deep.equal([actualLeader]);
-        expect(replicas.map(({ node }) => node)).to.deep.equal(
-          nodesAfter(createHashRing(nodes), group).slice(0, replicas.length),
+        expect(chosen(leaderVerdicts).map(({ node }) => node)).to.deep.equal([actualLeader]);
+        expect(replicaVerdicts.map(({ node }) => node)).to.deep.equal(
+          nodesAfter(createHashRing(nodes), group).slice(0, replicaVerdicts.length),
         );
-        expect([...replicas, ...leader].filter(({ verdict }) => verdict === 'room')).to.deep.equal([]);
+        expect([...replicaVerdicts, ...leaderVerdicts].filter(({ verdict }) => verdict === 'room')).to.deep.equal([]);
       }),
     );
   });
@@ -49,11 +49,11 @@ describe('placement explanation', () => {
       { replicas: ['gone', 'n1'], leader: null },
       { replicas: ['n1'], leader: 'n1' },
     ];
-    const { replicas, leader } = explainPlacement('images', placements, ['n1', 'n2']);
-    expect(replicas).to.deep.equal([
+    const { replicaVerdicts, leaderVerdicts } = explainPlacement('images', placements, ['n1', 'n2']);
+    expect(replicaVerdicts).to.deep.equal([
       { node: 'n2', load: 0, verdict: 'room' },
       { node: 'n1', load: 2, verdict: 'chosen' },
     ]);
-    expect(leader).to.deep.equal([]);
+    expect(leaderVerdicts).to.deep.equal([]);
   });
 });

@@ -12,13 +12,13 @@ function parseDecisions(text: string): NodeVerdict[] {
   });
 }
 
-function explanationText(name: string, replicas: string, leader: string, hashed = name): string {
+function explanationText(name: string, replicas: string, leader: string, hashedPart = name): string {
   const explanation = {
-    hashed,
+    hashedPart,
     hash: 5,
     group: 's7',
-    replicas: parseDecisions(replicas),
-    leader: parseDecisions(leader),
+    replicaVerdicts: parseDecisions(replicas),
+    leaderVerdicts: parseDecisions(leader),
   };
   return describePlacement(name, explanation);
 }

@@ -140,7 +140,7 @@ describe('shard placement with zones', () => {
     const planned = planPlacements(bootstrapLayout(8, nodes), nodes, 3, [], zoneOf);
     const verdicts = (zoning: ZoneLookup) =>
       [...'abcdefgh'].flatMap((name) =>
-        explainPlacement(name, planned, nodes, zoning).replicas.map(({ verdict }) => verdict),
+        explainPlacement(name, planned, nodes, zoning).replicaVerdicts.map(({ verdict }) => verdict),
       );
     expect(verdicts(zoneOf)).to.include('zone');
     expect(verdicts(NO_ZONES)).not.to.include('zone');

@@ -134,11 +134,11 @@ describe('snapshot transfer', () => {
   it('fails after a long timeout if the receiver is unresponsive, so that other transfers can start', () => {
     sender.start('s0', 'n2');
     exchangeMessages(() => true);
-    expect(sender.retainedIndex('s0')).to.equal(9);
+    expect(sender.logNeededAfter('s0')).to.equal(9);
     now += PAST_TIMEOUT_MS;
     sender.onIterationEnd();
     expect(events).to.deep.equal(['n2 failed']);
-    expect(sender.retainedIndex('s0')).to.equal(Number.POSITIVE_INFINITY);
+    expect(sender.logNeededAfter('s0')).to.equal(Number.POSITIVE_INFINITY);
   });
 
   it('completes even if acknowledgements are reordered', () => {

@@ -8,14 +8,14 @@ import {
   createRowTransform,
   initialRows,
   newCheckpointMetadata,
-  RESTORE_JUMP,
+  RESTORE_COUNTER_OFFSET,
   type RestoredCluster,
 } from '../../../../node/startup/new-cluster.js';
 import { createCoordinationMachine } from '../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { responseOf, TestReplica } from '../../../support/services/test-replica.js';
 
-const RESTORED_LOG_INDEX = RESTORE_JUMP + 9;
+const RESTORED_LOG_INDEX = RESTORE_COUNTER_OFFSET + 9;
 const NEW_CLUSTER: RestoredCluster = {
   cluster: 'shop#2',
   node: 'm1',
@@ -67,8 +67,8 @@ describe('restoring a backup to a new cluster', () => {
     const after = new Tables();
     const next = new MessageIds(after);
     restoreRows('s0', before, after);
-    expect(next.next('known')).to.equal(RESTORE_JUMP + 3);
-    expect(next.next('made after the backup')).to.equal(RESTORE_JUMP + 1);
+    expect(next.next('known')).to.equal(RESTORE_COUNTER_OFFSET + 3);
+    expect(next.next('made after the backup')).to.equal(RESTORE_COUNTER_OFFSET + 1);
   });
 
   it('never reuses a key version, even for a deleted or new key', () => {
@@ -82,9 +82,9 @@ describe('restoring a backup to a new cluster', () => {
     const next = new KeyStore(after, new ValueStore());
     restoreRows('s0', before, after);
     expect(['known', 'gone', 'new'].map((key) => next.versionOf(key))).to.deep.equal([
-      RESTORE_JUMP + 5,
-      RESTORE_JUMP + 7,
-      RESTORE_JUMP,
+      RESTORE_COUNTER_OFFSET + 5,
+      RESTORE_COUNTER_OFFSET + 7,
+      RESTORE_COUNTER_OFFSET,
     ]);
     expect(next.valueOf('known')).to.deep.equal(encode(1));
   });
@@ -138,7 +138,7 @@ describe('restoring a backup to a new cluster', () => {
     const singleVoter = { voters: ['m1'], outgoing: [], learners: [] };
     expect(metadata).to.deep.equal({
       space: 1,
-      index: RESTORE_JUMP + 40,
+      index: RESTORE_COUNTER_OFFSET + 40,
       term: 3,
       time: 1000,
       configuration: singleVoter,

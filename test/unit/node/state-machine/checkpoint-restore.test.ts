@@ -6,10 +6,10 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import {
   encodeCommandEntry,
-  encodeFencesEntry,
   encodeFirstCommandEntry,
   encodeSweepEntry,
   encodeTickEntry,
+  encodeTokenFloorEntry,
 } from '../../../../node/engine/log-entries.js';
 import type { GroupResourceUsage } from '../../../../node/engine/service.js';
 import type { CheckpointView } from '../../../../node/engine/tables/checkpoint-view.js';
@@ -236,7 +236,7 @@ const anyShardEntries: fc.Arbitrary<TimedEntries> = (() => {
     return all.map(([step, ms, back], i): [Buffer, number] => {
       if (step === null) return [encodeTickEntry(), ms];
       if ('date' in step) return [step.date, ms];
-      if ('floor' in step) return [encodeFencesEntry(step.floor), ms];
+      if ('floor' in step) return [encodeTokenFloorEntry(step.floor), ms];
       if ('swept' in step) {
         for (const ended of step.swept) last.delete(ended);
         return [encodeSweepEntry(i + 5, step.swept), ms];

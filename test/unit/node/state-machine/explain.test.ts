@@ -6,14 +6,14 @@ import {
   encodeBootstrapEntry,
   encodeCommandEntry,
   encodeExpireEntry,
-  encodeFencesEntry,
   encodeFirstCommandEntry,
   encodePlaceEntry,
   encodeRemovalEntry,
-  encodeSettledEntry,
+  encodeShardsSettledEntry,
   encodeSweepEntry,
   encodeTickEntry,
   encodeTimestampEntry,
+  encodeTokenFloorEntry,
 } from '../../../../node/engine/log-entries.js';
 import { explainEntry } from '../../../../node/state-machine/explain.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
@@ -183,7 +183,7 @@ describe('log entry descriptions', () => {
     ]);
     expect(describeEntry(encodeExpireEntry([SESSION_A]))).to.deep.equal(['expire', 0, 'expire 1 session: 11']);
     expect(describeEntry(encodeTickEntry())).to.deep.equal(['tick', 0, 'tick']);
-    expect(describeEntry(encodeFencesEntry(50))).to.deep.equal([
+    expect(describeEntry(encodeTokenFloorEntry(50))).to.deep.equal([
       'fences',
       0,
       'fencing tokens below 50 are no longer held',
@@ -202,7 +202,7 @@ describe('log entry descriptions', () => {
       ['s4', 1, ['n1'], ''],
     ] as const;
     expect(describeEntry(encodePlaceEntry(moves))).to.deep.equal(['place', 0, 'place s3 on n1 n4 led by n4, s4 on n1']);
-    expect(describeEntry(encodeSettledEntry([['s3', 2]]))).to.deep.equal(['settled', 0, 'settled s3']);
+    expect(describeEntry(encodeShardsSettledEntry([['s3', 2]]))).to.deep.equal(['settled', 0, 'settled s3']);
     expect(describeEntry(encodeRemovalEntry([['n3', 7]]))).to.deep.equal(['gone', 0, 'removed n3']);
     expect(describeEntry(Buffer.from([200]))).to.deep.equal(['unknown', 0, 'unknown entry of kind 200']);
   });
@@ -227,7 +227,7 @@ describe('log entry descriptions', () => {
       kind: 'firstCommand',
       openAtIndex: 2 ** 47,
     });
-    expect(decodeEntry(encodeFencesEntry(2 ** 40))).to.deep.equal({ kind: 'fences', floor: 2 ** 40 });
+    expect(decodeEntry(encodeTokenFloorEntry(2 ** 40))).to.deep.equal({ kind: 'fences', floor: 2 ** 40 });
     expect(decodeEntry(encodeSweepEntry(7, [1, 2]))).to.deep.equal({ kind: 'sweep', horizon: 7, sessions: [1, 2] });
     expect(decodeEntry(encodeExpireEntry([1, 2]))).to.deep.equal({ kind: 'expire', sessions: [1, 2] });
     const members = [testMember('n1')];
@@ -242,7 +242,7 @@ describe('log entry descriptions', () => {
       kind: 'place',
       moves: [['s1', 2, ['n1'], '']],
     });
-    expect(decodeEntry(encodeSettledEntry([['s1', 2]]))).to.deep.equal({ kind: 'settled', shards: [['s1', 2]] });
+    expect(decodeEntry(encodeShardsSettledEntry([['s1', 2]]))).to.deep.equal({ kind: 'settled', shards: [['s1', 2]] });
     expect(decodeEntry(encodeRemovalEntry([['n1', 2]]))).to.deep.equal({ kind: 'gone', members: [['n1', 2]] });
     expect(decodeEntry(encodeTickEntry())).to.deep.equal({ kind: 'tick' });
   });

@@ -151,7 +151,7 @@ describe('Raft group state machine', () => {
       declaration,
       handlers: {
         'queue.dequeue': (_, command, _at, effects) => {
-          effects.settle(command.session, command.lane + 1, PENDING);
+          effects.settle(command.session, command.sequence + 1, PENDING);
           return PENDING;
         },
       },
@@ -174,7 +174,7 @@ describe('Raft group state machine', () => {
     loadRows(rowsOf(tables), after.machine);
     after.machine.onRestored(before.time);
     expect(after.machine.fingerprint()).to.equal(before.machine.fingerprint());
-    expect(after.machine.sweptIndex).to.equal(5);
+    expect(after.machine.sessionSweepIndex).to.equal(5);
     expect(after.execute(SESSION_A, 2, 'queue.dequeue', [0])).to.deep.equal([1, encodedValue('x')]);
     expect(after.run(SESSION_B, 1, 'queue.enqueue', [encodedValue('y')]).settled).to.have.length(1);
     expect(after.execute(SESSION_B, 2, 'queue.enqueue', [encodedValue('z')])).to.equal(3);
@@ -249,7 +249,7 @@ describe('per-session sequence numbers (lanes) in a shard', () => {
     expect(s0.apply(encodeSweepEntry(50, [SESSION_A, SESSION_A, SESSION_B, 50])).ended).to.deep.equal([SESSION_A]);
     expect([...s0.machine.sessions()]).to.deep.equal([50]);
     expect(s0.apply(encodeSweepEntry(49, [])).ended).to.deep.equal([]);
-    expect(s0.machine.sweptIndex, 'the sweep horizon never decreases').to.equal(50);
+    expect(s0.machine.sessionSweepIndex, 'the sweep horizon never decreases').to.equal(50);
   });
 
   it('rejects new sessions with RETRY while it is at its lane limit', () => {

@@ -9,9 +9,9 @@ import { stringKey } from '../../../../node/engine/tables/table-keys.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
 import {
   decodeEntryBatch,
-  ENTRIES_VERSION,
   encodeEntryBatch,
   forEachEntry,
+  NEWEST_ENTRY_VERSION,
 } from '../../../../node/raft/entry-batch.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { decodeCheckpointMetadata, encodeCheckpointMetadata } from '../../../../node/storage/checkpoint-metadata.js';
@@ -70,7 +70,7 @@ describe('log entry format version', () => {
   });
 
   it('rejects an entry batch of a newer version instead of applying it differently', () => {
-    const { bytes } = encodeEntryBatch('s0', 1, 1, 0, [{ kind: 16, payload, version: ENTRIES_VERSION + 1 }]);
+    const { bytes } = encodeEntryBatch('s0', 1, 1, 0, [{ kind: 16, payload, version: NEWEST_ENTRY_VERSION + 1 }]);
     expect(() => decodeEntryBatch(bytes ?? Buffer.alloc(0))).to.throw('run a newer version of Concord');
   });
 

@@ -55,7 +55,7 @@ describe('write-ahead log compaction', () => {
     const locations = appendMany('c', 1, 10);
     release('c', 10);
     expect(segmentIds()).to.deep.equal([5, 6]);
-    expect(fixture.log.findPin()).to.equal(null);
+    expect(fixture.log.findSegmentPin()).to.equal(null);
     expect(fixture.read(locations[9] as LogLocation)).to.be.instanceOf(Buffer);
     release('c', 11);
     appendMany('c', 11, 4);
@@ -67,15 +67,15 @@ describe('write-ahead log compaction', () => {
     appendMany('s0', 1, 3);
     appendMany('c', 3, 6);
     const total_bytes = fixture.log.usedBytes();
-    expect(fixture.log.findPin()).to.deep.equal({ group: 'c', index: 2, bytes: total_bytes });
+    expect(fixture.log.findSegmentPin()).to.deep.equal({ group: 'c', index: 2, pinnedBytes: total_bytes });
     fixture.log.release('c', 8);
-    const pinnedEarly = fixture.log.findPin();
+    const pinnedEarly = fixture.log.findSegmentPin();
     fixture.time.settle();
     expect(segmentIds()[0]).to.equal(2);
-    expect(fixture.log.findPin()).to.deep.equal({ group: 's0', index: 2, bytes: fixture.log.usedBytes() });
-    expect(pinnedEarly, 'the same result before the segment was deleted').to.deep.equal(fixture.log.findPin());
+    expect(fixture.log.findSegmentPin()).to.deep.equal({ group: 's0', index: 2, pinnedBytes: fixture.log.usedBytes() });
+    expect(pinnedEarly, 'the same result before the segment was deleted').to.deep.equal(fixture.log.findSegmentPin());
     release('s0', 2);
-    expect(fixture.log.findPin()).to.deep.equal({ group: 's0', index: 3, bytes: fixture.log.usedBytes() });
+    expect(fixture.log.findSegmentPin()).to.deep.equal({ group: 's0', index: 3, pinnedBytes: fixture.log.usedBytes() });
   });
 
   it("deletes an idle Raft group's segment once that group releases its entries", () => {
@@ -93,7 +93,7 @@ describe('write-ahead log compaction', () => {
     appendMany('c', 1, 4);
     release('c', 4);
     release('idle', 2);
-    expect(fixture.log.findPin()).to.include({ group: 'idle', index: 3 });
+    expect(fixture.log.findSegmentPin()).to.include({ group: 'idle', index: 3 });
     release('idle', 3);
     expect(segmentIds()).to.deep.equal([activeSegment(), activeSegment() + 1]);
   });
@@ -127,7 +127,7 @@ describe('write-ahead log compaction', () => {
       appendMany('c', 1, 4);
       release('c', 4);
       release('idle', 4);
-      expect(fixture.log.findPin()?.index ?? null).to.equal(isKept ? 6 : null);
+      expect(fixture.log.findSegmentPin()?.index ?? null).to.equal(isKept ? 6 : null);
     }
   });
 
@@ -136,9 +136,9 @@ describe('write-ahead log compaction', () => {
     appendMany('c', 1, 8);
     fixture.append([entryBatch('s0', 2, 1, { term: 2 }), entryBatch('c', 9)]);
     const { log } = fixture;
-    const before = log.findPin();
+    const before = log.findSegmentPin();
     fixture.crash().open();
-    expect(fixture.log.findPin()).to.deep.equal(before);
+    expect(fixture.log.findSegmentPin()).to.deep.equal(before);
     release('s0', 1);
     release('c', 9);
     expect(segmentIds()[0]).to.equal(activeSegment());

@@ -5,7 +5,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { parseSegmentName } from '../../../../node/storage/segment.js';
-import type { StartRecord } from '../../../../node/storage/write-ahead-log.js';
+import type { LogStartRecord } from '../../../../node/storage/write-ahead-log.js';
 import { entryBatch, LogFixture, parseBatchHeader, type TestEntryBatch } from '../../../support/storage/log-fixture.js';
 import { GroupLogModel } from '../../../support/storage/log-model.js';
 
@@ -136,7 +136,7 @@ class LogModelHarness {
     const [oldest = 0] = ids;
     expect(oldest).to.equal(Math.min(newest, ...needed));
     expect(ids).to.deep.equal(ids.map((_, i) => oldest + i));
-    expect(fixture.log.findPin() === null).to.equal(oldest === newest);
+    expect(fixture.log.findSegmentPin() === null).to.equal(oldest === newest);
   }
 
   /** Asserts that every unreleased entry is still readable. */
@@ -154,7 +154,7 @@ class LogModelHarness {
   }
 
   /** Stores a snapshot as the Raft group's checkpoint, and returns the matching start record. */
-  #installSnapshot({ group, ahead, same }: SnapshotSpec): StartRecord {
+  #installSnapshot({ group, ahead, same }: SnapshotSpec): LogStartRecord {
     const model = this.#modelOf(group);
     const index = model.checkpoint.index + ahead;
     const existingTerm = model.entries.get(index)?.term;

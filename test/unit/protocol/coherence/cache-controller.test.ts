@@ -147,7 +147,7 @@ describe('the cache controller with a single cache line', () => {
     expect(controller.drainActions()).to.deep.include({
       kind: 'respond',
       request: 'second',
-      record: { value, version: 8, until_ms: Number.POSITIVE_INFINITY },
+      record: { value, version: 8, expiresAt_ms: Number.POSITIVE_INFINITY },
       state: 'E',
     });
   });
@@ -241,7 +241,7 @@ describe('the cache controller with a single cache line', () => {
     expect(controller.drainActions()).to.deep.include({
       kind: 'respond',
       request: 'meanwhile',
-      record: { value, version: 9, until_ms: Number.POSITIVE_INFINITY },
+      record: { value, version: 9, expiresAt_ms: Number.POSITIVE_INFINITY },
       state: 'M',
     });
   });

@@ -206,7 +206,7 @@ describe('cache lines in a shard', () => {
 
   it('returns the value uncached at the limit of sharers, and rejects new keys at the key limit', () => {
     const tightLimits = { ...CACHE_LINE_LIMITS, cache_keys_max: 2, cache_holds_max: 2, sharers_max: 1 };
-    shard = new TestReplica(createShardMachine('s0', new Tables(), { lines: tightLimits }));
+    shard = new TestReplica(createShardMachine('s0', new Tables(), { cacheLines: tightLimits }));
     write('a');
     take(N1, 'S');
     expect(responseOf(take(N2, 'S').outcome)).to.deep.equal([0, HELD_LINE_STATE.S, recordOf('a', 1), 0]);
@@ -217,7 +217,7 @@ describe('cache lines in a shard', () => {
 
   it("lets a sharer upgrade to write access even at the shard's limit of cache line holders", () => {
     shard = new TestReplica(
-      createShardMachine('s0', new Tables(), { lines: { ...CACHE_LINE_LIMITS, cache_holds_max: 1 } }),
+      createShardMachine('s0', new Tables(), { cacheLines: { ...CACHE_LINE_LIMITS, cache_holds_max: 1 } }),
     );
     take(N1, 'S');
     expect(responseOf(take(N2, 'X', 0, 'other').outcome)).to.equal('KEY_LIMIT');

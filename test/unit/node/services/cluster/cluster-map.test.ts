@@ -5,7 +5,7 @@ import {
   encodeBootstrapEntry,
   encodePlaceEntry,
   encodeRemovalEntry,
-  encodeSettledEntry,
+  encodeShardsSettledEntry,
 } from '../../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import {
@@ -94,7 +94,7 @@ describe('cluster map', () => {
     const entries = [
       encodeBootstrapEntry('test#1', 4, 3, INITIAL_MEMBERS.map(testMember)),
       encodePlaceEntry([]),
-      encodeSettledEntry([]),
+      encodeShardsSettledEntry([]),
       encodeRemovalEntry([]),
     ];
     for (const entry of entries) s0.apply(entry);

@@ -141,7 +141,7 @@ describe('cluster membership', () => {
   });
 
   it('rejects a join at the member limit, counting leaving nodes as members', () => {
-    fixture = new ClusterMapFixture({ members: { members_max: 4, names_max: 100 } }).bootstrap();
+    fixture = new ClusterMapFixture({ members: { members_max: 4, nodeIds_max: 100 } }).bootstrap();
     fixture.join('n4');
     expect(fixture.join('n5').status).to.equal('MEMBER_LIMIT');
     fixture.leave('n4');
@@ -153,7 +153,7 @@ describe('cluster membership', () => {
   });
 
   it('rejects new node IDs once the lifetime limit on IDs is reached, but lets known IDs rejoin', () => {
-    fixture = new ClusterMapFixture({ members: { members_max: 64, names_max: 4 } }).bootstrap();
+    fixture = new ClusterMapFixture({ members: { members_max: 64, nodeIds_max: 4 } }).bootstrap();
     fixture.join('n4');
     removeNodes('n4');
     expect(fixture.join('n5').status).to.equal('MEMBER_LIMIT');

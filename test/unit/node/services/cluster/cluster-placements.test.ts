@@ -1,6 +1,6 @@
 /** Tests shard placement in the cluster map: a proposed change applies only if it is based on the current epoch. */
 import { expect } from 'chai';
-import { encodeSettledEntry } from '../../../../../node/engine/log-entries.js';
+import { encodeShardsSettledEntry } from '../../../../../node/engine/log-entries.js';
 import { ClusterMapFixture } from '../../../../support/services/cluster-map-fixture.js';
 
 describe('shard placement', () => {
@@ -100,7 +100,7 @@ describe('shard placement', () => {
   it('marks the moves of several shards as complete in one log entry', () => {
     fixture.placeShards(['s0', 1, ['n1'], ''], ['s1', 1, ['n1'], '']);
     fixture.applyEntry(
-      encodeSettledEntry([
+      encodeShardsSettledEntry([
         ['s0', 2],
         ['s9', 1],
         ['s1', 2],

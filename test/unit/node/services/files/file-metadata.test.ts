@@ -78,7 +78,7 @@ describe('file metadata', () => {
   });
 
   it('can restore a removed file during the retention period, and forgets it afterwards', () => {
-    const c = new FileGroup({ files: { ...FILE_LIMITS, files_max: 1, removed_ms: HOUR_MS } });
+    const c = new FileGroup({ files: { ...FILE_LIMITS, files_max: 1, deletedRetention_ms: HOUR_MS } });
     c.put('x', 'one');
     c.remove('x');
     expect(c.versions('x')).to.deep.equal(['2 removed', '1 of 3 bytes']);
@@ -93,7 +93,7 @@ describe('file metadata', () => {
   });
 
   it("counts cluster downtime towards a file's age and a removed file's retention period", () => {
-    const c = new FileGroup({ files: { ...FILE_LIMITS, removed_ms: 10 * HOUR_MS } });
+    const c = new FileGroup({ files: { ...FILE_LIMITS, deletedRetention_ms: 10 * HOUR_MS } });
     const { group } = c.map;
     const setWallTime = (wall: number) => c.map.applyEntry(encodeTimestampEntry(wall, false));
     c.put('old', 'stored by a release without timestamps');
@@ -175,7 +175,7 @@ describe('file metadata', () => {
 
   it("reports a version as garbage once it exceeds the version limit or its file's retention period ends", () => {
     const discarded: number[] = [];
-    const limits = { files: { ...FILE_LIMITS, versions_max: 2, removed_ms: HOUR_MS } };
+    const limits = { files: { ...FILE_LIMITS, versions_max: 2, deletedRetention_ms: HOUR_MS } };
     const { machine } = createCoordinationMachine(new Tables(), limits, undefined, ({ number }) =>
       discarded.push(number),
     );
@@ -212,7 +212,7 @@ describe('file metadata', () => {
       fc.tuple(fc.constantFrom('n1', 'n2'), fc.nat(9), fc.array(fc.nat(9))).map((argument) => ['file.holds', argument]),
       fc.nat(100).map((wall) => ['date', wall]),
     );
-    const limits = { files: { ...FILE_LIMITS, files_max: 3, versions_max: 2, removed_ms: 5 } };
+    const limits = { files: { ...FILE_LIMITS, files_max: 3, versions_max: 2, deletedRetention_ms: 5 } };
     fc.assert(
       fc.property(
         fc.array(fc.tuple(change, fc.nat(4)), { maxLength: 60, size: 'max' }),

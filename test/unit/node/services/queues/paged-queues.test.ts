@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodePlanEntry, encodeTickEntry, encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
-import { RULES_V4, Rules } from '../../../../../node/engine/rules.js';
+import { RULES_V4, StateMachineRules } from '../../../../../node/engine/rules.js';
 import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { GroupRows } from '../../../../../node/groups/group-rows.js';
@@ -241,10 +241,10 @@ describe('queue data in the state store', () => {
     const shard = new TestShard().switchToRulesV4();
     for (let i = 0; i < 18; i++) shard.addSchedule(`s${i}`, 999_000, '* * * * *');
     const unplanned = () => [...shard.replica.machine.unplannedSchedules()];
-    const plans = unplanned().map(({ queue, name, made }): [string, string, number, number] => [
+    const plans = unplanned().map(({ queue, name, timingIndex }): [string, string, number, number] => [
       queue,
       name,
-      made,
+      timingIndex,
       60_000,
     ]);
     shard.replica.apply(encodePlanEntry(1, plans));
@@ -258,7 +258,7 @@ describe('queue data in the state store', () => {
       const disk = new ReadCountingStore();
       const open = () => {
         const tables = disk.newTables();
-        const opened = { tables, groups: new MessageGroups(tables), rules: new Rules(tables) };
+        const opened = { tables, groups: new MessageGroups(tables), rules: new StateMachineRules(tables) };
         disk.load(tables);
         return opened;
       };

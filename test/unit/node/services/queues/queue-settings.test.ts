@@ -7,7 +7,7 @@ import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.j
 import { stringKey } from '../../../../../node/engine/tables/table-keys.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { validateArgument } from '../../../../../node/engine/validate.js';
-import { ENTRIES_VERSION } from '../../../../../node/raft/entry-batch.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import type { QueueLimits } from '../../../../../node/services/queues/limits.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-admin.js';
@@ -163,6 +163,6 @@ describe('a stored row of queue settings', () => {
 
 describe('queue setting declarations', () => {
   it('require no entry version newer than this release supports, which would make a setting unusable', () => {
-    for (const [name, { since }] of SETTING_ENTRIES) expect(since, name).to.be.at.most(ENTRIES_VERSION);
+    for (const [name, { since }] of SETTING_ENTRIES) expect(since, name).to.be.at.most(NEWEST_ENTRY_VERSION);
   });
 });

@@ -131,12 +131,12 @@ describe('queue scheduling', () => {
   it('ignores next run times that the leader computed for an outdated, unknown or already planned schedule', async () => {
     const { replica, ask, all } = createScheduledQueue();
     ask(PRODUCER, 'queue.schedule', ['a', Buffer.of(1), 4, '@hourly', '', 0, false]);
-    const [{ made } = { made: 0 }] = replica.machine.unplannedSchedules();
+    const [{ timingIndex } = { timingIndex: 0 }] = replica.machine.unplannedSchedules();
     const plan = (...plans: PlannedRun[]) => replica.apply(encodePlanEntry(1000, plans));
-    plan(['jobs', 'a', made - 1, 2000], ['jobs', 'b', made, 2000]);
+    plan(['jobs', 'a', timingIndex - 1, 2000], ['jobs', 'b', timingIndex, 2000]);
     expect((await all())[0]?.next_ms).to.equal(null);
-    plan(['jobs', 'a', made, 5000]);
-    plan(['jobs', 'a', made, 9000]);
+    plan(['jobs', 'a', timingIndex, 5000]);
+    plan(['jobs', 'a', timingIndex, 9000]);
     expect((await all())[0]?.next_ms).to.equal(4000);
     expect(decodeEntry(encodePlanEntry(7, []))).to.deep.equal({ kind: 'plan', wall: 7, plans: [] });
   });

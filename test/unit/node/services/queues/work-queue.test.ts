@@ -577,9 +577,9 @@ describe('a work queue', () => {
     replica.advance(6500);
     ack(WORKER_A, 1, 2);
     consume(WORKER_A);
-    const { waiting, processing } = counts.latencies;
-    expect([waiting.count, waiting.sum], 'waits of 2 s, 0.5 s, and 6.5 s after the delay').to.deep.equal([3, 9]);
-    expect([processing.count, processing.sum]).to.deep.equal([1, 7]);
+    const { waitTimes, processingTimes } = counts.latencies;
+    expect([waitTimes.count, waitTimes.sum], 'waits of 2 s, 0.5 s, and 6.5 s after the delay').to.deep.equal([3, 9]);
+    expect([processingTimes.count, processingTimes.sum]).to.deep.equal([1, 7]);
   });
 
   it('supports peeking, removing a message, and purging by state', () => {
