@@ -53,8 +53,8 @@ async function main(): Promise<number> {
   onLoginWarning((message) => void standardError().writeLine(`warning: ${message}`));
   try {
     return await runProgram(args, version, {
-      interact: runInteractive,
-      run: runCommandLines,
+      runInteractive,
+      runLines: runCommandLines,
       up: (options) => runUpOrDown('up', options),
       down: (options) => runUpOrDown('down', options),
       invite: (options) => import('./cli/invite-certs-mode.js').then(({ runInvite }) => runInvite(options)),

@@ -156,7 +156,7 @@ export function detectReportStyle(stream: NodeJS.WriteStream, ascii: boolean): R
   const isTty = stream.isTTY === true;
   return {
     colour: isTty && supportsColour(process.env),
-    glyphs: isTty && !ascii && supportsUnicode(process.env),
+    usesGlyphs: isTty && !ascii && supportsUnicode(process.env),
     columns: isTty ? stream.columns : NON_TTY_COLUMNS,
   };
 }

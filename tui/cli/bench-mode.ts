@@ -14,7 +14,7 @@ export async function runBench(kind: BenchKind, options: GlobalOptions): Promise
     if (interruption.signal.aborted) process.exit(EXIT.interrupted);
     interruption.abort();
   });
-  const outputs = { out: standardOutput(), notes: standardError() };
+  const outputs = { out: standardOutput(), messageWriter: standardError() };
   const code = await runBenchmark(kind, options, interruption.signal, outputs);
   stopListening();
   return interruption.signal.aborted ? EXIT.interrupted : code;

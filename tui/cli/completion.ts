@@ -23,13 +23,13 @@ interface SubcommandItem extends CompletionItem {
 
 const SHELL_SAFE_PATTERN = /^[\w@.-]+$/;
 /** No command has completable choices after this argument position. */
-const ARGUMENTS_MAX = 4;
+const COMPLETABLE_ARGUMENTS_MAX = 4;
 
 export function generateCompletionScript(shell: Shell, program: Command): string {
   const options = toOptionItems(program).filter(({ text }) => text !== '--version');
   const shared = new Set(options.map(({ text }) => text));
   const subcommands = program.commands.flatMap((command) => toSubcommandItems(command, shared));
-  return { bash, zsh, fish }[shell](subcommands, options);
+  return { bash: generateBashScript, zsh: generateZshScript, fish: generateFishScript }[shell](subcommands, options);
 }
 
 function toSubcommandItems(command: Command, shared: ReadonlySet<string>): SubcommandItem[] {
@@ -72,7 +72,7 @@ function valueOptionsPattern(options: readonly OptionItem[]): string {
 
 /** Returns the completions for all argument positions of a command that are known without a cluster. */
 function getStaticChoices(name: string): CompletionItem[] {
-  const lines = Array.from({ length: ARGUMENTS_MAX }, (_, i) => `${name} ${'x '.repeat(i)}`);
+  const lines = Array.from({ length: COMPLETABLE_ARGUMENTS_MAX }, (_, i) => `${name} ${'x '.repeat(i)}`);
   const candidates = lines.flatMap((line) => complete(line, line.length, NO_COMPLETION_NAMES).candidates);
   return dedupeByText(candidates.filter(({ text }) => SHELL_SAFE_PATTERN.test(text) && !text.startsWith('-')));
 }
@@ -81,7 +81,7 @@ function dedupeByText<T extends CompletionItem>(items: readonly T[]): T[] {
   return [...new Map(items.toReversed().map((item) => [item.text, item])).values()].toReversed();
 }
 
-function bash(subcommands: readonly SubcommandItem[], options: readonly OptionItem[]): string {
+function generateBashScript(subcommands: readonly SubcommandItem[], options: readonly OptionItem[]): string {
   const joinTexts = (items: readonly CompletionItem[]) => items.map(({ text }) => text).join(' ');
   const cases = subcommands.map(
     (entry) => `    ${entry.text}) words='${joinTexts(entry.arguments)}' options='${joinTexts(entry.options)}' ;;`,
@@ -114,7 +114,7 @@ complete -o default -F _concord concord
 `;
 }
 
-function zsh(subcommands: readonly SubcommandItem[], options: readonly OptionItem[]): string {
+function generateZshScript(subcommands: readonly SubcommandItem[], options: readonly OptionItem[]): string {
   const list = (items: readonly CompletionItem[]) =>
     items.map(({ text, help }) => shellQuote(help === '' ? text : `${text}:${help}`)).join(' ');
   const cases = subcommands.map(
@@ -152,7 +152,7 @@ compdef _concord concord
 `;
 }
 
-function fish(subcommands: readonly SubcommandItem[], options: readonly OptionItem[]): string {
+function generateFishScript(subcommands: readonly SubcommandItem[], options: readonly OptionItem[]): string {
   const names = subcommands.map(({ text }) => text).join(' ');
   const line = (condition: string, kind: string, { text, help }: CompletionItem) =>
     `complete -c concord -n ${shellQuote(condition)} ${kind} ${text}${help === '' ? '' : ` -d ${shellQuote(help)}`}`;

@@ -27,9 +27,9 @@ import {
 import {
   hasNodeProcess,
   hasSystemd,
-  inspectLocalMachine,
-  inspectOwnMachine,
-  lacksIdentity,
+  inspectDeployedMachine,
+  inspectLocalClusterMachine,
+  lacksIdentityFile,
   type PidsByNode,
 } from '../tools/doctor/machine.js';
 import {
@@ -41,7 +41,7 @@ import {
 import { runAndReport } from './run-and-report.js';
 
 /** With fewer fsync samples than this, the p99 latency is not meaningful. */
-const SYNC_SAMPLES_MIN = 1000;
+const FSYNC_SAMPLES_MIN = 1000;
 
 interface Diagnosis {
   readonly healthy: boolean;
@@ -68,7 +68,9 @@ async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
   const targetsOwnNode = options.isOwnNode === true || (connect.length === 0 && config === null && data === null);
   const node = targetsOwnNode ? findOwnNode() : null;
   const isUnreadable =
-    node === null ? existsSync(NODE_CONFIG_FILE) : existsSync(node.files.key) && !isReadable(node.files.key);
+    node === null
+      ? existsSync(NODE_CONFIG_FILE)
+      : existsSync(node.certificatePaths.key) && !isReadable(node.certificatePaths.key);
   if (targetsOwnNode && isUnreadable)
     throw new ConcordError(
       'USAGE',
@@ -78,23 +80,23 @@ async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
   if (node !== null) {
     const ownProcess = {
       node,
-      isRunning: await hasNodeProcess(node.data),
-      lacksData: lacksIdentity(node.data),
+      isRunning: await hasNodeProcess(node.dataDirectory),
+      lacksData: lacksIdentityFile(node.dataDirectory),
       hasSystemd: hasSystemd(),
     };
     const addresses = connect.length > 0 ? connect : clusterAddresses(node);
     // Skip the cluster check if there are no addresses, because connecting would start the local cluster.
     const clusterCheck =
       addresses.length === 0 ? CLUSTER_NOT_CHECKED : await checkCluster({ ...options, connect: addresses }, ownProcess);
-    return buildDiagnosis(clusterCheck, await inspectOwnMachine(node.file, clusterCheck.running));
+    return buildDiagnosis(clusterCheck, await inspectDeployedMachine(node.file, clusterCheck.runningPids));
   }
   if (connect.length > 0) return buildDiagnosis(await checkCluster(options), null);
   // Do not start a stopped local cluster, because the user may be diagnosing why it is not running.
   const supervisor = await findSupervisor(options);
-  if (supervisor === null) return buildDiagnosis(null, await inspectLocalMachine(options, new Map()));
+  if (supervisor === null) return buildDiagnosis(null, await inspectLocalClusterMachine(options, new Map()));
   try {
     const clusterCheck = await checkCluster(options);
-    return buildDiagnosis(clusterCheck, await inspectLocalMachine(options, clusterCheck.running));
+    return buildDiagnosis(clusterCheck, await inspectLocalClusterMachine(options, clusterCheck.runningPids));
   } finally {
     await supervisor.detach();
   }
@@ -103,13 +105,13 @@ async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
 interface ClusterCheck {
   readonly findings: readonly DoctorFinding[];
   readonly notes?: readonly string[];
-  readonly running: PidsByNode;
+  readonly runningPids: PidsByNode;
 }
 
 const CLUSTER_NOT_CHECKED: ClusterCheck = {
   findings: [],
   notes: ['the cluster was not checked: the settings have no valid address'],
-  running: new Map(),
+  runningPids: new Map(),
 };
 
 async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess | null = null): Promise<ClusterCheck> {
@@ -134,14 +136,14 @@ async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess |
         ...findings,
       ],
       notes: [...reachabilityNotes(status), ...notes],
-      running: getRunningPids(status),
+      runningPids: getRunningPids(status),
     };
   } catch (thrown) {
     if (!(thrown instanceof ConcordError)) throw thrown;
     const { code, message } = thrown;
     const finding =
       code === 'UNREACHABLE' ? unreachableFinding(message, ownProcess) : errorFinding(message, cliHint(thrown));
-    return { findings: [finding], running: new Map() };
+    return { findings: [finding], runningPids: new Map() };
   } finally {
     await handle.close();
   }
@@ -162,7 +164,7 @@ async function checkAuthorities(call: CommandCall): Promise<AuthorityReport> {
 async function fetchSyncLatencies(call: CommandCall): Promise<ReadonlyMap<string, number>> {
   const { result } = await fetchMetrics('concord_disk_sync_seconds', call);
   const counts = result.filter(({ name }) => name.endsWith('_count'));
-  const sampledNodes = new Set(counts.flatMap(({ node, value }) => (value >= SYNC_SAMPLES_MIN ? [node] : [])));
+  const sampledNodes = new Set(counts.flatMap(({ node, value }) => (value >= FSYNC_SAMPLES_MIN ? [node] : [])));
   return new Map(
     result.flatMap(({ node, labels, value }) =>
       labels['quantile'] === '0.99' && sampledNodes.has(node) ? [[node, value] as const] : [],

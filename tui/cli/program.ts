@@ -46,9 +46,9 @@ export class PassthroughCommand extends Command {
 /** The handlers of the `concord` subcommands. Each resolves with the exit code. */
 export interface ProgramActions {
   /** Runs if no command is given: opens the TUI, or line mode if the TUI cannot be displayed. */
-  interact(options: GlobalOptions): Promise<number>;
+  runInteractive(options: GlobalOptions): Promise<number>;
   /** Runs the given command lines and exits. */
-  run(lines: readonly string[], options: GlobalOptions): Promise<number>;
+  runLines(lines: readonly string[], options: GlobalOptions): Promise<number>;
   up(options: GlobalOptions): Promise<number>;
   down(options: GlobalOptions): Promise<number>;
   invite(options: GlobalOptions): Promise<number>;
@@ -130,7 +130,9 @@ export function createProgram(
   program.action(
     wrapAction(async (args, options) => {
       if (program.opts()['version'] === true) return print(version());
-      return args.length === 0 ? actions.interact(options) : actions.run([joinShellArguments(args)], options);
+      return args.length === 0
+        ? actions.runInteractive(options)
+        : actions.runLines([joinShellArguments(args)], options);
     }, true),
   );
   for (const [name, spec] of listCommands()) {
@@ -139,12 +141,12 @@ export function createProgram(
     addSubcommand(command.aliases(aliases), (args, options) => {
       const { timeout } = command.optsWithGlobals<{ timeout?: number }>();
       const timedOptions = timeout === undefined ? options : { ...options, explicitTimeout: timeout };
-      return actions.run([joinShellArguments([name, ...args])], timedOptions);
+      return actions.runLines([joinShellArguments([name, ...args])], timedOptions);
     });
   }
   addSubcommand(
     new PassthroughCommand('exec', 'run several commands, each given as one quoted argument', () => EXEC_HELP),
-    (args, options) => actions.run(toExecLines(args), options),
+    (args, options) => actions.runLines(toExecLines(args), options),
   );
   const createSubcommand = (name: string, description: string) =>
     addGlobalOptions(new Command(name).description(description));

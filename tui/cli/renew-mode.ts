@@ -30,7 +30,7 @@ import { runAndReport } from './run-and-report.js';
 
 /** Serializes certificate renewals, because concurrent renewals would leave the nodes trusting neither certificate. */
 const RENEWAL_LOCK = 'concord certs renew';
-const RETRY_TIMEOUT_MS = 15_000;
+const UNREACHABLE_RETRY_TIMEOUT_MS = 15_000;
 const RETRY_DELAY_MS = 200;
 const UNREACHABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNREACHABLE',
@@ -100,17 +100,17 @@ export async function renewCertificate(
       const next = isInProgress ? newest : createSelfSigned(name);
       await members.applyStep('trust', next);
       await onTrusted();
-      if (!isReady) return { members: members.ids, step: 'trust' };
-      if (!isForced) await requireSecrets(cluster, next);
+      if (!isReady) return { members: members.memberIds, step: 'trust' };
+      if (!isForced) await requireNewUserSecrets(cluster, next);
       await members.applyStep('show', next);
       await members.applyStep('forget', next);
-      return { members: members.ids, step: 'forget' };
+      return { members: members.memberIds, step: 'forget' };
     },
     { wait_ms: 0 },
   );
 }
 
-async function requireSecrets(cluster: Cluster, { cert }: CertificateWithKey): Promise<void> {
+async function requireNewUserSecrets(cluster: Cluster, { cert }: CertificateWithKey): Promise<void> {
   const users = usersNeedingSecret(keyIdOf(new X509Certificate(cert)).toString('hex'), await listSecrets(cluster));
   if (users.length === 0) return;
   throw new ConcordError(
@@ -128,13 +128,13 @@ class MemberCertificates {
     this.#signal = signal;
   }
 
-  get ids(): readonly string[] {
+  get memberIds(): readonly string[] {
     return this.#cluster.members.map(({ id }) => id).sort(compareNames);
   }
 
   async readFiles(): Promise<ReadonlyMap<string, PemFiles>> {
     const files = new Map<string, PemFiles>();
-    for (const id of this.ids) files.set(id, (await this.#callNode(id, {})) as PemFiles);
+    for (const id of this.memberIds) files.set(id, (await this.#callNode(id, {})) as PemFiles);
     return files;
   }
 
@@ -153,7 +153,7 @@ class MemberCertificates {
 
   /** Retries while the member is unreachable. This is safe because replacing the files is idempotent. */
   async #callNode(node: string, argument: object): Promise<unknown> {
-    const deadline = performance.now() + RETRY_TIMEOUT_MS;
+    const deadline = performance.now() + UNREACHABLE_RETRY_TIMEOUT_MS;
     for (;;) {
       this.#signal.throwIfAborted();
       try {

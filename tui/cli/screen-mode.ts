@@ -10,7 +10,7 @@ import { reportFailureAsText } from './run-and-report.js';
 
 const HISTORY_FILE = '.history';
 
-const WAITING_NOTICE_MS = 700;
+const WAIT_NOTICE_DELAY_MS = 700;
 
 export async function runTui(options: GlobalOptions): Promise<number> {
   const handle = createClusterHandle(options);
@@ -24,7 +24,7 @@ export async function runTui(options: GlobalOptions): Promise<number> {
     // The TUI can show local nodes as they start, but a remote cluster must be connected first.
     if (supervisor === null) {
       const text = `no response from ${options.connect.join(', ')} yet; press Ctrl-C to cancel`;
-      noticeTimer = setTimeout(() => void standardError().writeLine(text), WAITING_NOTICE_MS);
+      noticeTimer = setTimeout(() => void standardError().writeLine(text), WAIT_NOTICE_DELAY_MS);
       await handle.context.cluster();
     }
     title = supervisor?.cluster ?? (options.cluster || options.connect.join(', '));

@@ -3,7 +3,7 @@ import { Client } from '../../protocol/client/cluster.js';
 import type { Cluster, Lock } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { discountClockDrift } from '../../protocol/platform/clock.js';
-import { findStoredName } from '../commands/runtime/stored-names.js';
+import { findStoredUnicodeForm } from '../commands/runtime/stored-names.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { describeLockEvent } from '../connection/own-locks.js';
@@ -61,7 +61,10 @@ async function acquireLock(
   const acquire = async (): Promise<AcquiredLock> => {
     const cluster = await handle.context.cluster();
     const lockOptions = { mode, wait_ms: wait, hold_ms: hold, delay_ms: delay, note, timeout_ms: timeout };
-    const lockName = await findStoredName('lock', name, cluster, { timeout_ms: timeout, signal: cancellation.signal });
+    const lockName = await findStoredUnicodeForm('lock', name, cluster, {
+      timeout_ms: timeout,
+      signal: cancellation.signal,
+    });
     const lock = await cluster.lock(lockName).acquire({ ...lockOptions, signal: cancellation.signal });
     return { lock, cluster };
   };

@@ -20,11 +20,11 @@ export type LoginSource =
 /** The fields that all new secrets of a cluster share with the client's own secret. */
 export type SecretTemplate = Pick<Secret, 'tls_name' | 'authorityId'>;
 
-let warn = (_message: string) => {};
+let warningListener = (_message: string) => {};
 
 /** Registers a listener for failures to reread the secret at a reconnect. By default they are not reported. */
 export function onLoginWarning(listener: (message: string) => void): void {
-  warn = listener;
+  warningListener = listener;
 }
 
 /** Creates an `Env` that logs in. Without credentials, `secretTemplate` is null. @throws ConcordError BAD_CONFIG */
@@ -56,7 +56,7 @@ function openSecretStore(file: string | null, envSecret: string): SecretStore {
     if (file === null) return SecretStore.from(envSecret, { origin: 'CONCORD_SECRET' });
     return SecretStore.from(() => readSecretFile(file), {
       origin: `the secret file ${file}`,
-      warn: (text) => warn(text),
+      warn: (text) => warningListener(text),
     });
   } catch (error) {
     throw new ConcordError('BAD_CONFIG', (error as Error).message);

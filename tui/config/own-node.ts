@@ -26,18 +26,22 @@ type NodeEnvVariables = Readonly<Record<string, string | undefined>>;
 export interface OwnNode {
   /** The settings file; '' if the node is configured by variables alone. */
   readonly file: string;
-  readonly isFromVariables: boolean;
+  readonly isFromEnvVariables: boolean;
   readonly id: string;
-  readonly listen: string;
+  readonly listenAddress: string;
   readonly address: string;
   /** The addresses in `peers` and `join`. */
   readonly seeds: readonly string[];
-  readonly http: string;
-  readonly data: string;
+  readonly httpAddress: string;
+  readonly dataDirectory: string;
   /** The setting `log_file`, if it names a file; otherwise ''. */
   readonly logFile: string;
-  readonly files: CertificatePaths;
-  readonly numbers: { readonly memory_budget: number; readonly log_budget: number; readonly connections: number };
+  readonly certificatePaths: CertificatePaths;
+  readonly resourceLimits: {
+    readonly memory_budget: number;
+    readonly log_budget: number;
+    readonly connections: number;
+  };
 }
 
 export function isReadable(path: string): boolean {
@@ -55,7 +59,7 @@ export function findOwnNode(variables: NodeEnvVariables = process.env): OwnNode 
   const hasVariables = configPath !== '' || Boolean(variables[toEnvVarName('listen')]);
   const file = configPath !== '' ? resolve(configPath) : isReadable(NODE_CONFIG_FILE) ? NODE_CONFIG_FILE : '';
   // A settings file that was named but is unreadable must be an error, or the command would start a local cluster.
-  return file === '' && !hasVariables ? null : { ...readOwnNode(file, variables), isFromVariables: hasVariables };
+  return file === '' && !hasVariables ? null : { ...readOwnNode(file, variables), isFromEnvVariables: hasVariables };
 }
 
 /** Reads a node's settings. Environment variables override the file. @throws ConcordError BAD_CONFIG */
@@ -65,21 +69,22 @@ export function readOwnNode(file: string, variables: NodeEnvVariables = process.
   const value = (name: string): unknown => variable(name) || (stored[name] ?? '');
   const text = (name: string) => String(value(name));
   const path = (name: string) => (text(name) === '' ? '' : resolve(variable(name) ? '.' : dirname(file), text(name)));
-  const number = (name: keyof OwnNode['numbers']) => parseQuantity(text(name), 'bytes') ?? SETTINGS[name].default;
+  const number = (name: keyof OwnNode['resourceLimits']) =>
+    parseQuantity(text(name), 'bytes') ?? SETTINGS[name].default;
   const peers = parsePeers(value('peers'));
-  const [id, listen] = [text('id'), text('listen')];
+  const [id, listenAddress] = [text('id'), text('listen')];
   return {
     file,
-    isFromVariables: false,
+    isFromEnvVariables: false,
     id,
-    listen,
-    address: text('advertise') || toLocalAddress(listen),
+    listenAddress,
+    address: text('advertise') || toLocalAddress(listenAddress),
     seeds: [...peers, ...text('join').split(',')].map((address) => address.trim()),
-    http: text('http'),
-    data: path('data'),
+    httpAddress: text('http'),
+    dataDirectory: path('data'),
     logFile: text('log_file') === 'stdout' ? '' : path('log_file'),
-    files: { cert: path('cert'), key: path('key'), ca: path('ca'), tls_name: text('tls_name') },
-    numbers: {
+    certificatePaths: { cert: path('cert'), key: path('key'), ca: path('ca'), tls_name: text('tls_name') },
+    resourceLimits: {
       memory_budget: number('memory_budget'),
       log_budget: number('log_budget'),
       connections: number('connections'),
@@ -94,14 +99,14 @@ export function connectionForNode(
   const connect = clusterAddresses(node);
   if (connect.length === 0) return null;
   // Use a node that has no certificate only if environment variables name it. Otherwise the local cluster is used.
-  if (node.files.cert === '') return node.isFromVariables ? { connect, login: { by: 'variable' } } : null;
-  return isReadable(node.files.key) ? { connect, login: { by: 'node', ...node.files } } : null;
+  if (node.certificatePaths.cert === '') return node.isFromEnvVariables ? { connect, login: { by: 'variable' } } : null;
+  return isReadable(node.certificatePaths.key) ? { connect, login: { by: 'node', ...node.certificatePaths } } : null;
 }
 
 /** Returns the node's address, then those of all other known members, because the node itself can be down. */
-export function clusterAddresses({ address, seeds, data, files }: OwnNode): string[] {
-  const isFromSetup = dirname(files.cert) === dirname(MEMBER_ADDRESSES_FILE);
-  const recorded = [...readStoredAddresses(data), ...(isFromSetup ? readMemberAddresses() : [])];
+export function clusterAddresses({ address, seeds, dataDirectory, certificatePaths }: OwnNode): string[] {
+  const isFromSetup = dirname(certificatePaths.cert) === dirname(MEMBER_ADDRESSES_FILE);
+  const recorded = [...readStoredAddresses(dataDirectory), ...(isFromSetup ? readMemberAddresses() : [])];
   return filterValidAddresses([address, ...recorded, ...seeds]);
 }
 

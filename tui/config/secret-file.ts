@@ -5,7 +5,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { redactSecrets, SECRET_BYTES_MAX } from '../../protocol/secrets/secret-text.js';
 
-const RETRY_DELAY_MS = 10;
+const READ_RETRY_DELAY_MS = 10;
 
 /** The contents of pipes and descriptors by path. They can be read only once, and are needed for every reconnect. */
 const pipeContentsByPath = new Map<string, Buffer>();
@@ -59,7 +59,7 @@ function readBounded(fd: number): Buffer {
     } catch (error) {
       // Retry on EAGAIN, because an inherited pipe can be non-blocking.
       if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error;
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_DELAY_MS);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, READ_RETRY_DELAY_MS);
     }
   }
   return Buffer.from(buffer.subarray(0, length));

@@ -54,7 +54,7 @@ export interface ClusterHandleOptions {
   readonly temp: boolean;
   /** The local cluster's configuration file; null or absent for the default file. */
   readonly config?: string | null;
-  readonly data?: string | null;
+  readonly dataDirectory?: string | null;
   /** The fault injection mode of nodes that this client starts. Default: on if temporary, otherwise off. */
   readonly faults?: FaultMode;
   /** Number of nodes of a new local cluster. Default: 3. */
@@ -118,9 +118,9 @@ export class ClusterHandle {
   }
 
   async #attachSupervisor(): Promise<Supervisor | null> {
-    const { connect, temp, config = null, data = null, nodes, faults = temp ? 'on' : 'off' } = this.#options;
+    const { connect, temp, config = null, dataDirectory = null, nodes, faults = temp ? 'on' : 'off' } = this.#options;
     if (connect.length > 0) return null;
-    const options = { config, data, temp, faults, ...(nodes === undefined ? {} : { nodes }) };
+    const options = { config, data: dataDirectory, temp, faults, ...(nodes === undefined ? {} : { nodes }) };
     const supervisor = await attachOrStartSupervisor(options);
     // No other client uses a temporary cluster, so none can take over from its supervisor.
     if (temp) return supervisor;

@@ -10,7 +10,7 @@ import { WAIT_MS_MAX } from '../syntax/limits.js';
 import { compareNames } from '../syntax/names.js';
 import { waitForBootstrap } from './bootstrap-wait.js';
 import type { OwnLocks } from './own-locks.js';
-import { AUTO, type TargetSelection } from './selection.js';
+import { AUTO_SELECTION, type TargetSelection } from './selection.js';
 
 /** After this delay, a blocked command reports what it is waiting for. */
 const WAIT_NOTICE_DELAY_MS = 250;
@@ -95,7 +95,7 @@ export async function captureReceipt<T>(
 }
 
 /** Runs a client library call, and wraps its value as an outcome. Reports `group` if the call sent no request. */
-export async function runForOutcome<R>(
+export async function runAsOutcome<R>(
   group: string,
   options: CallOptions,
   run: (options: CallOptions) => Promise<R>,
@@ -133,7 +133,7 @@ export class CommandCall {
   /** Records the command's spans, which `traceReport` then summarizes. Undefined unless the command is traced. */
   trace: Trace | undefined;
   traceReport: TraceReport | undefined;
-  #lastProgress = '';
+  #lastProgressText = '';
 
   constructor(
     command: CommonCommandFields,
@@ -161,12 +161,12 @@ export class CommandCall {
 
   /** The node that was selected with `@` or by `use`, if any. */
   get node(): string | undefined {
-    return this.namedNode ?? (this.view.use === AUTO ? undefined : this.view.use);
+    return this.namedNode ?? (this.view.use === AUTO_SELECTION ? undefined : this.view.use);
   }
 
   reportProgress(text: string): void {
-    if (text === this.#lastProgress) return;
-    this.#lastProgress = text;
+    if (text === this.#lastProgressText) return;
+    this.#lastProgressText = text;
     this.#context.onProgress?.(text);
   }
 
@@ -196,7 +196,7 @@ export class CommandCall {
 
   /** @throws ConcordError if connecting fails, or UNKNOWN_NODE if the command names an unknown node */
   async cluster(): Promise<Cluster> {
-    const cluster = await this.abortable(this.#context.cluster(), true);
+    const cluster = await this.awaitOrCancel(this.#context.cluster(), true);
     if (this.#command.node !== null) requireNode(this.#command.node, cluster.members);
     return cluster;
   }
@@ -222,11 +222,11 @@ export class CommandCall {
     const onSlow = () => this.reportProgress('waiting for the new cluster to elect its first leader');
     // A connection error is ignored here, because the command that needs the cluster reports it.
     const cluster = await this.cluster().catch(() => undefined);
-    if (cluster !== undefined) await this.abortable(waitForBootstrap(cluster, onSlow, this.#signal), true);
+    if (cluster !== undefined) await this.awaitOrCancel(waitForBootstrap(cluster, onSlow, this.#signal), true);
   }
 
   supervisor(): Promise<Supervisor | null> {
-    return this.abortable(this.#context.supervisor(), true);
+    return this.awaitOrCancel(this.#context.supervisor(), true);
   }
 
   get namedNode(): string | undefined {
@@ -246,7 +246,7 @@ export class CommandCall {
   }
 
   /** Awaits `promise`, or throws CANCELLED on abort. `definite` means that a cancelled command had no effect. */
-  async abortable<T>(promise: Promise<T>, definite: boolean): Promise<T> {
+  async awaitOrCancel<T>(promise: Promise<T>, definite: boolean): Promise<T> {
     const signal = this.#signal;
     const cancelledError = () => new ConcordError('CANCELLED', 'the command was cancelled', { definite });
     let removeListener = () => {};
@@ -292,5 +292,5 @@ export async function resolveGroup(name: string, call: CommandCall): Promise<str
 export async function resolveGroupOrFocus(name: string | undefined, call: CommandCall): Promise<string> {
   const { focus } = call.view;
   if (name !== undefined) return resolveGroup(name, call);
-  return focus === AUTO ? (await call.groups()).groupOf() : focus;
+  return focus === AUTO_SELECTION ? (await call.groups()).groupOf() : focus;
 }

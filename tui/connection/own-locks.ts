@@ -6,7 +6,7 @@ export class OwnLocks {
   readonly #listeners = new Set<(event: LockNews) => void>();
   #context: LockContext | undefined;
 
-  owner(cluster: Cluster): LockContext {
+  getLockContext(cluster: Cluster): LockContext {
     if (this.#context === undefined) {
       this.#context = cluster.lockContext();
       const { owner } = this.#context;

@@ -1,12 +1,12 @@
 /** The node and Raft group that the user has selected with `use` and `focus`. They persist between commands. */
 
-export const AUTO = 'auto';
+export const AUTO_SELECTION = 'auto';
 
 export class TargetSelection {
   /** The node that receives commands, or `AUTO`. */
-  use = AUTO;
+  use = AUTO_SELECTION;
   /** The Raft group to display, or `AUTO` for the group of the queue `default`. */
-  focus = AUTO;
+  focus = AUTO_SELECTION;
   readonly #listeners = new Set<() => void>();
 
   select(choice: { readonly use?: string; readonly focus?: string }): void {

@@ -27,7 +27,7 @@ export function formatTable(rows: readonly TableRow[], cell_max = Number.POSITIV
     columns,
     ...values.map((row) => columns.map((column) => truncate(formatCell(column, row.get(column)), cell_max))),
   ];
-  const widths = columns.map((_, i) => Math.max(...lines.map((line) => requiredWidth(line[i] ?? ''))));
+  const widths = columns.map((_, i) => Math.max(...lines.map((line) => widthForAlignment(line[i] ?? ''))));
   const alignsRight = columns.map((column) => values.every((row) => isRightAligned(column, row.get(column))));
   return lines
     .map((line) =>
@@ -42,7 +42,7 @@ export function formatTable(rows: readonly TableRow[], cell_max = Number.POSITIV
 }
 
 /** A long cell counts as width 0, because it would otherwise pad every other cell in its column. */
-function requiredWidth(text: string): number {
+function widthForAlignment(text: string): number {
   return isLongCell(text) ? 0 : displayWidth(text);
 }
 

@@ -26,9 +26,9 @@ export interface AuthorityStatus extends SecretListing {
   /** The certificate status of each node that responded. */
   readonly nodes: readonly NodeCertificateStatus[];
   /** The ID of the CA in use. During a rotation, the CA of the nodes that have not switched yet. */
-  readonly current: string;
+  readonly currentCaId: string;
   /** The ID of the CA to which the cluster is rotating, or null. */
-  readonly next: string | null;
+  readonly nextCaId: string | null;
 }
 
 export interface TrustRoots {
@@ -39,8 +39,8 @@ export interface TrustRoots {
 }
 
 export async function fetchTrustRoots(cluster: Cluster): Promise<TrustRoots> {
-  const { current, next } = await fetchAuthorityStatus(cluster);
-  return { current: Buffer.from(current, 'hex'), next: Buffer.from(next ?? current, 'hex') };
+  const { currentCaId, nextCaId } = await fetchAuthorityStatus(cluster);
+  return { current: Buffer.from(currentCaId, 'hex'), next: Buffer.from(nextCaId ?? currentCaId, 'hex') };
 }
 
 /** @throws ConcordError if no node responds, or the user is not an operator */
@@ -55,10 +55,10 @@ export async function fetchAuthorityStatus(cluster: Cluster, options?: CallOptio
   const first = responses[0] ?? (await fetchNodeCertificate(cluster, options));
   const nodes = responses.length > 0 ? responses : [first];
   for (const node of nodes) {
-    const next = findNextAuthority(node, listing.users);
-    if (next !== null) return { ...listing, nodes, current: node.root, next };
+    const nextCaId = findNextAuthority(node, listing.users);
+    if (nextCaId !== null) return { ...listing, nodes, currentCaId: node.root, nextCaId };
   }
-  return { ...listing, nodes, current: first.root, next: null };
+  return { ...listing, nodes, currentCaId: first.root, nextCaId: null };
 }
 
 async function fetchNodeCertificate(cluster: Cluster, options?: CallOptions): Promise<NodeCertificateStatus> {

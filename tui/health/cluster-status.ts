@@ -13,13 +13,13 @@ import { confirmsPeerUp } from './quorum-health.js';
 /** A node that does not respond within this time counts as down. A status request normally takes a few ms. */
 const RESPONSE_TIMEOUT_MS = 2000;
 /** Status timeout for a node to which this client has no connection, once `STARTUP_GRACE_MS` has passed. */
-const UNCONNECTED_TIMEOUT_MS = 500;
-const STARTUP_GRACE_MS = 5000;
+const UNCONNECTED_STATUS_TIMEOUT_MS = 500;
+const CLIENT_STARTUP_GRACE_MS = 5000;
 /** A node with a lower uptime than this counts as still starting. */
 const NODE_STARTUP_MS = 3000;
 const POLL_INTERVAL_MS = 100;
 /** Error codes that prove that the node is up, because the node itself sends them. */
-export const NODE_RESPONSE_CODES: ReadonlySet<string> = new Set(['INVALID', 'UNKNOWN_COMMAND', 'INTERNAL']);
+export const NODE_SENT_ERROR_CODES: ReadonlySet<string> = new Set(['INVALID', 'UNKNOWN_COMMAND', 'INTERNAL']);
 
 export interface MemberStatus {
   readonly id: string;
@@ -52,7 +52,7 @@ export async function fetchClusterStatus(call: CommandCall): Promise<ClusterStat
     const status = await fetchStatusOnce(call);
     if (!isStarting(status)) return status;
     call.reportProgress('the cluster is starting');
-    await call.abortable(sleep(POLL_INTERVAL_MS), false);
+    await call.awaitOrCancel(sleep(POLL_INTERVAL_MS), false);
   }
 }
 
@@ -68,11 +68,13 @@ function isStarting(status: ClusterStatus): boolean {
 
 /** Queries all members once. `skipped` members count as unresponsive. @throws ConcordError as `queryMembers` */
 export async function fetchStatusOnce(call: CommandCall, skipped: readonly string[] = []): Promise<ClusterStatus> {
-  const status = await collectStates(call, skipped);
+  const status = await collectMemberStates(call, skipped);
   const unresponsive = unresponsiveMembers(status);
   if (!unresponsive.some((id) => isUpViaPeers(status, id))) return status;
   // Query again, because a member that hung just before the first query still looked responsive to its peers.
-  const later = unresponsive.every((id) => skipped.includes(id)) ? status : await collectStates(call, unresponsive);
+  const later = unresponsive.every((id) => skipped.includes(id))
+    ? status
+    : await collectMemberStates(call, unresponsive);
   const members = later.members.map((member) => {
     const first = status.members.find(({ id }) => id === member.id);
     if (first?.state === null && first.condition !== 'down') return first;
@@ -95,7 +97,7 @@ function isUpViaPeers({ members }: ClusterStatus, id: string): boolean {
   return members.some(({ state }) => state !== null && confirmsPeerUp(state, state.groups, id));
 }
 
-async function collectStates(call: CommandCall, skipped: readonly string[]): Promise<ClusterStatus> {
+async function collectMemberStates(call: CommandCall, skipped: readonly string[]): Promise<ClusterStatus> {
   const statusQuery: NodeQuery = async (cluster, options) => {
     if (skipped.includes(options.node ?? '')) throw new ConcordError('UNREACHABLE');
     return (await cluster.admin('status', null, options)).value;
@@ -154,7 +156,7 @@ export async function queryMembers(call: CommandCall, query: NodeQuery): Promise
   const forbidden = responses.find((response) => response instanceof ConcordError && response.code === 'FORBIDDEN');
   if (forbidden !== undefined && responses.every((response) => response instanceof ConcordError)) throw forbidden;
   if (
-    responses.every((response) => response instanceof ConcordError && !NODE_RESPONSE_CODES.has(response.code)) &&
+    responses.every((response) => response instanceof ConcordError && !NODE_SENT_ERROR_CODES.has(response.code)) &&
     local.size === 0
   )
     throw new ConcordError('UNREACHABLE');
@@ -163,7 +165,7 @@ export async function queryMembers(call: CommandCall, query: NodeQuery): Promise
 
 /** Returns a node's status timeout. A new CLI process waits in full for distant nodes that are still connecting. */
 export function statusTimeoutMs(isConnected: boolean, uptime_ms: number): number {
-  return isConnected || uptime_ms < STARTUP_GRACE_MS ? RESPONSE_TIMEOUT_MS : UNCONNECTED_TIMEOUT_MS;
+  return isConnected || uptime_ms < CLIENT_STARTUP_GRACE_MS ? RESPONSE_TIMEOUT_MS : UNCONNECTED_STATUS_TIMEOUT_MS;
 }
 
 export function isStoppedOrPaused(local: LocalNode | undefined): boolean {

@@ -38,9 +38,9 @@ interface FailureMargin {
 interface QuorumRule {
   /** The Raft group that needs this quorum, or '' for the quorum of file copies. */
   readonly group: string;
-  readonly candidates: readonly string[];
+  readonly eligibleNodes: readonly string[];
   readonly needed: number;
-  readonly domains: number;
+  readonly failureDomainsNeeded: number;
 }
 
 export function computeTolerance(status: ClusterStatus): FailureTolerance {
@@ -49,17 +49,17 @@ export function computeTolerance(status: ClusterStatus): FailureTolerance {
   const files = fileQuorumOf(staying, zoneOf, replicas ?? REPLICAS_DEFAULT);
   const quorums: QuorumRule[] = [
     ...groupRows(status, status.groups).map(({ group, replicas: voters }) => {
-      return { group, candidates: voters, needed: majorityOf(voters.length), domains: 1 };
+      return { group, eligibleNodes: voters, needed: majorityOf(voters.length), failureDomainsNeeded: 1 };
     }),
-    { group: '', candidates: staying, needed: files.nodes, domains: files.domains },
+    { group: '', eligibleNodes: staying, needed: files.nodes, failureDomainsNeeded: files.domains },
   ];
   const up = new Set(status.members.filter(isUp).map(({ id }) => id));
   const isUsable = (id: string, group: string) =>
     up.has(id) && !replicasOf(status, group).some((replica) => replica.id === id && replica.state.repairing);
   // The voters of a group are unknown if none of its replicas responded.
-  const known = quorums.filter(({ candidates }) => candidates.length > 0);
-  const placementMargin = worstMargin(known.map((quorum) => failureMarginOf(quorum, quorum.candidates, zoneOf)));
-  const usableIn = ({ candidates, group }: QuorumRule) => candidates.filter((id) => isUsable(id, group));
+  const known = quorums.filter(({ eligibleNodes }) => eligibleNodes.length > 0);
+  const placementMargin = worstMargin(known.map((quorum) => failureMarginOf(quorum, quorum.eligibleNodes, zoneOf)));
+  const usableIn = ({ eligibleNodes, group }: QuorumRule) => eligibleNodes.filter((id) => isUsable(id, group));
   const currentMargin = worstMargin(quorums.map((quorum) => failureMarginOf(quorum, usableIn(quorum), zoneOf)));
   const hasZones = status.members.some(({ id }) => zoneOf(id) !== '');
   return {
@@ -88,17 +88,17 @@ export function countPlacedShards(status: ClusterStatus, replicas: number): numb
 
 /** Returns how many more node and zone failures a quorum survives; null if the `usable` nodes are not a quorum. */
 function failureMarginOf(
-  { needed, domains }: QuorumRule,
+  { needed, failureDomainsNeeded }: QuorumRule,
   usable: readonly string[],
   zoneOf: ZoneLookup,
 ): FailureMargin | null {
   const sizes = domainSizes(usable, zoneOf);
-  if (usable.length < needed || sizes.length < domains) return null;
+  if (usable.length < needed || sizes.length < failureDomainsNeeded) return null;
   // Too few failure domains remain once all nodes outside the `domains - 1` largest domains have failed.
-  const outside = sizes.slice(domains - 1).reduce((sum, size) => sum + size, 0);
+  const outside = sizes.slice(failureDomainsNeeded - 1).reduce((sum, size) => sum + size, 0);
   return {
     nodes: Math.min(usable.length - needed, outside - 1),
-    zones: Math.min(domainFailureTolerance(sizes, needed), sizes.length - domains),
+    zones: Math.min(domainFailureTolerance(sizes, needed), sizes.length - failureDomainsNeeded),
   };
 }
 

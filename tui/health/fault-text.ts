@@ -28,7 +28,7 @@ function faultPhrase({ fault, peer, way, ms, percent, operation }: Fault): strin
 }
 
 /** Release 0.2.0 worded faults differently, and its recordings store that text. */
-const LEGACY_PHRASES = [
+const LEGACY_FAULT_PHRASES = [
   [/cut off from/g, 'partitioned from'],
   [/not heard by/g, 'cannot send to'],
   [/deaf to/g, 'cannot receive from'],
@@ -40,7 +40,7 @@ const LEGACY_PHRASES = [
 
 /** Converts recorded fault text to the current wording, so that a replay does not report it as a new fault. */
 export function upgradeFaultText(recorded: string): string {
-  return LEGACY_PHRASES.reduce((text, [legacy, current]) => text.replace(legacy, current), recorded);
+  return LEGACY_FAULT_PHRASES.reduce((text, [legacy, current]) => text.replace(legacy, current), recorded);
 }
 
 /** Returns, for example, `n1 has corrupt data and cannot vote until it has resynced: log missing`. */

@@ -5,7 +5,7 @@ import { formatList } from '../syntax/names.js';
 export interface HealthProblem {
   readonly description: string;
   /** Why nodes cannot connect, as they report it. Only `doctor` shows it. */
-  readonly cause?: string;
+  readonly linkFailureCause?: string;
   readonly remedy: string;
   /** Set if the problem makes part of the cluster unavailable. */
   readonly isOutage?: true;

@@ -34,7 +34,7 @@ export function absentMemberProblem(status: ClusterStatus, member: MemberStatus,
   return {
     description: `${id} is ${condition}${mayBePartitioned ? ' or partitioned' : ''}${reason === '' ? '' : `: ${reason}`}${removalNote}`,
     remedy: member.advice ?? absentMemberAdvice(member, first, hasQuorum),
-    ...(first && { cause: describeLinkFailures(reports) }),
+    ...(first && { linkFailureCause: describeLinkFailures(reports) }),
   };
 }
 
@@ -65,7 +65,7 @@ export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus)
       return {
         description: `${id} has no connection to ${other.id}`,
         remedy: linkAdvice(other.id, report),
-        ...(report && { cause: describeLinkFailures([report]) }),
+        ...(report && { linkFailureCause: describeLinkFailures([report]) }),
       };
     });
 }

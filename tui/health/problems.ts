@@ -136,7 +136,7 @@ function groupProblems(
       alive: up.has(id) && lostLeader.get(id)?.includes(group) !== true,
       repairing: stateByNode.get(id)?.groups[group]?.repairing === true,
     }));
-    const { level, alive, majority, critical, repairing } = computeQuorumHealth(voters, leader ?? '');
+    const { level, alive, majority, criticalVoters, repairing } = computeQuorumHealth(voters, leader ?? '');
     const voteNote = repairing.length > 0 ? ' and can vote' : '';
     if (unchecked.includes(group)) continue;
     if (voters.length === 0) addProblem('no reachable node has a replica', group);
@@ -146,7 +146,7 @@ function groupProblems(
         group,
       );
     else if (leader === null) addProblem('no leader', group);
-    if (level === 'edge' && alive < voters.length) fragile.push({ id: group, critical });
+    if (level === 'edge' && alive < voters.length) fragile.push({ id: group, criticalVoters });
   }
   const risk = describeRisk(fragile, [...up], status.groups.length);
   return [

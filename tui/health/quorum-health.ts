@@ -19,7 +19,7 @@ export interface QuorumHealth {
   readonly alive: number;
   readonly majority: number;
   /** The voters whose individual failure would stop the group. */
-  readonly critical: readonly string[];
+  readonly criticalVoters: readonly string[];
   /** The voters that are under repair and cannot vote, whether or not they follow the leader yet. */
   readonly repairing: readonly string[];
 }
@@ -34,12 +34,12 @@ export function computeQuorumHealth(voters: readonly VoterStatus[], leader: stri
     return (hasLeader ? remaining : remaining.filter(({ repairing }) => !repairing)).length >= majority;
   };
   const isLost = !survivesLossOf('');
-  const critical = isLost ? [] : alive.map(({ id }) => id).filter((id) => !survivesLossOf(id));
+  const criticalVoters = isLost ? [] : alive.map(({ id }) => id).filter((id) => !survivesLossOf(id));
   return {
-    level: isLost ? 'lost' : critical.length > 0 ? 'edge' : 'safe',
+    level: isLost ? 'lost' : criticalVoters.length > 0 ? 'edge' : 'safe',
     alive: alive.filter(({ repairing }) => !repairing).length,
     majority,
-    critical,
+    criticalVoters,
     repairing: voters.filter(({ repairing }) => repairing).map(({ id }) => id),
   };
 }

@@ -5,7 +5,7 @@ import { compareNames, formatNames } from '../syntax/names.js';
 /** A Raft group, and the voters whose individual failure would stop it. */
 export interface FragileGroup {
   readonly id: string;
-  readonly critical: readonly string[];
+  readonly criticalVoters: readonly string[];
 }
 
 interface FailureRisk {
@@ -16,7 +16,7 @@ interface FailureRisk {
 /** Up to this many Raft groups are described by their purpose, such as `locks (c)`. */
 const NAMED_GROUPS_MAX = 4;
 /** Maximum number of failure scenarios that are listed after the worst one. The rest are summarized. */
-const OTHER_RISKS_MAX = 3;
+const SECONDARY_RISKS_MAX = 3;
 
 /**
  * Returns `one more failure stops all 33 groups` if that holds for every `alive` node. Otherwise names the nodes:
@@ -39,9 +39,9 @@ export function describeRisk(
       .map(({ nodes, groups }) => `losing ${formatAnyOf(nodes)} stops ${describeGroups(groups, total, brief)}`)
       .join('; ');
   const counted = others
-    .slice(0, OTHER_RISKS_MAX)
+    .slice(0, SECONDARY_RISKS_MAX)
     .map(({ nodes, groups }) => `${formatAnyOf(nodes)} stops ${groups.length}`);
-  const next = others[OTHER_RISKS_MAX];
+  const next = others[SECONDARY_RISKS_MAX];
   const rest = next === undefined ? [] : [`others stop up to ${next.groups.length}`];
   const names = brief ? '' : ` (${formatNames(worst.groups)})`;
   return [`losing ${formatAnyOf(worst.nodes)} stops ${worst.groups.length} groups${names}`, ...counted, ...rest].join(
@@ -63,8 +63,8 @@ export function describeGroups(ids: readonly string[], total: number, brief = fa
 
 function rankRisks(fragile: readonly FragileGroup[]): FailureRisk[] {
   const groupsByNode = new Map<string, string[]>();
-  for (const { id, critical } of fragile)
-    for (const node of critical) groupsByNode.set(node, [...(groupsByNode.get(node) ?? []), id]);
+  for (const { id, criticalVoters } of fragile)
+    for (const node of criticalVoters) groupsByNode.set(node, [...(groupsByNode.get(node) ?? []), id]);
   const risks = new Map<string, FailureRisk>();
   for (const [node, groups] of [...groupsByNode].sort(([a], [b]) => compareNames(a, b))) {
     const existing = risks.get(groups.join());

@@ -27,7 +27,7 @@ export async function fetchSettledStatus(call: CommandCall): Promise<ClusterStat
   let status = await fetchClusterStatus(call);
   const deadline = performance.now() + SETTLE_TIMEOUT_MS;
   while (isInTransition(status) && performance.now() < deadline) {
-    await call.abortable(sleep(POLL_INTERVAL_MS), true);
+    await call.awaitOrCancel(sleep(POLL_INTERVAL_MS), true);
     status = mergeStatuses(status, await fetchStatusOnce(call, unresponsiveMembers(status)));
   }
   return status;
@@ -43,12 +43,13 @@ function isInTransition(status: ClusterStatus): boolean {
   const isChanging = (group: string) =>
     replicasOf(status, group).some(({ id, state }) => state.since_ms < ROLE_CHANGE_GRACE_MS || starting.includes(id));
   // Waiting cannot help a group whose majority is down.
-  const canSettle = (group: string) => !isSettled(status, group) && hasMajorityUp(status, group) && isChanging(group);
+  const canSettle = (group: string) =>
+    !hasSettledLeader(status, group) && hasMajorityUp(status, group) && isChanging(group);
   return states.some(isConnecting) || status.groups.some(canSettle);
 }
 
 /** True if the group has a leader, and every voter that responded knows a leader. */
-function isSettled(status: ClusterStatus, group: string): boolean {
+function hasSettledLeader(status: ClusterStatus, group: string): boolean {
   const [row] = groupRows(status, [group]);
   if (row === undefined || row.leader === null) return false;
   return replicasOf(status, group).every(({ id, state }) => state.leader !== '' || !row.replicas.includes(id));
@@ -64,7 +65,7 @@ function hasMajorityUp(status: ClusterStatus, group: string): boolean {
 /** Keeps the earlier state of groups that were settled, as each poll can find another group in transition. */
 function mergeStatuses(earlier: ClusterStatus, later: ClusterStatus): ClusterStatus {
   const hasSameNodes = unresponsiveMembers(earlier).join() === unresponsiveMembers(later).join();
-  const kept = hasSameNodes ? later.groups.filter((group) => isSettled(earlier, group)) : [];
+  const kept = hasSameNodes ? later.groups.filter((group) => hasSettledLeader(earlier, group)) : [];
   const members = later.members.map((member) => {
     const before = earlier.members.find(({ id }) => id === member.id);
     if (before?.condition === 'unknown') return before;

@@ -5,10 +5,10 @@ import type { SlowState } from '../../protocol/schema/node-state.js';
 import { formatLatency } from '../format/format.js';
 
 /** Length of the merged list of slowest commands. Each node keeps the same number. */
-const SLOWEST_MAX = 20;
+const SLOWEST_COMMANDS_MAX = 20;
 
 export function takeSlowest<T extends SlowState>(rows: readonly T[]): T[] {
-  return [...rows].sort((a, b) => b.ms - a.ms).slice(0, SLOWEST_MAX);
+  return [...rows].sort((a, b) => b.ms - a.ms).slice(0, SLOWEST_COMMANDS_MAX);
 }
 
 export function describeWaits({ waits }: Pick<SlowState, 'waits'>): string {

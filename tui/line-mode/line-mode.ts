@@ -28,10 +28,22 @@ export function runCommandLines(lines: readonly string[], options: GlobalOptions
 }
 
 export function createClusterHandle(options: GlobalOptions, defaultFaults?: FaultMode): ClusterHandle {
-  const { connect, login, cluster, clientId, temp, config, data, follow, readonly, timeout, explicitTimeout } = options;
+  const {
+    connect,
+    login,
+    cluster,
+    clientId,
+    temp,
+    config,
+    data: dataDirectory,
+    follow,
+    readonly,
+    timeout,
+    explicitTimeout,
+  } = options;
   const faultMode = faultModeOf(options) ?? defaultFaults;
   return new ClusterHandle({
-    ...{ connect, login, cluster, clientId, temp, config, data, follow, readonly, timeout_ms: timeout },
+    ...{ connect, login, cluster, clientId, temp, config, dataDirectory, follow, readonly, timeout_ms: timeout },
     ...(faultMode === undefined ? {} : { faults: faultMode }),
     ...(explicitTimeout === undefined ? {} : { explicit_timeout_ms: explicitTimeout }),
   });
@@ -47,7 +59,7 @@ async function runAndDisconnect(
   const code = await runLines({
     lines,
     out: standardOutput(),
-    notes: stderr,
+    messageWriter: stderr,
     json: options.json,
     raw: options.raw,
     stopOnError: options.stopOnError,

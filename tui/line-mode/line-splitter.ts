@@ -14,7 +14,7 @@ export function splitLines(input: Readable, bytes_max: number): Readable {
 }
 
 /** Extra bytes kept beyond the limit, so that a line truncated in mid-character is still too long. */
-const SLACK_BYTES = 8;
+const TRUNCATION_SLACK_BYTES = 8;
 const LINE_FEED = 10;
 const CARRIAGE_RETURN = 13;
 
@@ -29,7 +29,7 @@ class LineSplitter extends Transform {
 
   constructor(bytes_max: number) {
     super({ readableObjectMode: true });
-    this.#length_max = bytes_max + SLACK_BYTES;
+    this.#length_max = bytes_max + TRUNCATION_SLACK_BYTES;
   }
 
   override _transform(chunk: Buffer, _encoding: string, done: () => void): void {

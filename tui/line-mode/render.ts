@@ -54,7 +54,7 @@ export function renderMetadata({ node, group, term, index, ms }: Reply): string 
 
 type Renderer = (result: unknown, cell_max?: number) => string;
 
-const value: Renderer = (result) => formatValue(result);
+const renderValue: Renderer = (result) => formatValue(result);
 const renderRecord: Renderer = (result, cell_max) =>
   Array.isArray(result) ? renderRows(result, cell_max) : formatRecord(result as TableRow, cell_max);
 const renderRows: Renderer = (result, cell_max) => formatTableOrNone(result as readonly TableRow[], cell_max);
@@ -66,7 +66,7 @@ const escapeMultiline = (text: string) =>
     .map((part, i) => (i % 2 === 0 ? escapeHidden(part) : part))
     .join('');
 /** Renders the `text` field of a result. A null result means that the command has already printed its content. */
-const text: Renderer = (result, cell_max) =>
+const renderTextField: Renderer = (result, cell_max) =>
   result === null
     ? ''
     : typeof (result as { readonly text?: unknown }).text === 'string'
@@ -74,10 +74,10 @@ const text: Renderer = (result, cell_max) =>
       : renderRecord(result, cell_max);
 
 const RENDERERS: Readonly<Record<Extract<ResultFormat, string>, Renderer>> = {
-  value,
+  value: renderValue,
   record: renderRecord,
   rows: renderRows,
-  text,
+  text: renderTextField,
 };
 
 function getRenderer(command: CommandName): Renderer {

@@ -5,7 +5,7 @@ import { getCommandDefinition, type ParsedCommand } from '../commands/parser/com
 import { parseCommand } from '../commands/parser/parse.js';
 import { errorReply, executeCommand } from '../commands/runtime/execute.js';
 import type { Reply } from '../commands/runtime/reply.js';
-import { isOnlyCopy, rawValuesOf } from '../commands/runtime/reply-presentation.js';
+import { isReplyOnlyCopy, rawValuesOf } from '../commands/runtime/reply-presentation.js';
 import type { CommandContext } from '../connection/command-call.js';
 import { describeLockEvent } from '../connection/own-locks.js';
 import { CELL_LENGTH_MAX } from '../format/table.js';
@@ -21,7 +21,7 @@ export interface LineModeOptions {
   /** The writer for command replies only, normally standard output. */
   readonly out: OutputWriter;
   /** The writer for prompts, errors and other messages to the user, normally standard error. */
-  readonly notes: OutputWriter;
+  readonly messageWriter: OutputWriter;
   readonly json: boolean;
   readonly raw: boolean;
   readonly stopOnError: boolean;
@@ -51,33 +51,33 @@ export async function runLines(options: LineModeOptions): Promise<number> {
   const stopLockEvents = options.context.locks.onEvent((event) => {
     // If the prompt is displayed, print the lock event on its own line and then repeat the prompt.
     const isAtPrompt = options.interactive && running === null;
-    void options.notes.write(
+    void options.messageWriter.write(
       `${isAtPrompt ? '\n' : ''}! ${escapeHidden(describeLockEvent(event))}\n${isAtPrompt ? PROMPT : ''}`,
     );
   });
   const context: CommandContext = {
     ...options.context,
-    onProgress: (text) => void options.notes.writeLine(escapeHidden(text)),
-    ...(options.showsMetadata ? { onMeter: createProgressLine(options.notes) } : {}),
+    onProgress: (text) => void options.messageWriter.writeLine(escapeHidden(text)),
+    ...(options.showsMetadata ? { onMeter: createProgressLine(options.messageWriter) } : {}),
   };
   const lines = toAsyncIterator(options.lines);
   let replyOutput = options.out;
   try {
     for (;;) {
-      if (options.interactive) await options.notes.write(PROMPT);
+      if (options.interactive) await options.messageWriter.write(PROMPT);
       // Use a new promise for each line, because racing against a long-lived promise leaks memory.
-      const stopped = new Promise<typeof STOPPED>((resolve) => {
-        stopReading = () => resolve(STOPPED);
+      const stopped = new Promise<typeof READING_STOPPED>((resolve) => {
+        stopReading = () => resolve(READING_STOPPED);
       });
       if (code === EXIT.interrupted) break;
       const next = await Promise.race([lines.next(), stopped]);
-      if (next === STOPPED || next.done === true) break;
+      if (next === READING_STOPPED || next.done === true) break;
       if (typeof next.value === 'string' && isBlankLine(next.value)) continue;
       running = new AbortController();
       const command = parseLine(next.value, options);
       const ownsOutput = 'word' in command && getCommandDefinition(command.word).ownsOutput?.(command) === true;
       // This command writes binary data to stdout, so its reply and all later replies go to stderr.
-      if (ownsOutput && !options.isTty) replyOutput = options.notes;
+      if (ownsOutput && !options.isTty) replyOutput = options.messageWriter;
       const [toRun, runContext] = ownsOutput ? withBinaryOutput(command, options, context) : [command, context];
       const reply = 'word' in toRun ? await executeCommand(toRun, runContext, running.signal) : toRun;
       running = null;
@@ -88,7 +88,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
         break;
     }
   } catch (error) {
-    await options.notes.writeLine(`cannot read the input: ${(error as Error).message}`);
+    await options.messageWriter.writeLine(`cannot read the input: ${(error as Error).message}`);
     code = Math.max(code, EXIT.failed);
   } finally {
     stopListening();
@@ -120,7 +120,7 @@ function createProgressLine(notes: OutputWriter): (text: string) => void {
   };
 }
 
-const STOPPED = Symbol('left');
+const READING_STOPPED = Symbol('left');
 
 function toAsyncIterator(lines: LineModeOptions['lines']): AsyncIterator<string | TextDecodingError> {
   if (Symbol.asyncIterator in lines) return lines[Symbol.asyncIterator]();
@@ -152,21 +152,21 @@ function parseLine(line: string | TextDecodingError, options: LineModeOptions): 
 async function printReply(reply: Reply, command: ParsedCommand | null, options: LineModeOptions): Promise<void> {
   const isJson = options.json || command?.flags.json === true;
   if (isJson) await options.out.writeLine(renderJson(reply));
-  else if (reply.error !== null) await options.notes.writeLine(renderText(reply, null));
+  else if (reply.error !== null) await options.messageWriter.writeLine(renderText(reply, null));
   else if (command !== null) await printResult(reply, command, options);
   if (reply.trace !== undefined && !isJson) {
     // With `--raw`, keep the trace off standard output, so that a script gets only the value.
-    const traceOutput = command?.flags.raw === true ? options.notes : options.out;
+    const traceOutput = command?.flags.raw === true ? options.messageWriter : options.out;
     for (const line of formatTrace(reply.trace)) await traceOutput.writeLine(escapeHidden(line));
   }
-  for (const note of reply.notes ?? []) await options.notes.writeLine(escapeHidden(note));
-  if (options.showsMetadata && !isJson) await options.notes.writeLine(renderMetadata(reply));
+  for (const note of reply.notes ?? []) await options.messageWriter.writeLine(escapeHidden(note));
+  if (options.showsMetadata && !isJson) await options.messageWriter.writeLine(renderMetadata(reply));
 }
 
 function printResult(reply: Reply, command: ParsedCommand, { out, isTty }: LineModeOptions): Promise<void> {
   const values = rawValuesOf(command, reply);
   if (values !== null)
     return isTty ? out.writeLine(renderRawText(values)) : out.write(renderRaw(values), () => renderRawText(values));
-  const cell_max = isTty && !isOnlyCopy(command) ? CELL_LENGTH_MAX : undefined;
+  const cell_max = isTty && !isReplyOnlyCopy(command) ? CELL_LENGTH_MAX : undefined;
   return out.writeLine(renderText(reply, command.word, cell_max));
 }

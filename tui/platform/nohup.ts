@@ -8,24 +8,26 @@ import { readProcFile } from './procfs.js';
 /** The evidence from which `nohup` is inferred. Each field is '' if it is unavailable. */
 export interface NohupEvidence {
   /** The environment variable `_`, which most shells set to the path of the program that they started. */
-  readonly startedAs: string;
+  readonly underscoreVariable: string;
   /** /proc/self/fdinfo/0. GNU `nohup` replaces a terminal on stdin with a write-only descriptor. */
   readonly stdinInfo: string;
   /** The parent's /proc/<pid>/status. If a script runs under `nohup`, its shell ignores SIGHUP. */
-  readonly parentStatus: string;
+  readonly parentProcStatus: string;
 }
 
-export function isUnderNohup({ startedAs, stdinInfo, parentStatus }: NohupEvidence): boolean {
+export function isUnderNohup({ underscoreVariable, stdinInfo, parentProcStatus }: NohupEvidence): boolean {
   // `flags` is octal, with the access mode in its lowest two bits. SIGHUP is the lowest bit of `SigIgn`.
   const isWriteOnly = /^flags:\s*\d*[15]$/m.test(stdinInfo);
-  return basename(startedAs) === 'nohup' || isWriteOnly || /^SigIgn:\s*[\da-f]*[13579bdf]$/m.test(parentStatus);
+  return (
+    basename(underscoreVariable) === 'nohup' || isWriteOnly || /^SigIgn:\s*[\da-f]*[13579bdf]$/m.test(parentProcStatus)
+  );
 }
 
 export function shouldOutliveTerminal(): boolean {
   cachedIsNohup ??= isUnderNohup({
-    startedAs: process.env['_'] ?? '',
+    underscoreVariable: process.env['_'] ?? '',
     stdinInfo: readProcFile('self/fdinfo/0'),
-    parentStatus: readProcFile(`${process.ppid}/status`),
+    parentProcStatus: readProcFile(`${process.ppid}/status`),
   });
   return cachedIsNohup;
 }

@@ -35,7 +35,7 @@ interface PrivateFileOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-const HEADER_BYTES = 4096;
+const HEADER_READ_BYTES = 4096;
 
 /** Writes the stream to a file with mode 0600. @throws ConcordError LOCAL_FILE, CANCELLED, or the stream's error */
 export async function savePrivateFile(
@@ -67,6 +67,6 @@ async function checkReplaceable(file: string, options: PrivateFileOptions): Prom
 
 async function readHeader(file: string): Promise<Buffer> {
   await using handle = await open(file, 'r');
-  const { buffer, bytesRead } = await handle.read(Buffer.alloc(HEADER_BYTES), 0, HEADER_BYTES, 0);
+  const { buffer, bytesRead } = await handle.read(Buffer.alloc(HEADER_READ_BYTES), 0, HEADER_READ_BYTES, 0);
   return buffer.subarray(0, bytesRead);
 }

@@ -11,7 +11,7 @@ import type { ReducerStore } from './state/store.js';
 interface QueuedLine {
   readonly id: number;
   readonly line: string;
-  readonly confirmed: boolean;
+  readonly isConfirmed: boolean;
 }
 
 export type ScreenStore = ReducerStore<ScreenState, ScreenAction>;
@@ -47,7 +47,7 @@ export class CommandRunner {
     for (const line of nonBlank) {
       const id = this.#store.get().nextId;
       this.#store.dispatch({ kind: 'output', change: { do: 'queued', id, line } });
-      this.#queue.push({ id, line, confirmed: false });
+      this.#queue.push({ id, line, isConfirmed: false });
     }
     this.#runNext();
   }
@@ -76,7 +76,7 @@ export class CommandRunner {
       this.#clearQueue();
       this.#markDropped([unconfirmed.id]);
     } else if (unconfirmed && line !== null) {
-      this.#queue.unshift({ id: unconfirmed.id, line, confirmed: true });
+      this.#queue.unshift({ id: unconfirmed.id, line, isConfirmed: true });
     }
     this.#runNext();
   }
@@ -102,7 +102,7 @@ export class CommandRunner {
       this.requestQuit(queued);
       return;
     }
-    const question = queued.confirmed ? null : this.#context.confirmationFor(queued.line);
+    const question = queued.isConfirmed ? null : this.#context.confirmationFor(queued.line);
     if (question) {
       this.#unconfirmedLine = queued;
       this.#store.dispatch({ kind: 'output', change: { do: 'asked', id: queued.id } });

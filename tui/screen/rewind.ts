@@ -13,12 +13,12 @@ export function displayedState(state: ScreenState, recording: Recording, isRepla
     .filter(({ id }) => id >= past.since)
     .map((entry): OutputEntry => (entry.form === 'running' ? { ...entry, since: entry.since - offset_ms } : entry));
   const displayed = { ...pastState, ...pickUiState(state), output: [...pastState.output, ...newEntries] };
-  if (past.log !== null) displayed.log = logAtTime(displayed, past.log);
+  if (past.log !== null) displayed.log = raftLogAtRewindTime(displayed, past.log);
   return isReplay ? displayed : { ...displayed, past: { ...past, liveState: state } };
 }
 
 /** Keeps the log entries that existed at the rewound time, each with the nodes that had it then. */
-function logAtTime(pastState: ScreenState, rows: ScreenState['log']): ScreenState['log'] {
+function raftLogAtRewindTime(pastState: ScreenState, rows: ScreenState['log']): ScreenState['log'] {
   const group = focusedGroup(pastState);
   const on = (index: number) =>
     sortedNodes(pastState)

@@ -17,7 +17,7 @@ const HELLO_TIMEOUT_MS = 5000;
 const PENDING_REQUESTS_MAX = 16;
 
 /** With more unsent bytes than this, node state updates to a CLI process are skipped until its socket drains. */
-const UNREAD_BYTES_MAX = 65_536;
+const UNSENT_BYTES_MAX = 65_536;
 
 export interface SupervisorHost extends Pick<Supervisor, 'cluster' | 'control' | 'add' | 'forget'> {
   nodes(): readonly LocalNode[];
@@ -28,7 +28,7 @@ export interface SupervisorHost extends Pick<Supervisor, 'cluster' | 'control' |
 export interface CliConnectionEvents {
   onAttach(): void;
   /** True if no other CLI process is attached and the nodes are not set to keep running. */
-  isLast(): boolean;
+  isLastAttached(): boolean;
   onDetachRequest(connection: CliConnection): void;
   onClose(connection: CliConnection): void;
 }
@@ -74,7 +74,7 @@ export class CliConnection {
   }
 
   sendNodeStates(): void {
-    this.#hasSkippedUpdate = this.#socket.writableLength > UNREAD_BYTES_MAX;
+    this.#hasSkippedUpdate = this.#socket.writableLength > UNSENT_BYTES_MAX;
     if (this.isAttached && !this.#hasSkippedUpdate) this.#send({ type: 'nodes', ...this.#getNodeStates() });
   }
 
@@ -137,7 +137,7 @@ export class CliConnection {
   }
 
   #getNodeStates() {
-    return { nodes: this.#host.nodes(), last: this.#events.isLast() };
+    return { nodes: this.#host.nodes(), last: this.#events.isLastAttached() };
   }
 
   async #handleRequest(id: number, perform: () => Promise<LocalNode>): Promise<void> {

@@ -49,19 +49,19 @@ export interface LocalNodeSettings {
 const NAME_ERROR = `expected a name: ${NAME_RULE_TEXT}`;
 const REPLICAS_ERROR = `expected a replication factor from 1 to ${REPLICAS_MAX}`;
 const ZONE_ERROR = `expected a zone: ${ZONE_RULE}`;
-const ADDRESS_RULE = 'expected a loopback address with a port, such as 127.0.0.1:7101 or "[::1]:7101"';
+const ADDRESS_ERROR = 'expected a loopback address with a port, such as 127.0.0.1:7101 or "[::1]:7101"';
 
-const name = z.string({ error: NAME_ERROR }).regex(NAME_PATTERN, { error: NAME_ERROR });
-const address = z.string({ error: ADDRESS_RULE }).refine(isLoopback, { error: ADDRESS_RULE });
+const nameSchema = z.string({ error: NAME_ERROR }).regex(NAME_PATTERN, { error: NAME_ERROR });
+const addressSchema = z.string({ error: ADDRESS_ERROR }).refine(isLoopback, { error: ADDRESS_ERROR });
 
 const nullByDefault = (setting: z.ZodType<number>) => setting.nullable().default(null);
 
 const configSchema = z.strictObject({
   version: z.literal(CONFIG_FORMAT_VERSION),
-  cluster: name,
+  cluster: nameSchema,
   data: z.string({ error: 'expected the path of a directory' }).min(1, { error: 'expected the path of a directory' }),
   nodes: z
-    .record(name, address, { error: 'expected a line "name: address" for each node' })
+    .record(nameSchema, addressSchema, { error: 'expected a line "name: address" for each node' })
     .superRefine((nodes, context) => {
       const count = Object.keys(nodes).length;
       if (count < 1 || count > LOCAL_NODES_MAX) {
@@ -93,7 +93,7 @@ const configSchema = z.strictObject({
   cache_bytes: nullByDefault(quantitySchema('bytes', 1 << 20, 2 ** 36)),
   replicas: integerSchema(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
   zones: z
-    .record(name, z.string({ error: ZONE_ERROR }).regex(ZONE_PATTERN, { error: ZONE_ERROR }), {
+    .record(nameSchema, z.string({ error: ZONE_ERROR }).regex(ZONE_PATTERN, { error: ZONE_ERROR }), {
       error: 'expected a line "name: zone" for each node that has a zone',
     })
     .optional(),

@@ -51,7 +51,7 @@ export function serializeError(error: unknown): SerializedError {
   return { code, message, definite, details };
 }
 
-const verb: Field<NodeAction> = {
+const nodeActionField: Field<NodeAction> = {
   typeName: `one of ${NODE_ACTIONS.join(', ')}`,
   check(value) {
     const action = NODE_ACTIONS.find((candidate) => candidate === value);
@@ -60,13 +60,13 @@ const verb: Field<NodeAction> = {
   },
 };
 
-const node = text(LIMITS.id_length_max);
+const nodeIdField = text(LIMITS.id_length_max);
 
 const CLI_MESSAGES = {
   hello: { version: u32, stay: flag },
-  order: { id: u32, verb, node },
-  add: { id: u32, node, address: text(LIMITS.address_length_max) },
-  forget: { id: u32, node },
+  order: { id: u32, verb: nodeActionField, node: nodeIdField },
+  add: { id: u32, node: nodeIdField, address: text(LIMITS.address_length_max) },
+  forget: { id: u32, node: nodeIdField },
   leave: {},
 } as const;
 

@@ -5,7 +5,7 @@ import { devNull } from 'node:os';
 /** A log file that is larger than this is emptied when its process starts. */
 const LOG_BYTES_MAX = 1 << 20;
 
-const SEARCHED_TAIL_BYTES = 16_384;
+const ERROR_SEARCH_TAIL_BYTES = 16_384;
 
 const REASON_LENGTH_MAX = 300;
 
@@ -39,7 +39,7 @@ function readTail(file: string, from: number): string {
   try {
     fd = openSync(file, 'r');
     const end = fstatSync(fd).size;
-    const start = Math.max(from, end - SEARCHED_TAIL_BYTES);
+    const start = Math.max(from, end - ERROR_SEARCH_TAIL_BYTES);
     const bytes = Buffer.alloc(Math.max(0, end - start));
     return bytes.toString('utf8', 0, readSync(fd, bytes, 0, bytes.length, start));
   } catch {

@@ -29,7 +29,7 @@ export interface NodeProcessOptions {
   readonly address: string;
   readonly http: string | null;
   /** Absolute path of the node's data directory. */
-  readonly data: string;
+  readonly dataDirectory: string;
   readonly cluster: string;
   /** `--peers n1=127.0.0.1:7101,n2=...` for an initial member, or `--join 127.0.0.1:7101,...` for a later one. */
   readonly joinArgs: readonly [flag: '--peers' | '--join', members: string];
@@ -45,7 +45,7 @@ export interface NodeProcessOptions {
 interface ProcessRun {
   child: ChildProcess | null;
   /** The state to enter when the process exits on request; null while an exit would be a failure. */
-  exitState: 'stopped' | 'killed' | null;
+  expectedExitState: 'stopped' | 'killed' | null;
   reportedError: { readonly code: ErrorCode; readonly message: string } | null;
   readonly ready: Deferred;
   readonly exited: Deferred;
@@ -58,7 +58,7 @@ export class NodeProcess {
   #state: ProcessState = 'stopped';
   #stateReason = '';
   #currentRun: ProcessRun | null = null;
-  #isRetired = false;
+  #isShuttingDown = false;
 
   constructor(options: NodeProcessOptions, registry: LocalNodeRegistry, onStatusChange: () => void) {
     this.#options = options;
@@ -67,11 +67,11 @@ export class NodeProcess {
   }
 
   get status(): LocalNode {
-    const { id, address, data } = this.#options;
+    const { id, address, dataDirectory } = this.#options;
     return {
       id,
       address,
-      data,
+      data: dataDirectory,
       state: this.#state,
       pid: this.#currentRun?.child?.pid ?? null,
       reason: this.#stateReason,
@@ -106,15 +106,15 @@ export class NodeProcess {
 
   /** Stops the node permanently, so that no pending request restarts it. Resolves when the process has exited. */
   async retire(): Promise<void> {
-    this.#isRetired = true;
+    this.#isShuttingDown = true;
     if (this.#currentRun !== null) await this.#stop();
   }
 
   /** Stops this node's process if a dead supervisor left it running, as happens if the node was paused. */
   async stopOrphan(): Promise<void> {
-    const orphan = findOrphan(this.#options.data);
+    const orphan = findOrphan(this.#options.dataDirectory);
     if (orphan !== null) await stopOrphanedNode(orphan, this.#options.grace_ms);
-    rmSync(join(this.#options.data, SUPERVISOR_FILES.pid), { force: true });
+    rmSync(join(this.#options.dataDirectory, SUPERVISOR_FILES.pid), { force: true });
   }
 
   /** @throws ConcordError PORT_TAKEN, START_FAILED */
@@ -124,12 +124,13 @@ export class NodeProcess {
 
   async #start(): Promise<void> {
     if (this.#state === 'stopping') await this.#currentRun?.exited.promise;
-    if (this.#isRetired) throw this.#createError('STOPPING', 'cannot be started: the local cluster is shutting down');
+    if (this.#isShuttingDown)
+      throw this.#createError('STOPPING', 'cannot be started: the local cluster is shutting down');
     if (this.#currentRun !== null && this.#state === 'starting') return this.#currentRun.ready.promise;
     if (this.#currentRun !== null) throw this.#createError('ALREADY', `is already ${this.#state}`);
     const run: ProcessRun = {
       child: null,
-      exitState: null,
+      expectedExitState: null,
       reportedError: null,
       ready: createDeferred(),
       exited: createDeferred(),
@@ -137,10 +138,10 @@ export class NodeProcess {
     this.#currentRun = run;
     this.#setState('starting');
     try {
-      this.#registry.assertDataExists(this.#options.id, this.#options.data);
+      this.#registry.assertDataExists(this.#options.id, this.#options.dataDirectory);
       await this.checkPort();
-      if (run.exitState === null) this.#spawn(run);
-      else this.#finishRun(run, run.exitState, '');
+      if (run.expectedExitState === null) this.#spawn(run);
+      else this.#finishRun(run, run.expectedExitState, '');
     } catch (error) {
       run.child?.kill('SIGKILL');
       const failure =
@@ -157,13 +158,13 @@ export class NodeProcess {
 
   async #stop(): Promise<void> {
     const run = this.#requireRun();
-    run.exitState ??= 'stopped';
+    run.expectedExitState ??= 'stopped';
     // A paused process handles SIGTERM only after it is resumed.
     if (this.#state === 'paused') run.child?.kill('SIGCONT');
     run.child?.kill('SIGTERM');
     this.#setState('stopping');
     const timeout = setTimeout(() => {
-      run.exitState = 'killed';
+      run.expectedExitState = 'killed';
       this.#stateReason = `did not stop within ${this.#options.grace_ms} ms and was killed`;
       run.child?.kill('SIGKILL');
     }, this.#options.grace_ms);
@@ -173,7 +174,7 @@ export class NodeProcess {
 
   async #kill(): Promise<void> {
     const run = this.#requireRun();
-    run.exitState = 'killed';
+    run.expectedExitState = 'killed';
     run.child?.kill('SIGKILL');
     this.#setState('stopping');
     await run.exited.promise;
@@ -200,11 +201,11 @@ export class NodeProcess {
   }
 
   #spawn(run: ProcessRun): void {
-    const { id, address, http, data, cluster, joinArgs, script, faults, settings, zone = '' } = this.#options;
-    createDirectory(data);
-    const logFile = join(data, SUPERVISOR_FILES.log);
+    const { id, address, http, dataDirectory, cluster, joinArgs, script, faults, settings, zone = '' } = this.#options;
+    createDirectory(dataDirectory);
+    const logFile = join(dataDirectory, SUPERVISOR_FILES.log);
     const { fd: log, size: logOffset } = openLog(logFile);
-    const args = ['--id', id, '--listen', address, '--data', data, '--cluster', cluster, ...joinArgs];
+    const args = ['--id', id, '--listen', address, '--data', dataDirectory, '--cluster', cluster, ...joinArgs];
     if (http !== null) args.push('--http', http);
     if (zone !== '') args.push('--zone', zone);
     args.push(...toSettingFlags(settings), ...FAULT_FLAGS[faults]);
@@ -212,7 +213,7 @@ export class NodeProcess {
     // and detects the supervisor's death when that pipe closes.
     const child = spawn(process.execPath, [...heapFlags(settings.memory_budget), script, ...args, '--keeper-fd', '3'], {
       detached: true,
-      cwd: data,
+      cwd: dataDirectory,
       env: nodeEnvironment(),
       stdio: ['ignore', log, log, 'pipe'],
     });
@@ -222,7 +223,7 @@ export class NodeProcess {
       if (child.pid === undefined) this.#finishRun(run, 'failed', `failed to start: ${error.message}`);
     });
     child.on('close', (code, signal) => {
-      if (run.exitState !== null) this.#finishRun(run, run.exitState, this.#stateReason);
+      if (run.expectedExitState !== null) this.#finishRun(run, run.expectedExitState, this.#stateReason);
       else if (run.reportedError?.code === 'REMOVED') this.#onRemovedFromCluster(run);
       else
         this.#finishRun(
@@ -245,7 +246,7 @@ export class NodeProcess {
   /** The pid file lets the next supervisor find an orphaned node. On a full disk, the node runs without one. */
   #writePidFile(pid: number): void {
     try {
-      writeFileSync(join(this.#options.data, SUPERVISOR_FILES.pid), `${pid}\n`);
+      writeFileSync(join(this.#options.dataDirectory, SUPERVISOR_FILES.pid), `${pid}\n`);
     } catch {
       // A paused node without a pid file is still detected by its port.
     }
@@ -267,7 +268,7 @@ export class NodeProcess {
   #onReady(run: ProcessRun): void {
     if (this.#state !== 'starting') return;
     try {
-      this.#registry.markServed(this.#options.id);
+      this.#registry.markHasBeenReady(this.#options.id);
     } catch (error) {
       run.reportedError = {
         code: 'START_FAILED',
@@ -288,7 +289,7 @@ export class NodeProcess {
   #finishRun(run: ProcessRun, state: 'stopped' | 'killed' | 'failed', reason: string, error?: ConcordError): void {
     if (this.#currentRun !== run) return;
     this.#currentRun = null;
-    rmSync(join(this.#options.data, SUPERVISOR_FILES.pid), { force: true });
+    rmSync(join(this.#options.dataDirectory, SUPERVISOR_FILES.pid), { force: true });
     this.#setState(state, reason);
     const problem = `failed to start: ${reason === '' ? `it was ${state}` : reason}`;
     run.ready.reject(error ?? this.#createError(run.reportedError?.code ?? 'START_FAILED', problem));

@@ -71,7 +71,7 @@ export class LocalNodeRegistry {
     throw new ConcordError('START_FAILED', message, { details: { node: id, folder: directory } });
   }
 
-  markServed(id: string): void {
+  markHasBeenReady(id: string): void {
     if (this.all.some((node) => node.id === id && !node.born)) this.#update(id, { born: true });
   }
 
@@ -80,7 +80,7 @@ export class LocalNodeRegistry {
   }
 
   /** Forgets a node that failed to join the cluster. */
-  drop(id: string): void {
+  forgetFailedJoin(id: string): void {
     this.#save(this.all.filter((node) => node.id !== id));
   }
 

@@ -76,13 +76,13 @@ function splitAtSpaces(text: string): string[] {
 /** A node process that a dead supervisor may have left running, with the node's data directory. */
 interface OrphanedNode {
   readonly pid: number;
-  readonly data: string;
+  readonly dataDirectory: string;
 }
 
 /** Reads the pid file in a node's data directory. The process may have exited long ago. */
-export function findOrphan(data: string): OrphanedNode | null {
-  const pid = tryOr(() => Number(readFileSync(join(data, SUPERVISOR_FILES.pid), 'utf8')), 0);
-  return Number.isInteger(pid) && pid > 0 ? { pid, data } : null;
+export function findOrphan(dataDirectory: string): OrphanedNode | null {
+  const pid = tryOr(() => Number(readFileSync(join(dataDirectory, SUPERVISOR_FILES.pid), 'utf8')), 0);
+  return Number.isInteger(pid) && pid > 0 ? { pid, dataDirectory } : null;
 }
 
 export function listOrphans(directory: string): OrphanedNode[] {
@@ -90,8 +90,8 @@ export function listOrphans(directory: string): OrphanedNode[] {
 }
 
 /** Stops a node, and kills it after `grace_ms`. Resolves after its exit, to true if it was running. */
-export async function stopOrphanedNode({ pid, data }: OrphanedNode, grace_ms: number): Promise<boolean> {
-  const args = ['--data', data];
+export async function stopOrphanedNode({ pid, dataDirectory }: OrphanedNode, grace_ms: number): Promise<boolean> {
+  const args = ['--data', dataDirectory];
   const wasRunning = isRunningWithArgs(pid, args);
   await stopProcess(pid, args, grace_ms);
   return wasRunning;

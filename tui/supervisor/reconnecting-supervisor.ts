@@ -62,11 +62,11 @@ export class ReconnectingSupervisor implements Supervisor {
   /** Returns the supervisor or its successor. If there is none, returns the dead one, which rejects all requests. */
   async #getLiveSupervisor(shouldStart: boolean): Promise<Supervisor> {
     if (this.#supervisor.isDisconnected)
-      this.#offerSuccessor(await (shouldStart ? this.#source.findOrStart() : this.#source.findRunning()));
+      this.#adoptOrDetachSuccessor(await (shouldStart ? this.#source.findOrStart() : this.#source.findRunning()));
     return this.#supervisor;
   }
 
-  #offerSuccessor(next: AttachedSupervisor | null): void {
+  #adoptOrDetachSuccessor(next: AttachedSupervisor | null): void {
     if (next === null) return;
     // A concurrent call may already have attached to the successor.
     if (this.#isDetached || !this.#supervisor.isDisconnected) void next.detach();
@@ -88,7 +88,7 @@ export class ReconnectingSupervisor implements Supervisor {
     const timer = setTimeout(async () => {
       if (this.#isDetached || !this.#supervisor.isDisconnected) return;
       // Ignore attach errors while polling. The caller of the next request gets them.
-      this.#offerSuccessor(await this.#source.findRunning().catch(() => null));
+      this.#adoptOrDetachSuccessor(await this.#source.findRunning().catch(() => null));
       if (this.#supervisor.isDisconnected) this.#pollForSuccessor();
     }, this.#pollInterval_ms);
     timer.unref();

@@ -52,7 +52,7 @@ class SupervisorClient implements AttachedSupervisor {
   readonly #listeners = new Set<(nodes: readonly LocalNode[]) => void>();
   readonly #pendingById = new Map<number, Deferred<LocalNode>>();
   #nodes: readonly LocalNode[];
-  #isLast: boolean;
+  #isLastAttached: boolean;
   #lastRequestId = 0;
   #isDetaching = false;
   #isSupervisorLost = false;
@@ -62,7 +62,7 @@ class SupervisorClient implements AttachedSupervisor {
     this.#socket = socket;
     this.cluster = cluster;
     this.#nodes = nodes;
-    this.#isLast = last;
+    this.#isLastAttached = last;
     this.#closed = new Promise((resolve) => socket.once('close', () => resolve()));
   }
 
@@ -71,7 +71,7 @@ class SupervisorClient implements AttachedSupervisor {
   }
 
   get isLastAttached(): boolean {
-    return this.#isLast && !this.#isSupervisorLost;
+    return this.#isLastAttached && !this.#isSupervisorLost;
   }
 
   get isDisconnected(): boolean {
@@ -118,7 +118,7 @@ class SupervisorClient implements AttachedSupervisor {
   onMessage(message: SupervisorMessage): void {
     switch (message.type) {
       case 'nodes':
-        this.#isLast = message.last ?? true;
+        this.#isLastAttached = message.last ?? true;
         this.#publishNodeStates(message.nodes);
         break;
       case 'done':

@@ -52,13 +52,14 @@ export async function acquireSupervisorLock(directory: string, socket: string): 
     return false;
   const holder: SupervisorRecord = { pid: process.pid, socket, folder: directory, place: readNamespaces() };
   const newest = newestLockNumber(directory);
-  const file = lockFile(directory, newest + 1);
+  const file = lockFilePath(directory, newest + 1);
   // Overwriting the old file needs no free space. A cluster must start on a full disk so that data can be deleted.
-  if (newest > 0) renameSync(lockFile(directory, newest), file);
+  if (newest > 0) renameSync(lockFilePath(directory, newest), file);
   const text = JSON.stringify(holder);
   writeFileSync(file, text, { flag: newest > 0 ? 'r+' : 'w' });
   truncateSync(file, Buffer.byteLength(text));
-  for (const old of listLockNumbers(directory)) if (old <= newest) rmSync(lockFile(directory, old), { force: true });
+  for (const old of listLockNumbers(directory))
+    if (old <= newest) rmSync(lockFilePath(directory, old), { force: true });
   return true;
 }
 
@@ -67,7 +68,7 @@ function readNewestRecord(directory: string): SupervisorRecord | null {
     const number = newestLockNumber(directory);
     if (number === 0) return null;
     try {
-      return parseRecord(readFileSync(lockFile(directory, number), 'utf8'), directory);
+      return parseRecord(readFileSync(lockFilePath(directory, number), 'utf8'), directory);
     } catch (error) {
       // The supervisor that wrote the next lock file has removed this one, so retry.
       if (!(error instanceof Error && 'code' in error && error.code === 'ENOENT')) throw error;
@@ -101,6 +102,6 @@ function listLockNumbers(directory: string): number[] {
   return names.map((name) => Number(/^keeper\.(\d{1,9})\.lock$/.exec(name)?.[1] ?? 0)).filter((number) => number > 0);
 }
 
-function lockFile(directory: string, number: number): string {
+function lockFilePath(directory: string, number: number): string {
   return join(directory, `keeper.${number}.lock`);
 }

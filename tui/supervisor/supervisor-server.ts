@@ -19,7 +19,7 @@ export class SupervisorServer {
     this.#server = createServer((socket) => {
       const connection = new CliConnection(socket, host, {
         onAttach: () => this.broadcastStates(),
-        isLast: () => this.attachedCount === 1 && !host.shouldKeepNodesRunning(),
+        isLastAttached: () => this.attachedCount === 1 && !host.shouldKeepNodesRunning(),
         onDetachRequest: () => {
           if (!onDetach(this.attachedCount)) connection.close();
           this.broadcastStates();

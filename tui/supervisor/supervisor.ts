@@ -69,7 +69,7 @@ export class NodeSupervisor {
         },
         shouldKeepNodesRunning: () => this.#keepsNodesRunning,
       },
-      (remaining) => this.#onDetach(remaining),
+      (remaining) => this.#shutDownIfLastDetached(remaining),
     );
   }
 
@@ -128,7 +128,7 @@ export class NodeSupervisor {
       id,
       address,
       http,
-      data: join(directory, id),
+      dataDirectory: join(directory, id),
       cluster,
       joinArgs,
       script: nodeScript,
@@ -164,7 +164,7 @@ export class NodeSupervisor {
       return await this.#createProcess(node).perform('start');
     } catch (error) {
       if (error instanceof ConcordError && JOIN_FAILURE_CODES.has(error.code)) {
-        this.#registry.drop(id);
+        this.#registry.forgetFailedJoin(id);
         this.#nodes.delete(id);
         this.#onNodeChange();
       }
@@ -181,7 +181,7 @@ export class NodeSupervisor {
     return node.status;
   }
 
-  #onDetach(remaining: number): boolean {
+  #shutDownIfLastDetached(remaining: number): boolean {
     if (remaining === 0 && !this.#keepsNodesRunning) this.shutDown('the last CLI process detached');
     return this.#isStopping;
   }

@@ -138,7 +138,7 @@ export interface CliCommandSpec {
   readonly help: string;
   readonly details: string;
   readonly examples: readonly string[];
-  readonly tooManyMessage?: string;
+  readonly tooManyArgumentsMessage?: string;
   /** Advice that is appended to the error for an invalid file path, in case the user meant a cache key. */
   readonly badPathAdvice?: string;
 }

@@ -1,7 +1,7 @@
 /** Limits on command-line input. */
 
 /** Maximum number of rows that a listing can request, which is what a node returns in one response. */
-export const COUNT_MAX = 500;
+export const LISTED_ROWS_MAX = 500;
 
 export const DAY_MS = 86_400_000;
 
@@ -9,7 +9,7 @@ export const DAY_MS = 86_400_000;
 export const DURATION_MS_MAX = 2 ** 32 - 1;
 
 /** Maximum for long durations such as retention periods and delays: 100 years. */
-export const SPAN_MS_MAX = 36_500 * DAY_MS;
+export const LONG_DURATION_MS_MAX = 36_500 * DAY_MS;
 
 /** Maximum wait time, about 24 days, which is the limit of a Node.js timer. */
 export const WAIT_MS_MAX = 2 ** 31 - 1;

@@ -8,7 +8,9 @@ export interface UsageErrorHints {
 
 /** `position` is the zero-based index of the offending character in the line. */
 export function usageError(message: string, position: number, hints: UsageErrorHints = {}): ConcordError {
-  return new ConcordError('USAGE', withSuggestion(message, hints.suggestion), { details: details(position, hints) });
+  return new ConcordError('USAGE', withSuggestion(message, hints.suggestion), {
+    details: toErrorDetails(position, hints),
+  });
 }
 
 export function unknownCommandError(
@@ -23,7 +25,7 @@ export function unknownCommandError(
     : `unknown command ${quoteTruncated(command)}`;
   const message = advice === undefined ? withSuggestion(problem, suggestion) : `${problem}. ${advice}`;
   return new ConcordError('UNKNOWN_WORD', message, {
-    details: details(position, { suggestion }),
+    details: toErrorDetails(position, { suggestion }),
   });
 }
 
@@ -37,6 +39,6 @@ function withSuggestion(message: string, suggestion: string | undefined): string
   return suggestion === undefined ? message : `${message}; did you mean ${suggestion}?`;
 }
 
-function details(position: number, hints: UsageErrorHints): Record<string, unknown> {
+function toErrorDetails(position: number, hints: UsageErrorHints): Record<string, unknown> {
   return Object.fromEntries(Object.entries({ position, ...hints }).filter(([, value]) => value !== undefined));
 }

@@ -12,7 +12,14 @@ import { findClosestName } from './closest-name.js';
 import type { ArgumentKinds, ArgumentSpec, FlagSpec, MessageArgument } from './command-spec.js';
 import { readLiteral } from './json.js';
 import type { Token } from './lexer.js';
-import { COUNT_MAX, DAY_MS, DURATION_MS_MAX, SEMAPHORE_PERMITS_MAX, SPAN_MS_MAX, WAIT_MS_MAX } from './limits.js';
+import {
+  DAY_MS,
+  DURATION_MS_MAX,
+  LISTED_ROWS_MAX,
+  LONG_DURATION_MS_MAX,
+  SEMAPHORE_PERMITS_MAX,
+  WAIT_MS_MAX,
+} from './limits.js';
 import { readLockMode, readLockModes, readLockNames } from './locks.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from './names.js';
 import { parseBareNumber, parseJsonNumber } from './number.js';
@@ -65,7 +72,12 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
       if ('allowsEmpty' in parameter && token.form === 'string' && token.value === '') return '';
       return requireMaxLength(readText(token, parameter.name), LOCK_SERVICE.limits.note_length_max.value, token);
     case 'count':
-      return readInteger(token, parameter, 1, 'max' in parameter ? (parameter.max ?? COUNT_MAX) : COUNT_MAX);
+      return readInteger(
+        token,
+        parameter,
+        1,
+        'max' in parameter ? (parameter.max ?? LISTED_ROWS_MAX) : LISTED_ROWS_MAX,
+      );
     case 'permits':
       return readInteger(token, parameter, 0, SEMAPHORE_PERMITS_MAX);
     case 'version':
@@ -79,9 +91,9 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
     case 'duration':
       return readDuration(token, parameter.name, DURATION_MS_MAX);
     case 'span':
-      return readDuration(token, parameter.name, SPAN_MS_MAX);
+      return readDuration(token, parameter.name, LONG_DURATION_MS_MAX);
     case 'wait':
-      return Math.min(readDuration(token, parameter.name, SPAN_MS_MAX), WAIT_MS_MAX);
+      return Math.min(readDuration(token, parameter.name, LONG_DURATION_MS_MAX), WAIT_MS_MAX);
     case 'percent':
       return readPercent(token, parameter.name);
     case 'sides':

@@ -46,11 +46,11 @@ export function displayWidth(text: string): number {
 }
 
 /** The maximum UTF-16 length of a grapheme. Segmenting is slow, so only the part that can be displayed is segmented. */
-const GRAPHEME_UNITS_MAX = 10;
+const GRAPHEME_UTF16_LENGTH_MAX = 10;
 
 export function truncateEnd(text: string, width: number, ellipsis = '…'): string {
   if (width <= 0) return '';
-  const prefix = text.slice(0, GRAPHEME_UNITS_MAX * (width + 1));
+  const prefix = text.slice(0, GRAPHEME_UTF16_LENGTH_MAX * (width + 1));
   if (prefix.length === text.length && displayWidth(text) <= width) return text;
   const available = width - displayWidth(ellipsis);
   if (available < 0) return '';
@@ -65,7 +65,7 @@ export function truncateEnd(text: string, width: number, ellipsis = '…'): stri
 }
 
 export function truncateStart(text: string, width: number, ellipsis = '…'): string {
-  const end = text.slice(-GRAPHEME_UNITS_MAX * (width + 1));
+  const end = text.slice(-GRAPHEME_UTF16_LENGTH_MAX * (width + 1));
   if (end.length === text.length && displayWidth(text) <= width) return text;
   let usedWidth = displayWidth(ellipsis);
   let kept = '';
@@ -99,7 +99,7 @@ export function wrapText(text: string, width: number, lines_max: number): string
 }
 
 /** Wraps the whole text into lines of at most `width` cells, preferably after commas and spaces. */
-export function wrapAll(text: string, width: number): string[] {
+export function wrapWholeText(text: string, width: number): string[] {
   const lines: string[] = [];
   for (let at = 0; at < text.length; at += lines.at(-1)?.length ?? 1) {
     // Test one more character, which may be a combining mark on the last one.

@@ -32,6 +32,6 @@ export const systemClock = {
  * process, would keep running and the shell would wait for it. Returns when the group is resumed, or immediately if no
  * shell could resume it, because the system then ignores the signal. No SIGTSTP listener may be installed.
  */
-export function stopForeground(): void {
+export function suspendProcessGroup(): void {
   process.kill(0, 'SIGTSTP');
 }

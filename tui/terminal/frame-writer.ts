@@ -42,11 +42,11 @@ const PAINT_INTERVAL_MS_MIN = 33;
 const DEFAULT_SIZE = { columns: 80, rows: 24 };
 
 const CSI = '\u001b[';
-const SYNC_BEGIN = `${CSI}?2026h`;
-const SYNC_END = `${CSI}?2026l`;
+const SYNCHRONIZED_OUTPUT_BEGIN = `${CSI}?2026h`;
+const SYNCHRONIZED_OUTPUT_END = `${CSI}?2026l`;
 const HIDE_CURSOR = `${CSI}?25l`;
 const SHOW_CURSOR = `${CSI}?25h`;
-const CLEAR = `${CSI}0m${CSI}2J`;
+const CLEAR_SCREEN = `${CSI}0m${CSI}2J`;
 
 /** Paints only the differences between frames. Emits `resize` as Ink expects. */
 export class TtyFrameWriter extends EventEmitter implements FrameSink {
@@ -124,13 +124,14 @@ export class TtyFrameWriter extends EventEmitter implements FrameSink {
     this.#timer = null;
     if (!this.#isOpen) return;
     const rows = this.#frame.split('\n').slice(0, this.rows);
-    const changes = this.#needsClear ? CLEAR + diffRows([], rows) : diffRows(this.#paintedRows, rows);
+    const changes = this.#needsClear ? CLEAR_SCREEN + diffRows([], rows) : diffRows(this.#paintedRows, rows);
     if (changes === '' && isSamePosition(this.#cursor, this.#paintedCursor)) return;
     this.#needsClear = false;
     this.#paintedRows = rows;
     this.#paintedCursor = this.#cursor;
     this.#paintedAt = this.#clock.now();
-    const text = SYNC_BEGIN + HIDE_CURSOR + changes + showCursorAt(this.#cursor) + SYNC_END;
+    const text =
+      SYNCHRONIZED_OUTPUT_BEGIN + HIDE_CURSOR + changes + showCursorAt(this.#cursor) + SYNCHRONIZED_OUTPUT_END;
     if (!this.#terminal.write(text)) {
       this.#isAwaitingDrain = true;
       this.#terminal.once('drain', this.#onDrain);

@@ -69,28 +69,28 @@ export function decodeSequence(sequence: string): KeyEvent | null {
   if (!/^[\d;:]*$/.test(body)) return null;
   const [first = 0, second = 1] = body.split(';').map((part) => Number.parseInt(part, 10) || 0);
   const modifiers = Math.max(0, second - 1);
-  if (final === 'Z') return keyEvent('tab', SHIFT);
+  if (final === 'Z') return keyEvent('tab', SHIFT_BIT);
   if (final === 'u') return decodeCsiU(first, modifiers);
   if (final !== '~') return final === 'R' && body !== '' ? null : keyEvent(KEYS_BY_LETTER[final], modifiers);
   if (first === PASTE_BEGIN_CODE) return { kind: 'paste', text: '', isTruncated: false };
   return keyEvent(KEYS_BY_NUMBER[first], modifiers);
 }
 
-const SHIFT = 1;
-const ALT = 2;
-const CTRL = 4;
+const SHIFT_BIT = 1;
+const ALT_BIT = 2;
+const CTRL_BIT = 4;
 
 function keyEvent(name: string | undefined, modifiers: number): KeyEvent | null {
   if (name === undefined) return null;
-  const prefix = `${modifiers & CTRL ? 'ctrl+' : ''}${modifiers & ALT ? 'alt+' : ''}${modifiers & SHIFT ? 'shift+' : ''}`;
+  const prefix = `${modifiers & CTRL_BIT ? 'ctrl+' : ''}${modifiers & ALT_BIT ? 'alt+' : ''}${modifiers & SHIFT_BIT ? 'shift+' : ''}`;
   return { kind: 'key', name: prefix + name };
 }
 
 function decodeCsiU(code: number, modifiers: number): KeyEvent | null {
   const named = KEYS_BY_CODE_POINT[code];
-  if (named !== undefined && (named !== 'space' || modifiers > SHIFT)) return keyEvent(named, modifiers);
+  if (named !== undefined && (named !== 'space' || modifiers > SHIFT_BIT)) return keyEvent(named, modifiers);
   if (code < 0x20 || code > 0x10ffff || (code >= 0xd800 && code < 0xe000)) return null;
   const character = String.fromCodePoint(code);
-  if (modifiers > SHIFT) return keyEvent(character, modifiers);
-  return { kind: 'text', text: modifiers === SHIFT ? character.toUpperCase() : character };
+  if (modifiers > SHIFT_BIT) return keyEvent(character, modifiers);
+  return { kind: 'text', text: modifiers === SHIFT_BIT ? character.toUpperCase() : character };
 }

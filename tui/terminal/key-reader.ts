@@ -15,7 +15,7 @@ interface DecodeStep {
   readonly event: KeyEvent | null;
 }
 
-const INCOMPLETE = 'wait';
+const INCOMPLETE_INPUT = 'wait';
 
 export class TtyKeyReader {
   #buffered: Buffer = Buffer.alloc(0);
@@ -59,7 +59,7 @@ export class TtyKeyReader {
         continue;
       }
       const step = readNextEvent(this.#buffered, at, isFinal);
-      if (step === INCOMPLETE) break;
+      if (step === INCOMPLETE_INPUT) break;
       at += step.consumed;
       if (step.event === null) continue;
       if (step.event.kind === 'paste') this.#paste = { chunks: [], bytes: 0, isTruncated: false };
@@ -106,7 +106,7 @@ function appendEvent(events: KeyEvent[], event: KeyEvent): void {
   }
 }
 
-function readNextEvent(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE {
+function readNextEvent(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE_INPUT {
   const byte = buffer[at] ?? 0;
   if (byte === ESC) return readEscape(buffer, at, isFinal);
   if (byte < 0x20 || byte === 0x7f) return readControl(buffer, at);
@@ -136,7 +136,7 @@ function readControl(buffer: Buffer, at: number): DecodeStep {
 }
 
 /** Reads a run of printable ASCII or one UTF-8 character. Invalid bytes become replacement characters. */
-function readText(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE {
+function readText(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE_INPUT {
   const byte = buffer[at] ?? 0;
   if (byte < 0x80) {
     let end = at + 1;
@@ -146,7 +146,7 @@ function readText(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | ty
   const length = byte >= 0xf0 ? 4 : byte >= 0xe0 ? 3 : byte >= 0xc2 ? 2 : 1;
   let end = at + 1;
   while (end < at + length && end < buffer.length && isContinuation(buffer[end] ?? 0)) end++;
-  if (end === buffer.length && end < at + length && !isFinal) return INCOMPLETE;
+  if (end === buffer.length && end < at + length && !isFinal) return INCOMPLETE_INPUT;
   const text = buffer.toString('utf8', at, end);
   const isC1 = text >= '\u0080' && text <= '\u009f';
   return { consumed: end - at, event: isC1 ? null : { kind: 'text', text } };
@@ -160,24 +160,24 @@ function isContinuation(byte: number): boolean {
   return (byte & 0xc0) === 0x80;
 }
 
-function readEscape(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE {
+function readEscape(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE_INPUT {
   const next = buffer[at + 1];
-  if (next === undefined) return isFinal ? { consumed: 1, event: { kind: 'key', name: 'escape' } } : INCOMPLETE;
+  if (next === undefined) return isFinal ? { consumed: 1, event: { kind: 'key', name: 'escape' } } : INCOMPLETE_INPUT;
   const introducer = String.fromCharCode(next);
-  let step: DecodeStep | typeof INCOMPLETE = INCOMPLETE;
+  let step: DecodeStep | typeof INCOMPLETE_INPUT = INCOMPLETE_INPUT;
   if (introducer === '[') step = readCsi(buffer, at);
   else if (introducer === 'O') step = readSs3(buffer, at);
   else if (']PX^_'.includes(introducer)) step = skipControlString(buffer, at);
   else return readAlt(buffer, at, isFinal);
   // If nothing follows the character after ESC, it starts no control sequence: the user typed Alt plus that key.
-  if (step === INCOMPLETE && isFinal) return { consumed: 2, event: { kind: 'key', name: `alt+${introducer}` } };
+  if (step === INCOMPLETE_INPUT && isFinal) return { consumed: 2, event: { kind: 'key', name: `alt+${introducer}` } };
   return step;
 }
 
 /** ESC followed by another key means Alt plus that key. */
-function readAlt(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE {
+function readAlt(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE_INPUT {
   const step = readNextEvent(buffer, at + 1, isFinal);
-  if (step === INCOMPLETE) return INCOMPLETE;
+  if (step === INCOMPLETE_INPUT) return INCOMPLETE_INPUT;
   const { event } = step;
   if (event === null || event.kind === 'paste') return { consumed: 1, event: { kind: 'key', name: 'escape' } };
   if (event.kind === 'key') return { consumed: step.consumed + 1, event: { kind: 'key', name: withAlt(event.name) } };
@@ -192,21 +192,21 @@ function withAlt(name: string): string {
 }
 
 /** Reads a CSI sequence: ESC [, parameters, intermediate bytes and a final byte. */
-function readCsi(buffer: Buffer, at: number): DecodeStep | typeof INCOMPLETE {
+function readCsi(buffer: Buffer, at: number): DecodeStep | typeof INCOMPLETE_INPUT {
   // The Linux console sends ESC [ [ A for F1; old mouse reports are ESC [ M and three bytes.
   const first = buffer[at + 2];
-  if (first === 0x5b) return buffer.length > at + 3 ? finishSequence(buffer, at, at + 3) : INCOMPLETE;
-  if (first === 0x4d) return buffer.length >= at + 6 ? { consumed: 6, event: null } : INCOMPLETE;
+  if (first === 0x5b) return buffer.length > at + 3 ? finishSequence(buffer, at, at + 3) : INCOMPLETE_INPUT;
+  if (first === 0x4d) return buffer.length >= at + 6 ? { consumed: 6, event: null } : INCOMPLETE_INPUT;
   for (let end = at + 2; end < buffer.length; end++) {
     const byte = buffer[end] ?? 0;
     if (byte >= 0x40 && byte <= 0x7e) return finishSequence(buffer, at, end);
     if (byte < 0x20 || byte > 0x7e || end - at > SEQUENCE_BYTES_MAX) return { consumed: end - at, event: null };
   }
-  return INCOMPLETE;
+  return INCOMPLETE_INPUT;
 }
 
-function readSs3(buffer: Buffer, at: number): DecodeStep | typeof INCOMPLETE {
-  return buffer.length > at + 2 ? finishSequence(buffer, at, at + 2) : INCOMPLETE;
+function readSs3(buffer: Buffer, at: number): DecodeStep | typeof INCOMPLETE_INPUT {
+  return buffer.length > at + 2 ? finishSequence(buffer, at, at + 2) : INCOMPLETE_INPUT;
 }
 
 function finishSequence(buffer: Buffer, at: number, end: number): DecodeStep {
@@ -215,15 +215,15 @@ function finishSequence(buffer: Buffer, at: number, end: number): DecodeStep {
 }
 
 /** Skips a response string from the terminal (OSC, DCS and so on) up to its terminator, BEL or ESC \. */
-function skipControlString(buffer: Buffer, at: number): DecodeStep | typeof INCOMPLETE {
+function skipControlString(buffer: Buffer, at: number): DecodeStep | typeof INCOMPLETE_INPUT {
   for (let end = at + 2; end < buffer.length; end++) {
     const byte = buffer[end] ?? 0;
     if (byte === 7) return { consumed: end + 1 - at, event: null };
     if (byte === ESC) {
-      if (end + 1 === buffer.length) return INCOMPLETE;
+      if (end + 1 === buffer.length) return INCOMPLETE_INPUT;
       return { consumed: buffer[end + 1] === 0x5c ? end + 2 - at : end - at, event: null };
     }
     if (end - at > SEQUENCE_BYTES_MAX) return { consumed: end - at, event: null };
   }
-  return INCOMPLETE;
+  return INCOMPLETE_INPUT;
 }

@@ -5,7 +5,7 @@
 
 import { constants } from 'node:os';
 import { debounceSignal } from '../../protocol/platform/signal-debounce.js';
-import { stopForeground } from './environment.js';
+import { suspendProcessGroup } from './environment.js';
 import type { FrameClock } from './frame-writer.js';
 import type { KeyEvent } from './key-event.js';
 import { TtyKeyReader } from './key-reader.js';
@@ -19,7 +19,7 @@ const ESCAPE_TIMEOUT_MS = 50;
 /** A bracketed paste is treated as complete if no more input arrives for this long. */
 const PASTE_TIMEOUT_MS = 2000;
 /** Terminals drop control sequences over 100,000 bytes. This much clipboard text fits into one as base64. */
-const COPY_BYTES_MAX = 74_994;
+const CLIPBOARD_BYTES_MAX = 74_994;
 const BUFFERED_STDERR_WRITES_MAX = 200;
 
 /** Signals that terminate a process but can be handled first. */
@@ -60,10 +60,10 @@ export class TtyMode {
     process.stdin.on('data', this.#onData);
     process.stdin.on('end', this.#onHangup);
     process.stdin.on('error', this.#onHangup);
-    process.stdout.on('error', ignore);
+    process.stdout.on('error', ignoreStdoutError);
     process.on('exit', this.#onExit);
     process.on('uncaughtExceptionMonitor', this.#onExit);
-    process.on('SIGTSTP', this.#onStop);
+    process.on('SIGTSTP', this.#onSigtstp);
     process.on('SIGCONT', this.#onResume);
     process.on('SIGWINCH', this.#onResize);
     for (const [signal, handler] of this.#signalHandlers) process.on(signal, handler);
@@ -79,7 +79,7 @@ export class TtyMode {
     process.stdin.off('end', this.#onHangup);
     process.off('exit', this.#onExit);
     process.off('uncaughtExceptionMonitor', this.#onExit);
-    process.off('SIGTSTP', this.#onStop);
+    process.off('SIGTSTP', this.#onSigtstp);
     process.off('SIGCONT', this.#onResume);
     process.off('SIGWINCH', this.#onResize);
     for (const line of this.#handlers.exitLines()) process.stdout.write(`${line}\n`);
@@ -89,7 +89,7 @@ export class TtyMode {
   /** Copies text to the terminal's clipboard with OSC 52, even over SSH. Returns false if it is too long. */
   copy(text: string): boolean {
     const bytes = Buffer.from(text);
-    if (bytes.length > COPY_BYTES_MAX) return false;
+    if (bytes.length > CLIPBOARD_BYTES_MAX) return false;
     process.stdout.write(`\u001b]52;c;${bytes.toString('base64')}\u0007`);
     return true;
   }
@@ -98,14 +98,14 @@ export class TtyMode {
   readonly suspend = (): void => {
     if (this.#state !== 'open') return;
     this.#restoreTerminal();
-    process.off('SIGTSTP', this.#onStop);
-    stopForeground();
-    process.on('SIGTSTP', this.#onStop);
+    process.off('SIGTSTP', this.#onSigtstp);
+    suspendProcessGroup();
+    process.on('SIGTSTP', this.#onSigtstp);
     this.#onResume();
   };
 
   /** Handles a SIGTSTP from another process. */
-  readonly #onStop = (): void => {
+  readonly #onSigtstp = (): void => {
     if (this.#state !== 'open') return;
     this.#restoreTerminal();
     this.#state = 'stopped';
@@ -190,4 +190,4 @@ function setRawMode(isEnabled: boolean): void {
   }
 }
 
-function ignore(): void {}
+function ignoreStdoutError(): void {}

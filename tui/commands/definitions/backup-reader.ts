@@ -11,7 +11,7 @@ import type { CommandCall } from '../../connection/command-call.js';
 import { ProgressMeter } from './progress-meter.js';
 
 /** Backups are throttled so that they do not slow down client commands. */
-const BYTES_PER_S_MAX = 24 << 20;
+const BACKUP_BYTES_PER_S_MAX = 24 << 20;
 const RETRY_DELAY_MS = 100;
 const UNAVAILABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'NOT_LEADER',
@@ -23,7 +23,7 @@ const UNAVAILABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'TIMEOUT',
 ]);
 /** An unanswered probe is resent after this time, because another node may have become the leader. */
-const PROBE_TIMEOUT_MS = 2000;
+const LEADER_PROBE_TIMEOUT_MS = 2000;
 
 interface BackupStartResponse {
   readonly reading: number;
@@ -95,7 +95,7 @@ export class ClusterBackupReader {
 
   async #isAvailable(group: string): Promise<boolean> {
     try {
-      return (await this.#callLeader(group, { probe: group }, PROBE_TIMEOUT_MS)) !== null;
+      return (await this.#callLeader(group, { probe: group }, LEADER_PROBE_TIMEOUT_MS)) !== null;
     } catch (error) {
       // Release 0.2.0 has no probes, so an unavailable Raft group is only detected when it is read.
       if (error instanceof ConcordError && error.code === 'INVALID') return true;
@@ -173,7 +173,7 @@ export class ClusterBackupReader {
   /** Delays `piece` of the archive as needed to stay below `BYTES_PER_S_MAX`, and reports progress. */
   async #throttle(piece: Buffer): Promise<Buffer> {
     this.bytes += piece.length;
-    const ahead_ms = (this.bytes / BYTES_PER_S_MAX) * 1000 - (performance.now() - this.#startedAt);
+    const ahead_ms = (this.bytes / BACKUP_BYTES_PER_S_MAX) * 1000 - (performance.now() - this.#startedAt);
     if (ahead_ms > 1) await sleep(ahead_ms);
     const text = this.#meter.update(performance.now(), { bytes: this.bytes, total: null });
     if (text !== null) this.#call.updateMeter(text);

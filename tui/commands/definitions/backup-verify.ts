@@ -79,7 +79,7 @@ async function restoreInChild(
   }
   try {
     const output = Promise.all([text(child.stdout as Readable), text(child.stderr as Readable), childClosed]);
-    const [json, errors, [code, signal]] = await call.abortable(output, true);
+    const [json, errors, [code, signal]] = await call.awaitOrCancel(output, true);
     if (readError !== undefined)
       throw new ConcordError('LOCAL_FILE', `${file} cannot be read: ${describeSystemError(readError)}`);
     if (code === 0) return JSON.parse(json) as BackupContents;

@@ -113,7 +113,7 @@ async function runBackup(
     notes.push(
       `no node could supply ${missing} of ${chunks + missing} file chunks, so the backup lacks them: run \`verify\` to list the affected files`,
     );
-  if (missing === 0 && missingShards.length === 0) notes.push(...(await recordCompletion(cluster, call)));
+  if (missing === 0 && missingShards.length === 0) notes.push(...(await recordBackupTime(cluster, call)));
   return {
     result: { file: target.file, bytes, groups, chunks, missing, missing_shards: missingShards },
     ...(notes.length === 0 ? {} : { notes }),
@@ -121,7 +121,7 @@ async function runBackup(
 }
 
 /** Updates the last-backup metric. The backup is valid even if that fails, so a failure only returns a note. */
-async function recordCompletion(cluster: Cluster, call: CommandCall): Promise<string[]> {
+async function recordBackupTime(cluster: Cluster, call: CommandCall): Promise<string[]> {
   try {
     await cluster.command('backup.done', [Date.now()], call.callOptions(undefined));
     return [];

@@ -10,9 +10,9 @@ import { defineCommand } from './define-command.js';
 import { fetchClientNames } from './list-sessions.js';
 import { markFailedNodes, PARTIAL_HELP } from './partial-results.js';
 
-const key = { name: 'key', kind: 'key', help: 'the name of the key' } as const;
-const value = { name: 'value', kind: 'value', help: 'the value to store under the key' } as const;
-const ifVersion = {
+const KEY_ARGUMENT = { name: 'key', kind: 'key', help: 'the name of the key' } as const;
+const VALUE_ARGUMENT = { name: 'value', kind: 'value', help: 'the value to store under the key' } as const;
+const IF_VERSION_FLAG = {
   name: 'if-version',
   kind: 'version',
   help: 'change the key only if it has this version; 0: only if the key does not exist',
@@ -38,7 +38,7 @@ type ReportedCacheLine = readonly [key: string, mesiState: MesiState, version: n
 export const CACHE_COMMANDS = {
   read: defineCommand({
     section: 'cache',
-    arguments: [key],
+    arguments: [KEY_ARGUMENT],
     flags: [
       {
         name: 'full',
@@ -67,9 +67,9 @@ export const CACHE_COMMANDS = {
   }),
   write: defineCommand({
     section: 'cache',
-    arguments: [key, value],
+    arguments: [KEY_ARGUMENT, VALUE_ARGUMENT],
     flags: [
-      ifVersion,
+      IF_VERSION_FLAG,
       {
         name: 'durability',
         kind: 'durability',
@@ -89,7 +89,7 @@ export const CACHE_COMMANDS = {
       'write stock {a: 5} --if-version 3',
       'write seat 12 --expire 5m',
     ],
-    tooManyMessage:
+    tooManyArgumentsMessage:
       '`write` takes one key and one value. Quote a string that contains spaces. To set an expiry, add --expire 60s',
     format: 'record',
     async run({ arguments: { key, value }, flags }, call) {
@@ -108,7 +108,7 @@ export const CACHE_COMMANDS = {
   cas: defineCommand({
     section: 'cache',
     arguments: [
-      key,
+      KEY_ARGUMENT,
       {
         name: 'old',
         kind: 'value',
@@ -135,15 +135,15 @@ export const CACHE_COMMANDS = {
   }),
   del: defineCommand({
     section: 'cache',
-    arguments: [key],
-    flags: [ifVersion],
+    arguments: [KEY_ARGUMENT],
+    flags: [IF_VERSION_FLAG],
     supportsFence: true,
     effect: 'changes',
     returns: '{key, version}',
     help: 'delete a key',
     details: 'If the key does not exist, nothing changes and the JSON reply has "found": false.',
     examples: ['del city', 'del city --if-version 3'],
-    tooManyMessage: '`del` deletes one key: run it once for each key',
+    tooManyArgumentsMessage: '`del` deletes one key: run it once for each key',
     format: 'record',
     async run({ arguments: { key }, flags }, call) {
       if (!flags['if-version']) {
@@ -165,7 +165,7 @@ export const CACHE_COMMANDS = {
   }),
   evict: defineCommand({
     section: 'cache',
-    arguments: [key],
+    arguments: [KEY_ARGUMENT],
     flags: [],
     effect: 'changes',
     returns: '{key, state}',
@@ -211,7 +211,7 @@ export const CACHE_COMMANDS = {
   }),
   line: defineCommand({
     section: 'cache',
-    arguments: [key],
+    arguments: [KEY_ARGUMENT],
     flags: [],
     effect: 'reads',
     returns: '{key, group, owner, backup, sharers, version, waiting, states}',

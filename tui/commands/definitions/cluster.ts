@@ -17,7 +17,7 @@ import { describeProblems } from '../../health/problems.js';
 import { fetchSettledStatus } from '../../health/settled-status.js';
 import { groupRows, memberQuorum, type NodeRow, nodeRows } from '../../health/status-rows.js';
 import { escapeHidden } from '../../syntax/format-value.js';
-import { COUNT_MAX } from '../../syntax/limits.js';
+import { LISTED_ROWS_MAX } from '../../syntax/limits.js';
 import { defineCommand } from './define-command.js';
 import { listSessions } from './list-sessions.js';
 import { addNode, removeNode } from './members.js';
@@ -25,8 +25,8 @@ import { buildMetricTable, fetchMetrics } from './metric-table.js';
 import { omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-summary.js';
 import { formatToleranceLines } from './tolerance-text.js';
 
-const node = { name: 'node', kind: 'node', help: 'the node ID' } as const;
-const group = {
+const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID' } as const;
+const GROUP_FLAG = {
   name: 'group',
   kind: 'group',
   help: 'the Raft group: `c` (the coordination group) or a shard such as `s0` (default: the group selected with the `focus` command)',
@@ -62,7 +62,7 @@ export const CLUSTER_COMMANDS = {
       const groupSummary = typeof groups === 'string' ? groups : groups.length;
       return `${quorum.up} of ${pluralize(quorum.of, 'node')} up; groups: ${groupSummary}`;
     },
-    showsRows: true,
+    showsResultRows: true,
     screenResult: (result) => ({
       ...summarizeStatus(result),
       nodes: omitEmptyZones(result.nodes),
@@ -97,7 +97,7 @@ export const CLUSTER_COMMANDS = {
     section: 'cluster',
     synonyms: ['members', 'peers', 'ps'],
     arguments: [],
-    flags: [group],
+    flags: [GROUP_FLAG],
     effect: 'reads',
     returns: '[{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}]',
     help: 'list the nodes with their state and Raft role',
@@ -113,8 +113,8 @@ export const CLUSTER_COMMANDS = {
   }),
   node: defineCommand({
     section: 'cluster',
-    arguments: [node],
-    flags: [group],
+    arguments: [NODE_ARGUMENT],
+    flags: [GROUP_FLAG],
     effect: 'reads',
     returns: '{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}',
     help: 'show the state and Raft role of one node',
@@ -194,12 +194,15 @@ export const CLUSTER_COMMANDS = {
       {
         name: 'n',
         kind: 'count',
-        help: `the number of log entries to show, at most ${COUNT_MAX}`,
+        help: `the number of log entries to show, at most ${LISTED_ROWS_MAX}`,
         optional: true,
         default: 20,
       },
     ],
-    flags: [{ name: 'from', kind: 'index', help: 'start at this log index (default: show the newest entries)' }, group],
+    flags: [
+      { name: 'from', kind: 'index', help: 'start at this log index (default: show the newest entries)' },
+      GROUP_FLAG,
+    ],
     effect: 'reads',
     returns: '[{index, term, kind, session, command, bytes, on}]',
     help: 'show entries of the Raft log',
@@ -244,10 +247,10 @@ export const CLUSTER_COMMANDS = {
   transfer: defineCommand({
     section: 'cluster',
     synonyms: ['stepdown', 'elect'],
-    arguments: [node],
+    arguments: [NODE_ARGUMENT],
     flags: [
       { name: 'all', kind: 'switch', help: 'make the node the leader of every Raft group in which it is a voter' },
-      group,
+      GROUP_FLAG,
     ],
     effect: 'changes',
     returns: '{group, from, to, term}',
@@ -288,7 +291,7 @@ export const CLUSTER_COMMANDS = {
   remove: defineCommand({
     section: 'cluster',
     synonyms: ['leave', 'forget'],
-    arguments: [node],
+    arguments: [NODE_ARGUMENT],
     flags: [
       {
         name: 'force',
@@ -357,7 +360,7 @@ function getStatusNotes(status: ClusterStatus): Pick<CommandOutcome, 'notes'> {
   return notes.length === 0 ? {} : { notes };
 }
 
-interface TransferResult {
+interface LeaderTransferResult {
   readonly group: string;
   readonly from: string;
   readonly to: string;
@@ -369,7 +372,7 @@ async function transferLeadership(
   to: string,
   { group: groupName, all }: { readonly group?: string; readonly all?: true },
   call: CommandCall,
-): Promise<CommandOutcome<TransferResult | TransferResult[]>> {
+): Promise<CommandOutcome<LeaderTransferResult | LeaderTransferResult[]>> {
   const cluster = await call.cluster();
   requireNode(to, cluster.members);
   const status = await fetchSettledStatus(call);
@@ -377,13 +380,13 @@ async function transferLeadership(
     const leader = findLeaderId(status, group);
     if (leader === null) throw new ConcordError('NO_LEADER', `${group} has no leader`, { details: { group } });
     const receipt = await cluster.admin('transfer', { group, to }, call.callOptions(leader));
-    return outcomeOf(receipt, receipt.value as TransferResult);
+    return outcomeOf(receipt, receipt.value as LeaderTransferResult);
   };
   if (all !== true) {
     const group = await resolveGroupOrFocus(groupName, call);
     return { ...(await transferGroup(group)), group };
   }
-  const results: TransferResult[] = [];
+  const results: LeaderTransferResult[] = [];
   for (const group of status.groups) {
     const { id = to, state } = findLeader(status, group) ?? {};
     if (id !== to && state?.voters.includes(to)) results.push((await transferGroup(group)).result);

@@ -37,14 +37,14 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   successText?(result: NonNullable<R>, command: CommandInput<A, F>, node: string | null): string;
   notFoundText?(command: CommandInput<A, F>): string;
   /** If true, the TUI shows the result's rows below the success message. */
-  readonly showsRows?: true;
+  readonly showsResultRows?: true;
   screenResult?(result: NonNullable<R>): unknown;
   /** The command can block. If it is cancelled, anything granted to it is released, so it has no effect. */
   readonly canBlock?: true;
   /** True if the command writes a binary stream to standard output. Its reply then goes to standard error. */
   ownsOutput?(command: CommandInput<A, F>): boolean;
   /** True if the command removes its result from a queue, so that the reply is the only remaining copy. */
-  isOnlyCopy?(flags: ParsedFlags<F>): boolean;
+  isReplyOnlyCopy?(flags: ParsedFlags<F>): boolean;
   /** Returns the receipts of the messages that the command consumed and that this session must ack or nack. */
   consumedReceipts?(result: NoInfer<R>): readonly string[];
   settledDeliveries?(command: CommandInput<A, F>): readonly DeliveryReceipt[];

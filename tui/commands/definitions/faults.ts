@@ -8,7 +8,7 @@ import { type ClusterStatus, fetchClusterStatus, type MemberStatus } from '../..
 import { formatList } from '../../syntax/names.js';
 import { defineCommand } from './define-command.js';
 
-const node = { name: 'node', kind: 'node', help: 'the node ID' } as const;
+const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID' } as const;
 
 const FAULTS_FORMAT = { description: 'a table, or `no faults`', text: formatFaults } as const;
 const NEEDS_FAULTS_HELP =
@@ -63,7 +63,10 @@ export const FAULT_COMMANDS = {
   slow: defineCommand({
     section: 'nodes',
     synonyms: ['lag', 'latency'],
-    arguments: [node, { name: 'time', kind: 'duration', help: 'the latency to add; 0 removes the added latency' }],
+    arguments: [
+      NODE_ARGUMENT,
+      { name: 'time', kind: 'duration', help: 'the latency to add; 0 removes the added latency' },
+    ],
     flags: [
       {
         name: 'disk',
@@ -86,7 +89,7 @@ export const FAULT_COMMANDS = {
   lose: defineCommand({
     section: 'nodes',
     arguments: [
-      node,
+      NODE_ARGUMENT,
       {
         name: 'part',
         kind: 'percent',
@@ -107,7 +110,7 @@ export const FAULT_COMMANDS = {
   }),
   fill: defineCommand({
     section: 'nodes',
-    arguments: [node],
+    arguments: [NODE_ARGUMENT],
     flags: [],
     effect: 'changes',
     returns: '{faults}',
@@ -122,7 +125,11 @@ export const FAULT_COMMANDS = {
     section: 'nodes',
     arguments: [
       { name: 'operation', kind: 'text', help: 'the name of a wire protocol operation, such as queue.produce' },
-      { ...node, help: 'the node on which the operation throws (default: all nodes that are up)', optional: true },
+      {
+        ...NODE_ARGUMENT,
+        help: 'the node on which the operation throws (default: all nodes that are up)',
+        optional: true,
+      },
     ],
     flags: [],
     effect: 'changes',
@@ -144,7 +151,7 @@ export const FAULT_COMMANDS = {
     synonyms: ['reconnect', 'unpartition', 'mend'],
     arguments: [
       {
-        ...node,
+        ...NODE_ARGUMENT,
         help: 'remove only the faults of this node and of the links to it (default: all nodes)',
         optional: true,
       },
@@ -161,7 +168,7 @@ export const FAULT_COMMANDS = {
   }),
   faults: defineCommand({
     section: 'nodes',
-    arguments: [{ ...node, help: 'list only the faults of this node (default: all nodes)', optional: true }],
+    arguments: [{ ...NODE_ARGUMENT, help: 'list only the faults of this node (default: all nodes)', optional: true }],
     flags: [],
     effect: 'reads',
     returns: '{faults}',
@@ -217,7 +224,7 @@ async function healFaults(node: string | undefined, call: CommandCall): Promise<
     argument: { peers: node === undefined || node === id ? null : [node] },
   }));
   const result = await sendFaultRequests('heal', requests, status, call);
-  const unresponsive = await findUnresponsive(status, call);
+  const unresponsive = await findUnresponsiveNodes(status, call);
   const unhealed = unresponsive.filter((id) => node === undefined || node === id);
   if (unhealed.length === 0) return { result };
   throw new ConcordError(
@@ -229,7 +236,7 @@ async function healFaults(node: string | undefined, call: CommandCall): Promise<
   );
 }
 
-async function findUnresponsive(status: ClusterStatus, call: CommandCall): Promise<string[]> {
+async function findUnresponsiveNodes(status: ClusterStatus, call: CommandCall): Promise<string[]> {
   const { members } = await call.cluster();
   const connected = new Set(members.filter((member) => member.connected).map(({ id }) => id));
   return status.members

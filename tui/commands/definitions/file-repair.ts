@@ -6,12 +6,17 @@ import { isStoppedOrPaused } from '../../health/cluster-status.js';
 import { compareNames, formatList } from '../../syntax/names.js';
 import { defineCommand } from './define-command.js';
 
-const path = { name: 'path', kind: 'file', help: 'check only this file (default: all files)', optional: true } as const;
+const PATH_ARGUMENT = {
+  name: 'path',
+  kind: 'file',
+  help: 'check only this file (default: all files)',
+  optional: true,
+} as const;
 
 const RESULT_FIELDS_HELP =
   '\n`checked`: the number of file chunks checked.\n`bad`: the number of missing or corrupt chunks.\n`repaired`: the number of chunks restored from another node.\n`bytes`: the number of bytes checked.';
-const FAILURE_CONDITION = 'a chunk is still missing or corrupt, or a node could not be reached';
-const RESULT_SHAPE = '[{node, checked, bad, repaired, bytes}]';
+const CHECK_FAILURE_HELP = 'a chunk is still missing or corrupt, or a node could not be reached';
+const CHECK_RESULT_SHAPE = '[{node, checked, bad, repaired, bytes}]';
 
 interface FileCheckProgress {
   readonly checked: number;
@@ -24,11 +29,11 @@ interface FileCheckProgress {
 export const FILE_REPAIR_COMMANDS = {
   verify: defineCommand({
     section: 'files',
-    arguments: [path],
+    arguments: [PATH_ARGUMENT],
     flags: [],
     effect: 'reads',
-    returns: RESULT_SHAPE,
-    failsIf: FAILURE_CONDITION,
+    returns: CHECK_RESULT_SHAPE,
+    failsIf: CHECK_FAILURE_HELP,
     help: 'check the stored files on every node for corruption',
     details: `Reports problems without repairing them.${RESULT_FIELDS_HELP}`,
     examples: ['verify', 'verify docs/notes.txt @n2'],
@@ -37,11 +42,11 @@ export const FILE_REPAIR_COMMANDS = {
   }),
   repair: defineCommand({
     section: 'files',
-    arguments: [path],
+    arguments: [PATH_ARGUMENT],
     flags: [],
     effect: 'changes',
-    returns: RESULT_SHAPE,
-    failsIf: FAILURE_CONDITION,
+    returns: CHECK_RESULT_SHAPE,
+    failsIf: CHECK_FAILURE_HELP,
     help: 'check files and restore corrupt chunks from other nodes',
     details: `Nodes also repair automatically: immediately when they read a corrupt chunk, and gradually for all other chunks.${RESULT_FIELDS_HELP}`,
     examples: ['repair', 'repair docs/notes.txt'],
@@ -64,8 +69,8 @@ export const FILE_REPAIR_COMMANDS = {
     ],
     flags: [],
     effect: 'changes',
-    returns: RESULT_SHAPE,
-    failsIf: FAILURE_CONDITION,
+    returns: CHECK_RESULT_SHAPE,
+    failsIf: CHECK_FAILURE_HELP,
     help: 'scan all files on every node and repair them',
     details: RESULT_FIELDS_HELP.trimStart(),
     examples: ['scrub', 'scrub light @n2'],

@@ -22,25 +22,29 @@ import { ProgressMeter } from './progress-meter.js';
 
 const STDOUT_PATHS: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/1']);
 
-const INLINE_BYTES_MAX = 1_000_000;
+const INLINE_FILE_BYTES_MAX = 1_000_000;
 
-const path = {
+const PATH_ARGUMENT = {
   name: 'path',
   kind: 'file',
   help: 'the path of the file in the cluster, such as docs/notes.txt',
 } as const;
-const local = { name: 'local', kind: 'path', help: 'the local file to upload; - for standard input' } as const;
-const version = {
+const LOCAL_FILE_ARGUMENT = {
+  name: 'local',
+  kind: 'path',
+  help: 'the local file to upload; - for standard input',
+} as const;
+const VERSION_FLAG = {
   name: 'version',
   kind: 'version',
   help: 'the file version to read, as listed by `versions` (default: the newest)',
 } as const;
-const ifVersion = {
+const IF_VERSION_FLAG = {
   name: 'if-version',
   kind: 'version',
   help: 'change the file only if it has this version; 0: only if the file does not exist',
 } as const;
-const copies = {
+const COPIES_FLAG = {
   name: 'w',
   kind: 'choice',
   help: 'how many nodes must store the file before the command returns: quorum (a majority) or all (default: quorum)',
@@ -50,11 +54,11 @@ const copies = {
 export const FILE_COMMANDS = {
   put: defineCommand({
     section: 'files',
-    arguments: [local, path],
+    arguments: [LOCAL_FILE_ARGUMENT, PATH_ARGUMENT],
     flags: [
       { name: 'create', kind: 'switch', help: 'fail if the file already exists' },
-      ifVersion,
-      copies,
+      IF_VERSION_FLAG,
+      COPIES_FLAG,
       {
         name: 'content-type',
         kind: 'text',
@@ -106,8 +110,8 @@ export const FILE_COMMANDS = {
   }),
   append: defineCommand({
     section: 'files',
-    arguments: [local, path],
-    flags: [copies],
+    arguments: [LOCAL_FILE_ARGUMENT, PATH_ARGUMENT],
+    flags: [COPIES_FLAG],
     supportsFence: true,
     effect: 'changes',
     returns: '{path, version, size, sha256, on, missing}',
@@ -125,7 +129,7 @@ export const FILE_COMMANDS = {
   get: defineCommand({
     section: 'files',
     arguments: [
-      path,
+      PATH_ARGUMENT,
       {
         name: 'local',
         kind: 'path',
@@ -133,7 +137,7 @@ export const FILE_COMMANDS = {
         optional: true,
       },
     ],
-    flags: [version],
+    flags: [VERSION_FLAG],
     supportsFence: true,
     effect: 'reads',
     returns: '{path, version, size, sha256, from, to}',
@@ -155,8 +159,8 @@ export const FILE_COMMANDS = {
   }),
   cat: defineCommand({
     section: 'files',
-    arguments: [path],
-    flags: [version],
+    arguments: [PATH_ARGUMENT],
+    flags: [VERSION_FLAG],
     supportsFence: true,
     effect: 'reads',
     returns: '{path, version, size, sha256, from, text}',
@@ -199,8 +203,8 @@ export const FILE_COMMANDS = {
   }),
   stat: defineCommand({
     section: 'files',
-    arguments: [path],
-    flags: [version],
+    arguments: [PATH_ARGUMENT],
+    flags: [VERSION_FLAG],
     supportsFence: true,
     effect: 'reads',
     returns: '{path, version, size, on, missing, at, sha256, contentType, metadata}',
@@ -220,8 +224,8 @@ export const FILE_COMMANDS = {
   }),
   rm: defineCommand({
     section: 'files',
-    arguments: [path],
-    flags: [ifVersion],
+    arguments: [PATH_ARGUMENT],
+    flags: [IF_VERSION_FLAG],
     supportsFence: true,
     effect: 'changes',
     returns: '{path, version}',
@@ -245,7 +249,10 @@ export const FILE_COMMANDS = {
       { name: 'to', kind: 'file', help: 'the new path of the file in the cluster' },
     ],
     flags: [
-      { ...ifVersion, help: 'rename only if the file at the new path has this version; 0: only if no file is there' },
+      {
+        ...IF_VERSION_FLAG,
+        help: 'rename only if the file at the new path has this version; 0: only if no file is there',
+      },
     ],
     supportsFence: true,
     effect: 'changes',
@@ -264,7 +271,7 @@ export const FILE_COMMANDS = {
   }),
   versions: defineCommand({
     section: 'files',
-    arguments: [path],
+    arguments: [PATH_ARGUMENT],
     flags: [],
     effect: 'reads',
     returns: '[{version, size, sha256, at}]',
@@ -282,7 +289,7 @@ export const FILE_COMMANDS = {
   }),
   revert: defineCommand({
     section: 'files',
-    arguments: [path, { ...version, help: 'the file version to restore, as listed by `versions`' }],
+    arguments: [PATH_ARGUMENT, { ...VERSION_FLAG, help: 'the file version to restore, as listed by `versions`' }],
     flags: [],
     supportsFence: true,
     effect: 'changes',
@@ -396,7 +403,7 @@ async function printFile(
 
 async function readWithContent(stream: FileStream): Promise<DownloadResult> {
   const file = await stream.file;
-  if (file.size > INLINE_BYTES_MAX) {
+  if (file.size > INLINE_FILE_BYTES_MAX) {
     stream.destroy();
     throw new ConcordError(
       'TOO_BIG',

@@ -36,18 +36,18 @@ export const INTEGRITY_COMMANDS = {
     format: { description: 'a table of the groups that need attention, and a summary', text: formatComparison },
     async run({ arguments: { group } }, call) {
       const groups = group === undefined ? (await call.cluster()).groups : [await resolveGroup(group, call)];
-      const result: GroupComparison[] = [];
+      const result: ReplicaComparison[] = [];
       const unavailable: string[] = [];
       for (const item of groups) {
         try {
           // Wait the full timeout for a leader only once: other groups' elections have had the same time.
-          result.push(await compare(item, unavailable.length === 0 ? call.timeout_ms : 0, call));
+          result.push(await compareReplicas(item, unavailable.length === 0 ? call.timeout_ms : 0, call));
         } catch (error) {
           if (!isUnavailable(error) || unavailable.push(item) === groups.length) throw error;
           result.push({ group: item, result: 'unknown', index: 0, compared: [], absent: [], differ: [], tables: [] });
         }
       }
-      const outcome: CommandOutcome<GroupComparison[]> = {
+      const outcome: CommandOutcome<ReplicaComparison[]> = {
         result,
         ...(result.some((item) => item.result === 'differs') && { unwell: true }),
       };
@@ -76,19 +76,19 @@ export const INTEGRITY_COMMANDS = {
       'Every replica durably records the entry as skipped and applies it as an INTERNAL error, so the entry has no effect. `skip` is rejected if a replica has already applied the entry.\n`resumed`: the replicas that have moved past the entry.\n`operation`: the operation in the skipped log entry.',
     examples: ['skip s3 1042 --yes'],
     format: 'record',
-    run: ({ arguments: { group, index }, flags }, call) => skip(group, index, flags.force === true, call),
+    run: ({ arguments: { group, index }, flags }, call) => skipLogEntry(group, index, flags.force === true, call),
     successText: ({ group, index, operation, resumed }) =>
       `skipped entry ${index} (${operation}) of ${group}${resumed.length > 0 ? ` on ${formatList(resumed)}` : ''}: check \`health\``,
   }),
 } as const;
 
-interface GroupComparison extends Pick<ComparisonResult, 'index' | 'compared' | 'absent' | 'tables'> {
+interface ReplicaComparison extends Pick<ComparisonResult, 'index' | 'compared' | 'absent' | 'tables'> {
   readonly group: string;
   readonly result: 'equal' | 'differs' | 'unknown';
   readonly differ: readonly string[];
 }
 
-async function compare(group: string, leaderWait_ms: number, call: CommandCall): Promise<GroupComparison> {
+async function compareReplicas(group: string, leaderWait_ms: number, call: CommandCall): Promise<ReplicaComparison> {
   const cluster = await call.cluster();
   const deadline = performance.now() + leaderWait_ms;
   for (;;) {
@@ -105,16 +105,16 @@ async function compare(group: string, leaderWait_ms: number, call: CommandCall):
     } catch (error) {
       const isElection = error instanceof ConcordError && ['NOT_LEADER', 'NO_LEADER'].includes(error.code);
       if (!isElection || performance.now() > deadline) throw error;
-      await call.abortable(sleep(POLL_INTERVAL_MS), false);
+      await call.awaitOrCancel(sleep(POLL_INTERVAL_MS), false);
     }
   }
 }
 
-function isEqualAndComplete({ result, absent }: GroupComparison): boolean {
+function isEqualAndComplete({ result, absent }: ReplicaComparison): boolean {
   return result === 'equal' && absent.length === 0;
 }
 
-function formatComparison(results: readonly GroupComparison[]): string {
+function formatComparison(results: readonly ReplicaComparison[]): string {
   const equal = results.filter(({ result }) => result === 'equal').length;
   const absent = [...new Set(results.flatMap((item) => (item.result === 'equal' ? item.absent : [])))];
   const [only] = results;
@@ -133,7 +133,7 @@ interface SkipResult {
   readonly resumed: readonly string[];
 }
 
-async function skip(
+async function skipLogEntry(
   group: string,
   index: number,
   force: boolean,
@@ -164,6 +164,6 @@ async function skip(
     const resumed = replicas.filter(({ state }) => state.applied >= index).map(({ id }) => id);
     if (resumed.length === replicas.length || performance.now() > deadline)
       return outcomeOf(receipt, { ...(receipt.value as Omit<SkipResult, 'resumed'>), resumed });
-    await call.abortable(sleep(POLL_INTERVAL_MS), false);
+    await call.awaitOrCancel(sleep(POLL_INTERVAL_MS), false);
   }
 }

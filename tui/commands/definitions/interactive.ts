@@ -1,7 +1,7 @@
 /** CLI commands that control the interactive session itself: `use`, `focus`, `save`, `help` and `exit`. */
 import { Readable } from 'node:stream';
 import { requireNode, resolveGroup, resolveGroupOrFocus } from '../../connection/command-call.js';
-import { AUTO } from '../../connection/selection.js';
+import { AUTO_SELECTION } from '../../connection/selection.js';
 import { formatSize } from '../../format/format.js';
 import { resolveDestination } from '../../platform/local-file.js';
 import { RECORDING_FILE, savePrivateFile } from '../../platform/private-file.js';
@@ -27,11 +27,12 @@ export const INTERACTIVE_COMMANDS = {
     examples: ['use n2', 'use auto'],
     format: 'record',
     async run({ arguments: { node } }, call) {
-      if (node !== AUTO) requireNode(node, (await call.cluster()).members);
+      if (node !== AUTO_SELECTION) requireNode(node, (await call.cluster()).members);
       call.view.select({ use: node });
       return { result: { node } };
     },
-    successText: ({ node }) => (node === AUTO ? 'commands now go to the current leader' : `commands now go to ${node}`),
+    successText: ({ node }) =>
+      node === AUTO_SELECTION ? 'commands now go to the current leader' : `commands now go to ${node}`,
   }),
   focus: defineCommand({
     section: 'terminal',
@@ -52,7 +53,7 @@ export const INTERACTIVE_COMMANDS = {
     examples: ['focus c', 'focus auto'],
     format: 'record',
     async run({ arguments: { group } }, call) {
-      call.view.select({ focus: group === AUTO ? AUTO : await resolveGroup(group, call) });
+      call.view.select({ focus: group === AUTO_SELECTION ? AUTO_SELECTION : await resolveGroup(group, call) });
       return { result: { group: await resolveGroupOrFocus(undefined, call) } };
     },
     successText: ({ group }) => `the node cards, F2 and \`log\` now show group ${group}`,

@@ -113,16 +113,16 @@ export async function withModeNames<T>(run: () => Promise<T>): Promise<T> {
     const { code, message, definite, details } = error;
     const named = Object.entries(details).map(([name, detail]) => [
       name,
-      DETAILS_WITH_MODES.has(name) ? replaceModeNumbers(detail) : detail,
+      ERROR_DETAILS_WITH_MODES.has(name) ? decodeModesInDetail(detail) : detail,
     ]);
     throw new ConcordError(code, message, { definite, details: Object.fromEntries(named) });
   }
 }
 
-const DETAILS_WITH_MODES: ReadonlySet<string> = new Set(['holders', 'cycle']);
+const ERROR_DETAILS_WITH_MODES: ReadonlySet<string> = new Set(['holders', 'cycle']);
 const MODE_FIELDS: ReadonlySet<string> = new Set(['mode', 'holds']);
 
-function replaceModeNumbers(detail: unknown): unknown {
+function decodeModesInDetail(detail: unknown): unknown {
   if (!Array.isArray(detail)) return detail;
   return detail.map((row: unknown) => {
     if (!(row instanceof Object)) return row;

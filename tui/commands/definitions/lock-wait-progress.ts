@@ -50,7 +50,7 @@ async function fetchWaitPosition(
   cluster: Cluster,
   call: CommandCall,
 ): Promise<string | null> {
-  const { owner } = call.locks.owner(cluster);
+  const { owner } = call.locks.getLockContext(cluster);
   for (const lock of locks) {
     const { value: details } = await findLock(cluster, lock, call.callOptions(call.node));
     const text = details === null ? null : describePosition(details, cluster.session.id, owner);

@@ -4,7 +4,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { LOCK_MODES } from '../../../protocol/schema/services/locks.js';
-import { type CommandCall, type CommandOutcome, outcomeOf, runForOutcome } from '../../connection/command-call.js';
+import { type CommandCall, type CommandOutcome, outcomeOf, runAsOutcome } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
 import { formatRecord, formatTable, type TableRow } from '../../format/table.js';
 import { formatValue } from '../../syntax/format-value.js';
@@ -15,15 +15,15 @@ import { decodeLockMode, findLock, type LockListRow, listLocks, listWaits, withM
 import { withWaitPosition } from './lock-wait-progress.js';
 import { drawWaitGraph, type WaitGraphEdge, type WaitGraphOwner } from './wait-graph.js';
 
-const lock = { name: 'lock', kind: 'lock', help: 'the lock name' } as const;
-const locks = {
+const LOCK_ARGUMENT = { name: 'lock', kind: 'lock', help: 'the lock name' } as const;
+const LOCKS_ARGUMENT = {
   name: 'locks',
   kind: 'locks',
   placeholder: 'lock...',
   help: 'one or more lock names; all are acquired together, or none',
 } as const;
 
-const HOLD_FLAGS = [
+const ACQUIRE_FLAGS = [
   {
     name: 'mode',
     kind: 'modes',
@@ -38,18 +38,18 @@ const HOLD_FLAGS = [
   { name: 'note', kind: 'text', help: 'attach a note to the lock; the `lock` command shows it next to the holder' },
 ] as const;
 
-const HELD_RESULT_SHAPE = '{lock, mode, token, session}; an array if several';
+const HELD_LOCK_SHAPE = '{lock, mode, token, session}; an array if several';
 const LOCK_ROW_FIELDS = 'lock, mode, holders, queue, lastToken, sessions';
 
 export const LOCK_COMMANDS = {
   acquire: defineCommand({
     section: 'locks',
     synonyms: ['hold', 'grab'],
-    arguments: [locks],
-    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for the locks (default: 30s)' }, ...HOLD_FLAGS],
+    arguments: [LOCKS_ARGUMENT],
+    flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for the locks (default: 30s)' }, ...ACQUIRE_FLAGS],
     supportsFence: true,
     effect: 'changes',
-    returns: HELD_RESULT_SHAPE,
+    returns: HELD_LOCK_SHAPE,
     help: 'acquire one or more locks, waiting if necessary',
     details:
       'Mode x (exclusive) excludes all other holders. Mode s (shared) is compatible with s and u. Mode u (update) is for a reader that may later `convert` to x. Waiters are served in order. The time of --wait is added to the --timeout of the command.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves mode x. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so `concord acquire k` in a shell releases k as soon as it exits. To hold a lock while a program runs, use `concord with-lock k -- program`.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
@@ -67,11 +67,11 @@ export const LOCK_COMMANDS = {
   try: defineCommand({
     section: 'locks',
     synonyms: ['trylock', 'tryacquire'],
-    arguments: [locks],
-    flags: HOLD_FLAGS,
+    arguments: [LOCKS_ARGUMENT],
+    flags: ACQUIRE_FLAGS,
     supportsFence: true,
     effect: 'changes',
-    returns: HELD_RESULT_SHAPE,
+    returns: HELD_LOCK_SHAPE,
     help: 'acquire one or more locks without waiting',
     details:
       'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
@@ -83,7 +83,7 @@ export const LOCK_COMMANDS = {
   release: defineCommand({
     section: 'locks',
     synonyms: ['unlock', 'free', 'unhold'],
-    arguments: [lock],
+    arguments: [LOCK_ARGUMENT],
     flags: [{ name: 'token', kind: 'token', help: 'release the lock only if this is still its fencing token' }],
     supportsFence: true,
     effect: 'changes',
@@ -94,7 +94,7 @@ export const LOCK_COMMANDS = {
     format: 'record',
     async run({ arguments: { lock }, flags: { token } }, call) {
       const cluster = await call.cluster();
-      const { owner } = call.locks.owner(cluster);
+      const { owner } = call.locks.getLockContext(cluster);
       const hold = call.locks.latestHold(lock);
       if (hold === undefined || (token !== undefined && token !== hold.token)) {
         // This CLI session has no such hold. Send the release anyway, so that the cluster returns the error.
@@ -106,7 +106,7 @@ export const LOCK_COMMANDS = {
         const [, held] = receipt.value as ResultOf<'lock.release'>;
         return outcomeOf(receipt, { lock, held });
       }
-      return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
+      return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
         await hold.release(callOptions);
         return { lock, held: call.locks.holdCount(lock) };
       });
@@ -118,7 +118,7 @@ export const LOCK_COMMANDS = {
     section: 'locks',
     synonyms: ['upgrade', 'downgrade'],
     arguments: [
-      lock,
+      LOCK_ARGUMENT,
       {
         name: 'mode',
         kind: 'mode',
@@ -137,7 +137,7 @@ export const LOCK_COMMANDS = {
     format: 'record',
     async run({ arguments: { lock, mode }, flags: { wait: wait_ms = WAIT_MS } }, call) {
       const cluster = await call.cluster();
-      const { owner } = call.locks.owner(cluster);
+      const { owner } = call.locks.getLockContext(cluster);
       const hold = call.locks.latestHold(lock);
       if (hold === undefined) {
         const argument = [owner, lock, LOCK_MODES[mode], 0, 0] as const;
@@ -145,7 +145,7 @@ export const LOCK_COMMANDS = {
         const [, newMode, token] = receipt.value as ResultOf<'lock.convert'>;
         return outcomeOf(receipt, { lock, mode: decodeLockMode(newMode), token, session: cluster.session.id });
       }
-      return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
+      return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
         const converting = withModeNames(() => hold.convert(mode, { ...callOptions, wait_ms }));
         await (wait_ms === 0 ? converting : withWaitPosition([lock], cluster, call, converting));
         return toHeldLockRow(hold, cluster);
@@ -203,7 +203,7 @@ export const LOCK_COMMANDS = {
   }),
   lock: defineCommand({
     section: 'locks',
-    arguments: [lock],
+    arguments: [LOCK_ARGUMENT],
     flags: [],
     supportsFence: true,
     effect: 'reads',
@@ -212,7 +212,7 @@ export const LOCK_COMMANDS = {
     details:
       "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note}, where `left` is the remaining --hold time.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
     examples: ['lock build'],
-    tooManyMessage:
+    tooManyArgumentsMessage:
       '`lock <name>` only shows a lock. To take it, use `acquire <name>`; to run a program under it, use `concord with-lock <name> -- <program>`',
     format: { description: 'one line, a table of holders and a table of waiters', text: formatLock },
     async run({ arguments: { lock } }, call) {
@@ -229,7 +229,7 @@ export const LOCK_COMMANDS = {
       const wait = queue.length === 0 ? '' : `, and has ${pluralize(queue.length, 'waiter')}`;
       return `${lock} is held with token ${lastToken}${wait}`;
     },
-    showsRows: true,
+    showsResultRows: true,
   }),
   waits: defineCommand({
     section: 'locks',
@@ -266,7 +266,7 @@ export const LOCK_COMMANDS = {
   revoke: defineCommand({
     section: 'locks',
     synonyms: ['steal', 'break'],
-    arguments: [lock],
+    arguments: [LOCK_ARGUMENT],
     flags: [
       {
         name: 'after',
@@ -350,8 +350,10 @@ async function acquireLocks(
     ...(delay === undefined ? {} : { delay_ms: delay }),
     ...(note === undefined ? {} : { note }),
   };
-  return runForOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
-    const acquiring = withModeNames(() => call.locks.owner(cluster).acquire(requests, { ...callOptions, ...options }));
+  return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
+    const acquiring = withModeNames(() =>
+      call.locks.getLockContext(cluster).acquire(requests, { ...callOptions, ...options }),
+    );
     const held = await (wait_ms === 0 ? acquiring : withWaitPosition(locks, cluster, call, acquiring));
     const rows = held.map((lock) => toHeldLockRow(lock, cluster));
     const [only] = rows;

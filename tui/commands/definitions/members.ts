@@ -4,7 +4,7 @@ import type { Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { isAddress } from '../../../protocol/platform/address.js';
 import type { CommandCall } from '../../connection/command-call.js';
-import { AUTO } from '../../connection/selection.js';
+import { AUTO_SELECTION } from '../../connection/selection.js';
 import { awaitRemoval, readClusterMap, requireRemovable, withRemovalError } from './removal.js';
 
 /** Starts a local node and waits until it is a member. `idOrAddress` is '' for the next free ID and port. */
@@ -17,7 +17,7 @@ export async function addNode(idOrAddress: string, call: CommandCall) {
   if (supervisor === null) throw manualJoinError(node, address, cluster);
   requireUnusedId(node, members.get(node));
   call.reportProgress(`starting ${node} and joining it to the cluster`);
-  await call.abortable(supervisor.add(node, address), false);
+  await call.awaitOrCancel(supervisor.add(node, address), false);
   const { shards } = await readClusterMap(cluster, call);
   const moved = shards.filter(({ replicas, isSettled }) => isSettled && replicas.includes(node)).length;
   return { result: { node, state: 'member', moved } };
@@ -34,15 +34,15 @@ export async function removeNode(node: string, force: boolean, call: CommandCall
   if (state !== undefined && state !== 'removed') {
     if (!force) await requireResponsive(node, cluster, call);
     else if (supervisor !== null && localNode?.pid != null)
-      await call.abortable(supervisor.control('kill', node), false);
+      await call.awaitOrCancel(supervisor.control('kill', node), false);
     await withRemovalError(node, cluster.command('member.leave', [node], call.callOptions(undefined)));
     moved = await awaitRemoval(node, moved, call);
   } else if (localNode === undefined) {
     // The node is not a member. Send the command anyway, so that the cluster returns the error.
     await cluster.command('member.leave', [node], call.callOptions(undefined));
   }
-  if (supervisor !== null && localNode !== undefined) await call.abortable(supervisor.forget(node), false);
-  if (call.view.use === node) call.view.select({ use: AUTO });
+  if (supervisor !== null && localNode !== undefined) await call.awaitOrCancel(supervisor.forget(node), false);
+  if (call.view.use === node) call.view.select({ use: AUTO_SELECTION });
   // In a cluster with TLS, the removed node still has the private key that authenticates nodes.
   const keyWarning =
     call.secretTemplate === null ? {} : { notes: [`${node} still has the cluster's private key: wipe its machine`] };

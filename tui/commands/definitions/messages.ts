@@ -92,7 +92,7 @@ function toFollowUpMessage({ queue, body }: MessageArgument): [string, Buffer, n
 }
 
 /** Nacks, extends or rejects one message. `toFields` converts the cluster's response to result fields. */
-export async function changeMessage<N extends 'queue.nack' | 'queue.extend' | 'queue.reject', S extends object>(
+export async function changeDelivery<N extends 'queue.nack' | 'queue.extend' | 'queue.reject', S extends object>(
   operation: N,
   delivery: DeliveryReceipt,
   argument: ArgumentOf<N>,

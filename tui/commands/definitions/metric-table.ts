@@ -3,7 +3,7 @@ import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { METRIC_PREFIX, METRICS, type MetricPage, type MetricRow } from '../../../protocol/schema/metrics.js';
 import { type CommandCall, type CommandOutcome, outcomeOf } from '../../connection/command-call.js';
-import { NODE_RESPONSE_CODES, queryMembers } from '../../health/cluster-status.js';
+import { NODE_SENT_ERROR_CODES, queryMembers } from '../../health/cluster-status.js';
 
 export interface NodeMetricValue {
   readonly node: string;
@@ -118,7 +118,7 @@ async function fetchNodeMetrics(cluster: Cluster, pattern: string, options: Call
 
 function toMetricValues(node: string, response: unknown): NodeMetricValue[] {
   // An unresponsive node gets the single row `concord_up 0`, so that its absence is visible.
-  if (response instanceof ConcordError && !NODE_RESPONSE_CODES.has(response.code))
+  if (response instanceof ConcordError && !NODE_SENT_ERROR_CODES.has(response.code))
     return [{ node, name: `${METRIC_PREFIX}up`, labels: {}, value: 0 }];
   if (response instanceof ConcordError) throw response;
   return (response as readonly MetricRow[]).map(([name, labels, value]) => ({ node, name, labels, value }));

@@ -6,7 +6,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 
 const PREVIEW_RUN_COUNT = 3;
-const PAGE_SIZE = 1000;
+const SCHEDULES_PER_PAGE = 1000;
 /** The end of the year 9999, in ms since the Unix epoch. */
 const TIMESTAMP_MAX = 253_402_300_799_000;
 
@@ -34,7 +34,7 @@ export async function previewIntervalRuns(
   try {
     // Start listing at the name minus its last character, which skips most of the schedules that sort before it.
     for (let after = [...name].slice(0, -1).join(''); ; ) {
-      const rows = (await cluster.read('queue.schedules', [after, PAGE_SIZE], options))
+      const rows = (await cluster.read('queue.schedules', [after, SCHEDULES_PER_PAGE], options))
         .value as ResultOf<'queue.schedules'>;
       const row = rows.find(([rowName]) => rowName === name);
       if (row !== undefined) {

@@ -79,15 +79,15 @@ function remoteNodeError(verb: NodeAction, node: string): ConcordError {
 }
 
 /** Node actions that first wait for a new cluster to bootstrap, because bootstrapping needs all of its nodes. */
-const DISRUPTIVE_VERBS: ReadonlySet<NodeAction> = new Set(['stop', 'kill', 'restart', 'pause']);
+const ACTIONS_AWAITING_BOOTSTRAP: ReadonlySet<NodeAction> = new Set(['stop', 'kill', 'restart', 'pause']);
 
 /** Sends the command to the supervisor and waits for it to finish. There is no timeout unless `--timeout` is set. */
 async function controlNode(verb: NodeAction, node: string, call: CommandCall) {
   const supervisor = await call.supervisor();
   if (supervisor === null) throw remoteNodeError(verb, node);
   requireNode(node, supervisor.nodes);
-  if (DISRUPTIVE_VERBS.has(verb)) await call.awaitBootstrap();
-  const pending = call.abortable(supervisor.control(verb, node), false);
+  if (ACTIONS_AWAITING_BOOTSTRAP.has(verb)) await call.awaitBootstrap();
+  const pending = call.awaitOrCancel(supervisor.control(verb, node), false);
   const { explicit_timeout_ms } = call;
   const throwTimeout = () => {
     throw new ConcordError('TIMEOUT');

@@ -5,7 +5,7 @@ import { formatDuration, formatSize } from '../../format/format.js';
 const UPDATE_INTERVAL_MS = 100;
 const RATE_WINDOW_MS = 3000;
 /** The remaining time is estimated only after the rate has been measured for this long. */
-const ESTIMATE_AFTER_MS = 1000;
+const ETA_SAMPLE_MS_MIN = 1000;
 
 export class ProgressMeter {
   #samples: { readonly at_ms: number; readonly bytes: number }[];
@@ -28,7 +28,7 @@ export class ProgressMeter {
       total === null ? formatSize(bytes) : `${formatSize(Math.min(bytes, total))} of ${formatSize(total)}`,
     ];
     if (rate > 0) parts.push(`${formatSize(rate)}/s`);
-    if (rate > 0 && total !== null && span_ms >= ESTIMATE_AFTER_MS)
+    if (rate > 0 && total !== null && span_ms >= ETA_SAMPLE_MS_MIN)
       parts.push(`${formatDuration(((total - bytes) / rate) * 1000)} left`);
     return parts.join('  ');
   }

@@ -15,7 +15,7 @@ import {
   type QueueSettingValues,
   SETTING_ENTRIES,
 } from '../../../protocol/schema/services/queue-settings.js';
-import { type CommandCall, type CommandOutcome, runForOutcome } from '../../connection/command-call.js';
+import { type CommandCall, type CommandOutcome, runAsOutcome } from '../../connection/command-call.js';
 import { DURATION_MS_MAX } from '../../syntax/limits.js';
 import { parseDuration } from '../../syntax/value.js';
 import { ShardListing } from './partial-results.js';
@@ -23,7 +23,7 @@ import { deleteSchedules } from './schedules.js';
 
 type ListedQueue = ResultOf<'queue.list'>[number];
 
-const PAGE_SIZE = 1000;
+const QUEUES_PER_PAGE = 1000;
 
 export async function listQueues(glob: string, call: CommandCall): Promise<CommandOutcome<QueueListingRow[]>> {
   const cluster = await call.cluster();
@@ -44,10 +44,10 @@ export async function listQueues(glob: string, call: CommandCall): Promise<Comma
 async function listShardQueues(group: string, glob: string, cluster: Cluster, options: CallOptions) {
   const rows: QueueListingRow[] = [];
   for (let after = ''; ; ) {
-    const { value } = await cluster.read('queue.list', [glob, after, PAGE_SIZE], { ...options, group });
+    const { value } = await cluster.read('queue.list', [glob, after, QUEUES_PER_PAGE], { ...options, group });
     const page = value as ListedQueue[];
     rows.push(...page.map((listed) => toQueueRow(listed, group)));
-    if (page.length < PAGE_SIZE) return rows;
+    if (page.length < QUEUES_PER_PAGE) return rows;
     after = rows.at(-1)?.queue ?? '';
   }
 }
@@ -130,7 +130,7 @@ async function readQueueRow(
 ): Promise<CommandOutcome<QueueListingRow>> {
   const queueHandle = cluster.queue(queue);
   const group = cluster.groupOf(queue);
-  return await runForOutcome(group, options, async (callOptions) => {
+  return await runAsOutcome(group, options, async (callOptions) => {
     const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await queueHandle.counts(callOptions);
     const values = await queueHandle.settings(undefined, callOptions);
     const settings = settingsToJson(values, ({ off }, value) => off !== undefined && value === 0);
@@ -148,7 +148,7 @@ function parseSettings(args: readonly string[]): Partial<QueueSettings> {
   const settings: Record<string, QueueSettingValue> = {};
   for (const arg of args) {
     const [, cliName, text = ''] = /^([a-z-]+)=(.*)$/.exec(arg) ?? [];
-    const [name, setting] = CLI_SETTINGS.find(([name]) => cliNameOf(name) === cliName) ?? [];
+    const [name, setting] = CLI_QUEUE_SETTINGS.find(([name]) => cliNameOf(name) === cliName) ?? [];
     const value = setting && parseSetting(setting, text);
     if (name === undefined || value === undefined)
       throw new ConcordError('USAGE', `invalid queue setting ${arg}; valid examples: ${SETTINGS_EXAMPLES}`);
@@ -167,10 +167,10 @@ function parseSetting({ type }: QueueSettingDeclaration, text: string): QueueSet
   return /^(true|false)$/.test(text) ? text === 'true' : undefined;
 }
 
-const CLI_SETTINGS = SETTING_ENTRIES.filter(([, { example }]) => example !== undefined);
-const SETTINGS_EXAMPLES = CLI_SETTINGS.map(([name, { example }]) => `${cliNameOf(name)}=${example}`).join(', ');
+const CLI_QUEUE_SETTINGS = SETTING_ENTRIES.filter(([, { example }]) => example !== undefined);
+const SETTINGS_EXAMPLES = CLI_QUEUE_SETTINGS.map(([name, { example }]) => `${cliNameOf(name)}=${example}`).join(', ');
 
-export const SETTINGS_HELP = CLI_SETTINGS.map(([name, setting]) => {
+export const SETTINGS_HELP = CLI_QUEUE_SETTINGS.map(([name, setting]) => {
   const { example, help, off } = setting;
   const line = `\`${cliNameOf(name)}=${example}\`: ${help}`;
   if (off?.value === setting.default) return `${line} (default: 0, ${off.meaning}).`;

@@ -13,7 +13,7 @@ import { bodyTooBigError, readBodyFile } from './body-file.js';
 import { defineCommand } from './define-command.js';
 import {
   acknowledge,
-  changeMessage,
+  changeDelivery,
   consumeMessages,
   peekDeadLetters,
   peekMessages,
@@ -22,13 +22,17 @@ import {
 import { PARTIAL_HELP } from './partial-results.js';
 import { changeQueue, listQueues, SETTINGS_HELP } from './queue-rows.js';
 
-const queue = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
-const receipt = {
+const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
+const RECEIPT_ARGUMENT = {
   name: 'receipt',
   kind: 'receipt',
   help: 'the receipt that `consume` returned with the message; it identifies the delivery',
 } as const;
-const file = { name: 'file', kind: 'path', help: 'use the contents of this local file as the message body' } as const;
+const BODY_FILE_FLAG = {
+  name: 'file',
+  kind: 'path',
+  help: 'use the contents of this local file as the message body',
+} as const;
 
 const MESSAGE_STATES = {
   ready: { help: 'messages that are available for delivery', effect: 'reads' },
@@ -45,14 +49,14 @@ export const QUEUE_COMMANDS = {
     section: 'queue',
     synonyms: ['push', 'send', 'offer'],
     arguments: [{ name: 'x', kind: 'value', placeholder: 'value', help: 'the message body', replacedByFlag: 'file' }],
-    flags: [file],
+    flags: [BODY_FILE_FLAG],
     supportsFence: true,
     effect: 'changes',
     returns: '{queue, id}',
     help: 'add a message to the queue `default`',
     details: 'Returns when a majority of the replicas has the message on disk. For any other queue, use `produce`.',
     examples: ['enqueue(5)', 'enqueue hello', 'enqueue {job: 7, tags: ["a", "b"]}', 'enqueue hex:00ff'],
-    tooManyMessage:
+    tooManyArgumentsMessage:
       'enqueue takes one value. To use a queue other than `default`: produce jobs 5. Quote a string that contains spaces: enqueue "hello world"',
     format: 'record',
     async run({ arguments: { x }, flags }, call) {
@@ -75,7 +79,7 @@ export const QUEUE_COMMANDS = {
     details:
       'The message needs no acknowledgement. If the queue is empty, the result is null and the JSON reply has "found": false. The time of --wait is added to the --timeout of the command.',
     examples: ['dequeue', 'dequeue --wait 5s'],
-    tooManyMessage: 'dequeue reads only the queue `default`. For another queue: consume jobs --auto-ack',
+    tooManyArgumentsMessage: 'dequeue reads only the queue `default`. For another queue: consume jobs --auto-ack',
     format: 'value',
     async run({ flags: { wait = 0 } }, call) {
       const cluster = await call.cluster();
@@ -88,7 +92,7 @@ export const QUEUE_COMMANDS = {
     rawValues: (value) => [value],
     notFoundText: () => 'queue default is empty',
     canBlock: true,
-    isOnlyCopy: () => true,
+    isReplyOnlyCopy: () => true,
   }),
   size: defineCommand({
     section: 'queue',
@@ -114,7 +118,7 @@ export const QUEUE_COMMANDS = {
   produce: defineCommand({
     section: 'queue',
     aliases: ['publish'],
-    arguments: [queue, { name: 'body', kind: 'value', help: 'the message body', replacedByFlag: 'file' }],
+    arguments: [QUEUE_ARGUMENT, { name: 'body', kind: 'value', help: 'the message body', replacedByFlag: 'file' }],
     flags: [
       { name: 'delay', kind: 'span', help: 'deliver the message only after this time (default: 0)' },
       {
@@ -142,7 +146,7 @@ export const QUEUE_COMMANDS = {
         kind: 'text',
         help: 'add the message to a message group, whose messages are delivered one at a time, in order',
       },
-      file,
+      BODY_FILE_FLAG,
     ],
     supportsFence: true,
     effect: 'changes',
@@ -184,7 +188,7 @@ export const QUEUE_COMMANDS = {
   consume: defineCommand({
     section: 'queue',
     synonyms: ['reserve', 'subscribe', 'work'],
-    arguments: [queue],
+    arguments: [QUEUE_ARGUMENT],
     flags: [
       { name: 'n', kind: 'count', help: 'the maximum number of messages to receive (default: 1)' },
       { name: 'wait', kind: 'wait', help: 'how long to wait for a message if the queue is empty (default: 0)' },
@@ -216,9 +220,9 @@ export const QUEUE_COMMANDS = {
       const until = flags.visibility ? ` within ${formatDuration(flags.visibility)}` : '';
       return `${count}: when done, \`ack ${first.receipt}\`${until}`;
     },
-    showsRows: true,
+    showsResultRows: true,
     canBlock: true,
-    isOnlyCopy: (flags) => flags['auto-ack'] === true,
+    isReplyOnlyCopy: (flags) => flags['auto-ack'] === true,
     consumedReceipts: (messages) => messages.flatMap(({ receipt }) => receipt ?? []),
   }),
   ack: defineCommand({
@@ -255,7 +259,7 @@ export const QUEUE_COMMANDS = {
   nack: defineCommand({
     section: 'queue',
     synonyms: ['retry', 'requeue', 'fail'],
-    arguments: [receipt],
+    arguments: [RECEIPT_ARGUMENT],
     flags: [
       { name: 'delay', kind: 'span', help: 'retry the message after this time (default: exponential backoff)' },
       { name: 'release', kind: 'switch', help: 'requeue the message without counting a failure' },
@@ -269,7 +273,7 @@ export const QUEUE_COMMANDS = {
     examples: ['nack s7.jobs.1042.1', 'nack s7.jobs.1042.1 --delay 1m', 'nack s7.jobs.1042.1 --release'],
     format: 'record',
     run: ({ arguments: { receipt }, flags: { delay = null, release = false } }, call) =>
-      changeMessage('queue.nack', receipt, [receipt.id, receipt.delivery, delay, release], call, (response) => {
+      changeDelivery('queue.nack', receipt, [receipt.id, receipt.delivery, delay, release], call, (response) => {
         const [state, retry_ms] = response;
         return { state, until: state === 'dead' ? null : retry_ms };
       }),
@@ -285,7 +289,7 @@ export const QUEUE_COMMANDS = {
     section: 'queue',
     synonyms: ['touch', 'renew'],
     arguments: [
-      receipt,
+      RECEIPT_ARGUMENT,
       {
         name: 'time',
         kind: 'duration',
@@ -302,7 +306,7 @@ export const QUEUE_COMMANDS = {
     examples: ['extend s7.jobs.1042.1 2m'],
     format: 'record',
     run: ({ arguments: { receipt, time = 0 } }, call) =>
-      changeMessage('queue.extend', receipt, [receipt.id, receipt.delivery, time], call, (until) => ({
+      changeDelivery('queue.extend', receipt, [receipt.id, receipt.delivery, time], call, (until) => ({
         state: 'taken',
         until,
       })),
@@ -312,7 +316,7 @@ export const QUEUE_COMMANDS = {
     section: 'queue',
     synonyms: ['bury', 'term', 'discard'],
     arguments: [
-      receipt,
+      RECEIPT_ARGUMENT,
       {
         name: 'reason',
         kind: 'text',
@@ -329,7 +333,7 @@ export const QUEUE_COMMANDS = {
     examples: ['reject s7.jobs.1042.1 "no such file"'],
     format: 'record',
     run: ({ arguments: { receipt, reason = '' } }, call) =>
-      changeMessage('queue.reject', receipt, [receipt.id, receipt.delivery, reason], call, (state) => ({
+      changeDelivery('queue.reject', receipt, [receipt.id, receipt.delivery, reason], call, (state) => ({
         state,
         until: null,
       })),
@@ -339,7 +343,7 @@ export const QUEUE_COMMANDS = {
   peek: defineCommand({
     section: 'queue',
     arguments: [
-      queue,
+      QUEUE_ARGUMENT,
       {
         name: 'state',
         kind: 'choice',
@@ -369,7 +373,7 @@ export const QUEUE_COMMANDS = {
   dead: defineCommand({
     section: 'queue',
     arguments: [
-      queue,
+      QUEUE_ARGUMENT,
       {
         name: 'n',
         kind: 'count',
@@ -393,7 +397,7 @@ export const QUEUE_COMMANDS = {
     section: 'queue',
     synonyms: ['kick'],
     arguments: [
-      queue,
+      QUEUE_ARGUMENT,
       {
         name: 'n',
         kind: 'index',
@@ -418,7 +422,7 @@ export const QUEUE_COMMANDS = {
   purge: defineCommand({
     section: 'queue',
     arguments: [
-      queue,
+      QUEUE_ARGUMENT,
       {
         name: 'state',
         kind: 'choice',
@@ -468,7 +472,7 @@ export const QUEUE_COMMANDS = {
   queue: defineCommand({
     section: 'queue',
     arguments: [
-      queue,
+      QUEUE_ARGUMENT,
       {
         name: 'action',
         kind: 'choice',

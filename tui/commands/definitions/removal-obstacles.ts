@@ -18,7 +18,7 @@ export interface RemovalObstacle {
   readonly nextStep: string;
   readonly groups: readonly string[];
   /** True if the node to remove is down, and only other down members block it. Removing them too unblocks it. */
-  readonly isMutual?: boolean;
+  readonly isBlockedByDownPeers?: boolean;
 }
 
 interface RemainingMembers {
@@ -40,9 +40,9 @@ export function findGroupObstacle(status: ClusterStatus, node: string, isKilled:
   const up = status.members.filter(isUp).map(({ id }) => id);
   const down = status.members.filter((member) => !isUp(member)).map(({ id }) => id);
   // A Raft group's voters are unknown if none of them responded. Note that a group can have just one voter.
-  const unchecked = findGroups(rows, (voters) => voters.length === 0);
+  const unchecked = findGroupsByVoters(rows, (voters) => voters.length === 0);
   const unreachable = status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id);
-  const lost = findGroups(rows, (voters) =>
+  const lost = findGroupsByVoters(rows, (voters) =>
     voters.length === 0 ? unreachable.length === 0 : !hasMajority(voters, up),
   );
   if (lost.length > 0 && down.length > 0)
@@ -63,7 +63,9 @@ export function findGroupObstacle(status: ClusterStatus, node: string, isKilled:
 
   const hosted = rows.filter(({ replicas }) => replicas.includes(node));
   const survivors = up.filter((id) => id !== node);
-  const stopped = isKilled ? [...findGroups(hosted, (voters) => !hasMajority(voters, survivors)), ...unchecked] : [];
+  const stopped = isKilled
+    ? [...findGroupsByVoters(hosted, (voters) => !hasMajority(voters, survivors)), ...unchecked]
+    : [];
   if (stopped.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
@@ -75,8 +77,9 @@ export function findGroupObstacle(status: ClusterStatus, node: string, isKilled:
   const stuck = hosted.filter((row) => !canMoveGroup(row, remaining)).map(({ group }) => group);
   if (stuck.length === 0) return null;
   const reason = `too few nodes can take over its replicas of ${formatNames(stuck)}: ${describeUnusableNodes(remaining)}`;
-  const isMutual = down.includes(node) && hosted.every((row) => canMoveGroup(row, { ...remaining, all: remaining.up }));
-  return { code: 'REMOVAL_BLOCKED', reason, nextStep: suggestNextStep(remaining), groups: stuck, isMutual };
+  const isBlockedByDownPeers =
+    down.includes(node) && hosted.every((row) => canMoveGroup(row, { ...remaining, all: remaining.up }));
+  return { code: 'REMOVAL_BLOCKED', reason, nextStep: suggestNextStep(remaining), groups: stuck, isBlockedByDownPeers };
 }
 
 function canMoveGroup({ group, replicas: voters }: GroupRow, { all, up, writable }: RemainingMembers): boolean {
@@ -137,6 +140,6 @@ function hasMajority(voters: readonly string[], up: readonly string[]): boolean 
   return voters.filter((id) => up.includes(id)).length >= majorityOf(voters.length);
 }
 
-function findGroups(rows: readonly GroupRow[], matches: (voters: readonly string[]) => boolean): string[] {
+function findGroupsByVoters(rows: readonly GroupRow[], matches: (voters: readonly string[]) => boolean): string[] {
   return rows.filter(({ replicas }) => matches(replicas)).map(({ group }) => group);
 }

@@ -46,7 +46,7 @@ export async function requireRemovable(node: string, isForced: boolean, call: Co
   const obstacle =
     findGroupObstacle(status, node, isKilled) ?? (isKilled ? null : await findBlockingFile(status, node, call));
   // If two lost members block each other, rejecting both removals would make recovery impossible.
-  if (obstacle === null || obstacle.isMutual) return;
+  if (obstacle === null || obstacle.isBlockedByDownPeers) return;
   const { code, reason, nextStep, groups } = obstacle;
   const leaving = isLeaving(status, node);
   const state = leaving
@@ -112,8 +112,8 @@ async function pollUntilRemoved(
     // The cluster map can be briefly unavailable while the coordination group's leader leaves.
     const counts = await nullOnError(countShards(node, cluster, call));
     if (counts === 'removed') return total;
-    if (counts !== null && counts.assigned !== remaining)
-      [remaining, progressAt] = [counts.assigned, performance.now()];
+    if (counts !== null && counts.onLeavingNode !== remaining)
+      [remaining, progressAt] = [counts.onLeavingNode, performance.now()];
     moving = counts?.moving ?? moving;
     // A recently added node may have been assigned more shards before it was marked as leaving.
     total = Math.max(total, remaining);
@@ -140,7 +140,7 @@ async function pollUntilRemoved(
       throw stillLeavingError(node, `no progress for ${timing.stalled_ms / 1000} s (${progress})`, STALLED_ADVICE);
     if (performance.now() - startedAt > (call.explicit_timeout_ms ?? Number.POSITIVE_INFINITY))
       throw stillLeavingError(node, progress, 'To wait longer, run the command again');
-    await call.abortable(sleep(timing.mapPoll_ms), false);
+    await call.awaitOrCancel(sleep(timing.mapPoll_ms), false);
   }
 }
 
@@ -155,7 +155,7 @@ function stillLeavingError(node: string, reason: string, nextStep: string, code:
 }
 
 interface ShardCounts {
-  readonly assigned: number;
+  readonly onLeavingNode: number;
   /** Number of shards that are not assigned to the leaving node and are still moving. */
   readonly moving: number;
 }
@@ -164,7 +164,7 @@ async function countShards(node: string, cluster: Cluster, call: CommandCall): P
   const { members, shards } = await readClusterMap(cluster, call);
   if (members.get(node) === 'removed') return 'removed';
   const others = shards.filter(({ replicas }) => !replicas.includes(node));
-  return { assigned: shards.length - others.length, moving: others.filter(({ isSettled }) => !isSettled).length };
+  return { onLeavingNode: shards.length - others.length, moving: others.filter(({ isSettled }) => !isSettled).length };
 }
 
 interface RemovalProgress {
@@ -183,12 +183,12 @@ async function observeRemoval(node: string, isWaitingForFiles: boolean, call: Co
     role === 'leader' ? [[voters, aim?.filter((id) => !voters.includes(id)).map((id) => match[id])]] : [],
   );
   // Ignore fetched bytes while the removal is blocked, because nodes also fetch the files that clients upload.
-  const fetched = isWaitingForFiles && obstacle === null ? await readFetchedBytes(call) : [];
+  const fetched = isWaitingForFiles && obstacle === null ? await readFetchedFileBytes(call) : [];
   const isTransferring = replicas.some(({ state }) => state.installing);
   return { obstacle, isTransferring, fingerprint: JSON.stringify([positions, fetched]) };
 }
 
-async function readFetchedBytes(call: CommandCall): Promise<unknown[]> {
+async function readFetchedFileBytes(call: CommandCall): Promise<unknown[]> {
   const argument = { pattern: 'file_fetched_bytes_total', from: 0 };
   const responses = await queryMembers(call, adminQuery('metrics', argument));
   return responses.map(({ response }) => (response instanceof ConcordError ? null : response));

@@ -67,7 +67,7 @@ export const REPLICAS_COMMANDS = {
         nodes,
         tolerance: { ...computeTolerance(status), replicas },
       };
-      return { result, ...(n === undefined ? {} : { notes: getFactorWarnings(n) }) };
+      return { result, ...(n === undefined ? {} : { notes: getReplicaCountWarnings(n) }) };
     },
     screenResult: (result) => ({ text: formatReplicas(result) }),
   }),
@@ -87,7 +87,7 @@ function upgradeNeededError(problem: string): ConcordError {
   return new ConcordError('UNKNOWN_COMMAND', `${problem}: all nodes must be running release 0.3.0 or later`);
 }
 
-function getFactorWarnings(replicas: number): string[] {
+function getReplicaCountWarnings(replicas: number): string[] {
   if (replicas === 1) return ['with 1 replica, the loss of any node loses data; `replicas 3` undoes this'];
   if (replicas % 2 === 1) return [];
   return [`${replicas} replicas survive no more failures than ${replicas - 1}: prefer an odd number`];

@@ -9,14 +9,18 @@ import { defineCommand } from './define-command.js';
 
 const DELETE_BATCH_SIZE = 500;
 
-const queue = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
-const schedule = { name: 'schedule', kind: 'text', help: 'the schedule name, unique within the queue' } as const;
+const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
+const SCHEDULE_ARGUMENT = {
+  name: 'schedule',
+  kind: 'text',
+  help: 'the schedule name, unique within the queue',
+} as const;
 
 export const SCHEDULE_COMMANDS = {
   schedules: defineCommand({
     section: 'queue',
     synonyms: ['crontab'],
-    arguments: [queue],
+    arguments: [QUEUE_ARGUMENT],
     flags: [],
     effect: 'reads',
     returns: '[{schedule, until, cron, timezone, every, missed, priority, body, problem}]',
@@ -36,7 +40,11 @@ export const SCHEDULE_COMMANDS = {
   schedule: defineCommand({
     section: 'queue',
     synonyms: ['cron'],
-    arguments: [queue, schedule, { name: 'body', kind: 'value', help: 'the message body', replacedByFlag: 'file' }],
+    arguments: [
+      QUEUE_ARGUMENT,
+      SCHEDULE_ARGUMENT,
+      { name: 'body', kind: 'value', help: 'the message body', replacedByFlag: 'file' },
+    ],
     flags: [
       {
         name: 'cron',
@@ -112,7 +120,7 @@ export const SCHEDULE_COMMANDS = {
   }),
   unschedule: defineCommand({
     section: 'queue',
-    arguments: [queue, schedule],
+    arguments: [QUEUE_ARGUMENT, SCHEDULE_ARGUMENT],
     flags: [],
     supportsFence: true,
     effect: 'changes',

@@ -44,23 +44,23 @@ export const SEMAPHORE_COMMANDS = {
         throw new ConcordError('USAGE', '--wait applies only to `sem <name> acquire`');
       const cluster = await call.cluster();
       const options = call.callOptions(call.node, wait_ms);
-      const { owner } = call.locks.owner(cluster);
+      const { owner } = call.locks.getLockContext(cluster);
       switch (action) {
         case 'set':
           if (n === undefined)
             throw new ConcordError('USAGE', `missing the number of permits, as in \`sem ${name} set 3\``);
-          return toChangeResult(await cluster.command('sem.set', [name, n], options), name);
+          return toSemaphoreChangeOutcome(await cluster.command('sem.set', [name, n], options), name);
         case 'acquire': {
           const acquiring = cluster.command('sem.acquire', [owner, name, n ?? 1, wait_ms], options);
-          return toChangeResult(
+          return toSemaphoreChangeOutcome(
             await call.withWaitNotice(`waiting for permits of semaphore ${name}`, wait_ms, acquiring),
             name,
           );
         }
         case 'release':
-          return toChangeResult(await cluster.command('sem.release', [owner, name, n ?? 1], options), name);
+          return toSemaphoreChangeOutcome(await cluster.command('sem.release', [owner, name, n ?? 1], options), name);
         default:
-          return toLookupResult(await cluster.read('sem.find', [name], options), name);
+          return toSemaphoreLookupOutcome(await cluster.read('sem.find', [name], options), name);
       }
     },
     successText: ({ name, limit, free }) => `${free} of ${limit} permits of ${name} are free`,
@@ -68,12 +68,12 @@ export const SEMAPHORE_COMMANDS = {
   }),
 } as const;
 
-function toChangeResult(receipt: Receipt, name: string) {
+function toSemaphoreChangeOutcome(receipt: Receipt, name: string) {
   const [limit, free, held] = receipt.value as ResultOf<'sem.set' | 'sem.acquire' | 'sem.release'>;
   return outcomeOf(receipt, { name, limit, free, held });
 }
 
-function toLookupResult(receipt: Receipt, name: string) {
+function toSemaphoreLookupOutcome(receipt: Receipt, name: string) {
   const semaphore = receipt.value as ResultOf<'sem.find'>;
   if (semaphore === null)
     throw new ConcordError('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { details: { name } });

@@ -57,7 +57,7 @@ export const TRACE_COMMANDS = {
       'Each node keeps the 20 slowest commands that it handled as leader, measured from arrival to reply. Time spent waiting for a lock or a message is not counted. To analyze a single command, use `trace`.\n`ms`: the latency of the command, in milliseconds.\n`client`: the name of the client that sent the command.\n`waits`: what the command spent its time on, such as a disk or a network link.\n`node`: the leader that handled the command.\n`group`, `index`: the Raft group and the log index of the command.\n`age`: milliseconds since the reply.',
     examples: ['slowest', 'slowest @n2'],
     format: 'rows',
-    showsRows: true,
+    showsResultRows: true,
     async run(_, call) {
       const { namedNode } = call;
       const responses = await queryMembers(call, adminQuery('status', {}));

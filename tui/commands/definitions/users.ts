@@ -164,15 +164,15 @@ async function changeUser(
   };
   const issueSecret = async (isNewUser: boolean) => {
     const caStatus = await fetchAuthorityStatus(cluster, options);
-    const { current, next, nodes } = caStatus;
-    const targetCa = authority === undefined ? (next ?? current) : findAuthority(caStatus, authority);
+    const { currentCaId, nextCaId, nodes } = caStatus;
+    const targetCa = authority === undefined ? (nextCaId ?? currentCaId) : findAuthority(caStatus, authority);
     const generate = (id: string) =>
       generateSecret(name, { tls_name: secretTemplate.tls_name, authorityId: Buffer.from(id, 'hex') });
     // A new user must be able to connect both before and after the CA rotation.
-    const currentCaSecrets = isNewUser && targetCa !== current ? [generate(current)] : [];
+    const currentCaSecrets = isNewUser && targetCa !== currentCaId ? [generate(currentCaId)] : [];
     for (const oldSecret of currentCaSecrets) await addSecret(cluster, oldSecret, false, options);
     const secret = generate(targetCa);
-    const receipt = await addSecret(cluster, secret, targetCa !== current || next !== null, options);
+    const receipt = await addSecret(cluster, secret, targetCa !== currentCaId || nextCaId !== null, options);
     return outcomeOf(receipt, {
       ...toUserResult(receipt),
       secret: [...currentCaSecrets, secret].map(({ text }) => text).join('\n'),

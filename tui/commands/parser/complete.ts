@@ -11,7 +11,7 @@ import { formatValue } from '../../syntax/format-value.js';
 import { type LexedLine, lex, type Token } from '../../syntax/lexer.js';
 import { LOCK_MODE_HELP } from '../../syntax/locks.js';
 import { getCommandDefinition, getSupportedFlags, listCommands, resolveCommandName } from './command-lookup.js';
-import { blankPrefixCommand, isPrefixCommand } from './prefix-commands.js';
+import { blankOutPrefixCommand, isPrefixCommand } from './prefix-commands.js';
 
 export interface CompletionNames {
   readonly nodes: readonly string[];
@@ -50,7 +50,7 @@ export function complete(line: string, cursor: number, names: CompletionNames): 
     return { from, candidates: filterByPrefix(prefix, completeCommandName(prefix !== '')) };
   const name = resolveCommandName(lexed.nameToken.text);
   if (name !== undefined && isPrefixCommand(getCommandDefinition(name)))
-    return complete(blankPrefixCommand(line, lexed), cursor, names);
+    return complete(blankOutPrefixCommand(line, lexed), cursor, names);
   if (name === undefined || isInsideLiteral(lexed, typed)) return { from, candidates: [] };
   const preceding = current === null ? tokens : tokens.slice(0, -1);
   return {
@@ -149,22 +149,25 @@ function completeByKind(kind: ArgumentSpec['kind'], names: CompletionNames): rea
     case 'group':
       return names.groups.map((text) => ({ text, help: 'a Raft group' }));
     case 'lock':
-      return filterUnquoted(names.heldLocks).map((text) => ({ text, help: 'a lock that this session holds' }));
+      return keepNamesNeedingNoQuotes(names.heldLocks).map((text) => ({
+        text,
+        help: 'a lock that this session holds',
+      }));
     case 'mode':
     case 'modes':
       return Object.entries(LOCK_MODE_HELP).map(([text, help]) => ({ text, help }));
     case 'queue':
     case 'message':
       return [
-        ...filterUnquoted(names.activeQueues)
+        ...keepNamesNeedingNoQuotes(names.activeQueues)
           .filter((text) => text !== 'default')
           .map((text) => ({ text, help: 'a queue' })),
         { text: 'default', help: 'the queue that enqueue and dequeue use' },
       ];
     case 'key':
-      return filterUnquoted(names.recentKeys).map((text) => ({ text, help: 'a key' }));
+      return keepNamesNeedingNoQuotes(names.recentKeys).map((text) => ({ text, help: 'a key' }));
     case 'file':
-      return filterUnquoted(names.recentFiles).map((text) => ({ text, help: 'a file' }));
+      return keepNamesNeedingNoQuotes(names.recentFiles).map((text) => ({ text, help: 'a file' }));
     case 'receipt':
     case 'receipts':
       return (names.pendingReceipts ?? []).map((text) => ({
@@ -190,7 +193,7 @@ function completeByKind(kind: ArgumentSpec['kind'], names: CompletionNames): rea
 }
 
 /** Keeps only names that need no quotes, because completion cannot insert an opening quote. */
-function filterUnquoted(names: readonly string[] = []): readonly string[] {
+function keepNamesNeedingNoQuotes(names: readonly string[] = []): readonly string[] {
   return names.filter((text) => formatValue(text) === text);
 }
 

@@ -2,7 +2,7 @@
 
 import { lex } from '../../syntax/lexer.js';
 import type { ParsedCommand } from './command-lookup.js';
-import { blankPrefixCommand } from './prefix-commands.js';
+import { blankOutPrefixCommand } from './prefix-commands.js';
 
 export function needsConfirmation(command: ParsedCommand): boolean {
   return command.effect === 'destroys' && command.flags.yes !== true;
@@ -10,6 +10,6 @@ export function needsConfirmation(command: ParsedCommand): boolean {
 
 export function addYesFlag(command: ParsedCommand): string {
   const { line } = command;
-  const { nameToken, isCall } = lex(blankPrefixCommand(line));
+  const { nameToken, isCall } = lex(blankOutPrefixCommand(line));
   return isCall ? `${line} --yes` : `${line.slice(0, nameToken?.end)} --yes${line.slice(nameToken?.end)}`;
 }

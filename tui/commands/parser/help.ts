@@ -9,7 +9,7 @@ import {
   listCommands,
   resolveCommandName,
 } from './command-lookup.js';
-import { blankPrefixCommand } from './prefix-commands.js';
+import { blankOutPrefixCommand } from './prefix-commands.js';
 import { formatDefinitionList, wrapParagraph } from './text-layout.js';
 import { HELP_TOPICS, isShellOnly, SHELL_ONLY_COMMANDS } from './topics.js';
 import { explainUnknownCommand } from './unknown-command.js';
@@ -24,7 +24,7 @@ export function formatUsage(name: CommandName, form: 'plain' | 'call' = 'plain')
 
 /** Returns the usage of the command being typed, in plain or call syntax to match `line`, or '' if unknown. */
 export function usageForLine(line: string): string {
-  const inner = lex(blankPrefixCommand(line));
+  const inner = lex(blankOutPrefixCommand(line));
   const { nameToken, isCall } = inner.nameToken === null ? lex(line) : inner;
   const name = nameToken === null ? undefined : resolveCommandName(nameToken.text);
   return name === undefined ? '' : formatUsage(name, isCall ? 'call' : 'plain');

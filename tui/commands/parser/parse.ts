@@ -23,7 +23,7 @@ import {
   resolveCommandName,
 } from './command-lookup.js';
 import { formatUsage } from './help.js';
-import { blankPrefixCommand, blankTokens, isPrefixCommand } from './prefix-commands.js';
+import { blankOutPrefixCommand, blankOutTokens, isPrefixCommand } from './prefix-commands.js';
 import { explainUnknownCommand } from './unknown-command.js';
 
 /** @throws ConcordError UNKNOWN_WORD or USAGE, with `position` and optional `suggestion` and `usage` details */
@@ -46,7 +46,7 @@ export function parseCommand(line: string): ParsedCommand {
     flags: parts.flags,
     node: parts.node,
     notes: parts.dataTokens.flatMap(getValueWarnings),
-    effect: getWorstEffect(spec, args),
+    effect: getMostSevereEffect(spec, args),
   };
   // The cast is safe because `readValue` returns the type that the command table declares for each kind.
   return command as unknown as ParsedCommand;
@@ -56,13 +56,13 @@ export function parseCommand(line: string): ParsedCommand {
 function parsePrefixed(name: CommandName, spec: CliCommandSpec, lexed: LexedLine, line: string): ParsedCommand {
   const usageLine = formatUsage(name);
   const flags: Record<string, unknown> = {};
-  let rest = blankPrefixCommand(line, lexed);
+  let rest = blankOutPrefixCommand(line, lexed);
   const tokens = lexed.argumentTokens;
   for (let i = 0; i < tokens.length && !isEndOfFlags(tokens[i]); i++) {
     const token = tokens[i] as Token;
     if (!isFlag(token) || !spec.flags.some((flag) => token.text.split('=')[0] === `--${flag.name}`)) continue;
     i += readFlag(token, tokens.slice(i + 1), spec, flags, []);
-    rest = blankTokens(rest, token, tokens[i]);
+    rest = blankOutTokens(rest, token, tokens[i]);
   }
   if (isBlankLine(rest))
     throw usageError(`missing the command to run; usage: ${usageLine}`, line.length, { usage: usageLine });
@@ -239,7 +239,9 @@ function readArguments(
     throw usageError('typographic quotes do not delimit a string: use straight quotes (")', typographic.start, {
       usage: usageLine,
     });
-  throw usageError(spec.tooManyMessage ?? `too many arguments; usage: ${usageLine}`, extra.start, { usage: usageLine });
+  throw usageError(spec.tooManyArgumentsMessage ?? `too many arguments; usage: ${usageLine}`, extra.start, {
+    usage: usageLine,
+  });
 }
 
 function readArgument(token: Token, argument: ArgumentSpec, { badPathAdvice }: CliCommandSpec): unknown {
@@ -263,7 +265,7 @@ const RECEIPT_ARGUMENT = { name: 'receipt', help: '' };
 
 const EFFECTS_BY_SEVERITY: readonly CommandEffect[] = ['none', 'reads', 'changes', 'destroys'];
 
-function getWorstEffect(spec: CliCommandSpec, args: Readonly<Record<string, unknown>>): CommandEffect {
+function getMostSevereEffect(spec: CliCommandSpec, args: Readonly<Record<string, unknown>>): CommandEffect {
   const effects = spec.arguments.map(({ name, choices, effect = 'none' }) =>
     args[name] === undefined ? 'none' : (choices?.[String(args[name])]?.effect ?? effect),
   );

@@ -9,13 +9,13 @@ export function isPrefixCommand(spec: CliCommandSpec): boolean {
 }
 
 /** Replaces a leading prefix command with spaces, so that the rest of the line keeps its positions. */
-export function blankPrefixCommand(line: string, lexed: LexedLine = lex(line)): string {
+export function blankOutPrefixCommand(line: string, lexed: LexedLine = lex(line)): string {
   const name = lexed.nameToken === null ? undefined : resolveCommandName(lexed.nameToken.text);
   return name !== undefined && lexed.nameToken !== null && isPrefixCommand(getCommandDefinition(name))
-    ? blankTokens(line, lexed.nameToken)
+    ? blankOutTokens(line, lexed.nameToken)
     : line;
 }
 
-export function blankTokens(line: string, first: Token, last = first): string {
+export function blankOutTokens(line: string, first: Token, last = first): string {
   return line.slice(0, first.start) + ' '.repeat(last.end - first.start) + line.slice(last.end);
 }

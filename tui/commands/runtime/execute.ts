@@ -10,7 +10,7 @@ import { formatUsage, help } from '../parser/help.js';
 import { parseCommand } from '../parser/parse.js';
 import type { Reply } from './reply.js';
 import { rawValuesOf } from './reply-presentation.js';
-import { withStoredNames } from './stored-names.js';
+import { withStoredUnicodeForms } from './stored-names.js';
 
 /** Parses and runs one line. Never rejects: errors are in the reply. Aborting `signal` cancels the command. */
 export async function executeLine(line: string, context: CommandContext, signal: AbortSignal): Promise<Reply> {
@@ -34,11 +34,11 @@ export async function executeCommand(
   const call = new CommandCall(command, context, signal, helpResult);
   const traceField = () => (call.traceReport === undefined ? {} : { trace: call.traceReport });
   try {
-    const rejection = findRejection(command, context);
+    const rejection = findPreconditionError(command, context);
     if (rejection !== null) throw rejection;
     const definition = getCommandDefinition(command.word);
-    if (!SECTIONS_WITHOUT_DATA.has(definition.section)) await call.awaitBootstrap();
-    const invoke = async () => definition.run(await withStoredNames(command, call), call);
+    if (!SECTIONS_SKIPPING_BOOTSTRAP.has(definition.section)) await call.awaitBootstrap();
+    const invoke = async () => definition.run(await withStoredUnicodeForms(command, call), call);
     const { ahead } = command;
     const outcome =
       ahead === undefined
@@ -84,14 +84,18 @@ function usageHint(line: string): string {
 const READONLY_HINT = 'To make changes, run concord without --readonly.';
 
 /** Commands in these help sections use no stored data, so they need not wait for a new cluster to bootstrap. */
-const SECTIONS_WITHOUT_DATA: ReadonlySet<string> = new Set<CliCommandSpec['section']>(['nodes', 'cluster', 'terminal']);
+const SECTIONS_SKIPPING_BOOTSTRAP: ReadonlySet<string> = new Set<CliCommandSpec['section']>([
+  'nodes',
+  'cluster',
+  'terminal',
+]);
 
 function helpResult(commandName: string | undefined): object {
   const name = commandName === undefined ? undefined : resolveCommandName(commandName);
   return { word: name ?? null, usage: formatUsage(name ?? 'help'), text: help(commandName) };
 }
 
-function findRejection(command: ParsedCommand, context: CommandContext): ConcordError | null {
+function findPreconditionError(command: ParsedCommand, context: CommandContext): ConcordError | null {
   const { effect, word } = command;
   if (context.options.readonly && (effect === 'changes' || effect === 'destroys'))
     return new ConcordError('NOT_ALLOWED', `${word} is not allowed in read-only mode`);

@@ -21,7 +21,7 @@ export function displayedResult(reply: Reply): unknown {
 
 /** True if the rows of the result are displayed below its summary sentence. */
 export function showsResultRows(reply: Reply): boolean {
-  return definitionOf(reply)?.showsRows === true;
+  return definitionOf(reply)?.showsResultRows === true;
 }
 
 /** True if the result is a stored value, which is displayed unformatted whatever its shape. */
@@ -49,6 +49,6 @@ export function rawValuesOf(
 }
 
 /** True if the command removed its result from a queue, so that no other copy exists. */
-export function isOnlyCopy({ word, flags }: ParsedCommand): boolean {
-  return getCommandDefinition(word).isOnlyCopy?.(flags) === true;
+export function isReplyOnlyCopy({ word, flags }: ParsedCommand): boolean {
+  return getCommandDefinition(word).isReplyOnlyCopy?.(flags) === true;
 }

@@ -30,7 +30,7 @@ const EXISTENCE_CHECKS = {
 const MATCHING_QUEUES_MAX = 1000;
 
 /** Returns the Unicode normalization of `name` that exists, or else the composed one. @throws ConcordError */
-export async function findStoredName(
+export async function findStoredUnicodeForm(
   kind: keyof typeof EXISTENCE_CHECKS,
   name: string,
   cluster: Cluster,
@@ -53,13 +53,13 @@ export async function findStoredName(
 }
 
 /** Replaces each name in the command with its stored normalization. @throws ConcordError */
-export async function withStoredNames<C extends ParsedCommand>(command: C, call: CommandCall): Promise<C> {
+export async function withStoredUnicodeForms<C extends ParsedCommand>(command: C, call: CommandCall): Promise<C> {
   const { line, arguments: args, flags } = command;
   // Fast path: the line is identical in NFC and NFD, so no name is ambiguous.
   if (line.normalize('NFC') === line && line.normalize('NFD') === line) return command;
   const { fence: _, ...options } = call.callOptions(call.node);
   const resolveName = async (kind: keyof typeof EXISTENCE_CHECKS, name: string) =>
-    findStoredName(kind, name, await call.cluster(), options);
+    findStoredUnicodeForm(kind, name, await call.cluster(), options);
   const definition = getCommandDefinition(command.word);
   return {
     ...command,

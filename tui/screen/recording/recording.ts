@@ -4,7 +4,7 @@
  */
 import { gunzipSync, gzip } from 'node:zlib';
 import { redactSecretsInJson } from '../../../protocol/secrets/secret-text.js';
-import { AUTO } from '../../connection/selection.js';
+import { AUTO_SELECTION } from '../../connection/selection.js';
 import { upgradeFaultText } from '../../health/fault-text.js';
 import { isRecordedAction, type RecordedAction, reduceScreen, type ScreenAction } from '../state/reducer.js';
 import { initialScreenState, type OutputEntry, pickRecordedState, type ScreenState } from '../state/screen-state.js';
@@ -13,7 +13,7 @@ import { decodeAction, encodeAction, type TimedAction } from './action-codec.js'
 import { WrappedSecretDetector } from './wrapped-secrets.js';
 
 const DEFAULT_LIMITS = { ms_max: 600_000, bytes_max: 20 << 20 };
-const NO_LIMITS = { ms_max: Number.POSITIVE_INFINITY, bytes_max: Number.POSITIVE_INFINITY };
+const NO_RECORDING_LIMITS = { ms_max: Number.POSITIVE_INFINITY, bytes_max: Number.POSITIVE_INFINITY };
 /** The duration of a chapter, which bounds how much a seek must replay. */
 const CHAPTER_MS = 5000;
 
@@ -43,7 +43,7 @@ interface ReplayFrame extends ActionTime {
 export class Recording {
   /** The time at which a replay opens: the current rewind position, or null for the end. */
   opensAt: number | null = null;
-  focus = AUTO;
+  focus = AUTO_SELECTION;
   readonly wrappedSecrets = new WrappedSecretDetector();
   readonly #limits: typeof DEFAULT_LIMITS;
   #chapters: RecordingChapter[] = [];
@@ -155,7 +155,7 @@ export class Recording {
 
 /** Builds a recording, without size limits, from actions in chronological order. */
 export function buildRecording(title: string, actions: Iterable<TimedAction>): Recording {
-  const recording = new Recording(NO_LIMITS);
+  const recording = new Recording(NO_RECORDING_LIMITS);
   let state: ScreenState | null = null;
   for (const { action, at, wall } of actions) {
     state ??= initialScreenState(title, false, at);

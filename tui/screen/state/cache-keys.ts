@@ -13,7 +13,7 @@ export interface CacheKeyView {
 
 interface CacheLineChange extends CacheLine {
   readonly node: string;
-  readonly at: number;
+  readonly changedAt: number;
 }
 
 export function selectCacheKeys(state: ScreenState): CacheKeyView[] {
@@ -22,7 +22,7 @@ export function selectCacheKeys(state: ScreenState): CacheKeyView[] {
     const { cache } = node.told;
     if (!cache || !isLive(state, node)) continue;
     for (const line of cache.changes) {
-      const change = { ...line, node: node.id, at: (node.cacheTold ?? state.now) - line.since_ms };
+      const change = { ...line, node: node.id, changedAt: (node.cacheTold ?? state.now) - line.since_ms };
       keys.set(line.key, [...(keys.get(line.key) ?? []), change]);
     }
   }
@@ -30,8 +30,10 @@ export function selectCacheKeys(state: ScreenState): CacheKeyView[] {
 }
 
 function toKeyView(key: string, changes: readonly CacheLineChange[]): CacheKeyView {
-  const copies = new Map(changes.filter(isShownAsCopy).map(({ node, state, at }) => [node, { state, at }]));
-  return { key, copies, at: Math.max(...changes.map(({ at }) => at)), last: describeLastAccess(changes) };
+  const copies = new Map(
+    changes.filter(isShownAsCopy).map(({ node, state, changedAt }) => [node, { state, at: changedAt }]),
+  );
+  return { key, copies, at: Math.max(...changes.map(({ changedAt }) => changedAt)), last: describeLastAccess(changes) };
 }
 
 /** True if a cache line is shown: it is valid, or another node invalidated it. A relinquished line is hidden. */
@@ -41,7 +43,7 @@ function isShownAsCopy({ state, cause }: CacheLineChange): boolean {
 
 /** Describes which node last read or wrote the key, and which copies that invalidated. */
 function describeLastAccess(changes: readonly CacheLineChange[]): string {
-  const newest = changes.toSorted((a, b) => b.version - a.version || b.at - a.at);
+  const newest = changes.toSorted((a, b) => b.version - a.version || b.changedAt - a.changedAt);
   const invalidated = changes.filter((change) => change.state === 'I' && isShownAsCopy(change)).map(({ node }) => node);
   const writer = newest.find(({ state }) => state === 'M' || state === 'E');
   if (writer !== undefined) {

@@ -16,7 +16,7 @@ export interface ClusterSafety {
 
 export function selectSafety(state: ScreenState): ClusterSafety {
   // Ignore a group that no node has reported until all connecting and starting nodes have sent their status.
-  const haveAllReported = !sortedNodes(state).some((node) => STARTUP_ABSENCES.has(absenceOf(state, node)));
+  const haveAllReported = !sortedNodes(state).some((node) => STARTING_NODE_STATES.has(absenceOf(state, node)));
   const groups = selectGroups(state).filter(({ voters }) => voters > 0 || haveAllReported);
   const worst = groups.toSorted((a, b) => a.alive - a.majority - (b.alive - b.majority))[0];
   if (!worst) return { level: 'unknown', alive: 0, voters: 0, groups: [] };
@@ -26,7 +26,7 @@ export function selectSafety(state: ScreenState): ClusterSafety {
   return { level, alive: worst.alive, voters: worst.voters, groups: lost.length > 0 ? lost : atRisk };
 }
 
-const STARTUP_ABSENCES: ReadonlySet<NodeAbsence | null> = new Set<NodeAbsence>(['connecting', 'starting']);
+const STARTING_NODE_STATES: ReadonlySet<NodeAbsence | null> = new Set<NodeAbsence>(['connecting', 'starting']);
 
 /** Describes how many more nodes can fail: `any one node`, `any 2 nodes`. */
 export function describeTolerance(safety: ClusterSafety): string {

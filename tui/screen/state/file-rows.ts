@@ -8,10 +8,10 @@ import { isLive } from './selectors.js';
 export interface FilePanelRow {
   readonly path: string;
   readonly size: number;
-  readonly on: readonly string[];
+  readonly storedOn: readonly string[];
   /** The live nodes that do not have the file yet. */
-  readonly pending: readonly string[];
-  readonly offline: readonly string[];
+  readonly pendingNodes: readonly string[];
+  readonly missingOnOffline: readonly string[];
 }
 
 /** Returns the files with missing copies first, then the newest. */
@@ -23,8 +23,18 @@ export function selectFiles(state: ScreenState): FilePanelRow[] {
   return (findReportingLeader(state, 'files')?.told.files ?? [])
     .map(({ path, size, on, missing }) => {
       const lacking = [...missing].sort(compareNames);
-      const offline = lacking.filter((id) => !isOnline(id));
-      return { path, size, on: [...on].sort(compareNames), pending: lacking.filter(isOnline), offline };
+      const missingOnOffline = lacking.filter((id) => !isOnline(id));
+      return {
+        path,
+        size,
+        storedOn: [...on].sort(compareNames),
+        pendingNodes: lacking.filter(isOnline),
+        missingOnOffline,
+      };
     })
-    .sort((a, b) => Number(b.offline.length + b.pending.length > 0) - Number(a.offline.length + a.pending.length > 0));
+    .sort(
+      (a, b) =>
+        Number(b.missingOnOffline.length + b.pendingNodes.length > 0) -
+        Number(a.missingOnOffline.length + a.pendingNodes.length > 0),
+    );
 }

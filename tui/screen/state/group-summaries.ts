@@ -10,7 +10,7 @@ export interface GroupSummary extends QuorumHealth {
   readonly leader: string;
   readonly term: number;
   /** When the leader took over; null if only its followers have reported it. */
-  readonly since: number | null;
+  readonly leaderSince: number | null;
   readonly voters: number;
 }
 
@@ -80,7 +80,7 @@ function summarizeGroup(liveness: NodeLiveness, id: string): GroupSummary {
     id,
     leader: leader?.id ?? '',
     term: newest?.replica.term ?? 0,
-    since: leader?.since ?? null,
+    leaderSince: leader?.leaderSince ?? null,
     voters: voters.length,
   };
 }
@@ -100,7 +100,7 @@ function isReplicaNewer(replica: ReplicaView, other: ReplicaView): boolean {
 
 interface GroupLeader {
   readonly id: string;
-  readonly since: number | null;
+  readonly leaderSince: number | null;
 }
 
 /** Finds the leader of the highest term, from its own report or else from a follower's. */
@@ -108,13 +108,13 @@ function findLeader({ reachable }: NodeLiveness, live: readonly NodeReplica[]): 
   const term = findNewestReplica(live)?.replica.term ?? 0;
   const current = live.filter(({ replica }) => replica.term === term);
   const selfReported = current.find(({ node, replica }) => replica.role === 'leader' && reachable.has(node));
-  if (selfReported) return { id: selfReported.node, since: selfReported.replica.since };
+  if (selfReported) return { id: selfReported.node, leaderSince: selfReported.replica.since };
   const follower = current.find(({ replica }) => reachable.has(replica.leader));
   if (!follower) return undefined;
   const { leader: id } = follower.replica;
   // The supposed leader's own report overrides a follower's, unless its role was candidate: it has since won.
   const isDenied = current.some(({ node, replica }) => node === id && replica.role !== 'candidate');
-  return isDenied ? undefined : { id, since: null };
+  return isDenied ? undefined : { id, leaderSince: null };
 }
 
 /** True if a live node is partitioned by faults, or still follows no leader although its groups have one. */
@@ -136,8 +136,9 @@ function hasLostLeader(
   replica: ReplicaView | undefined,
   leader: GroupLeader | undefined,
 ): boolean {
-  if (replica === undefined || replica.alone === null || leader === undefined || leader.since === null) return false;
+  if (replica === undefined || replica.alone === null || leader === undefined || leader.leaderSince === null)
+    return false;
   // A replica under repair has never had a leader, so count only from the leader's election.
-  const since = replica.repairing ? leader.since : Math.max(leader.since, replica.alone);
+  const since = replica.repairing ? leader.leaderSince : Math.max(leader.leaderSince, replica.alone);
   return now - since >= LEADER_SETTLE_MS;
 }

@@ -23,7 +23,7 @@ export interface HealthSummary {
   /** Variants of the text after the label, longest first. Each includes its leading punctuation. */
   readonly texts: readonly [string, ...string[]];
   /** The command that fixes the problem; '' if there is no such command or no problem. */
-  readonly command: string;
+  readonly remedyCommand: string;
 }
 
 export function summarizeHealth(state: ScreenState): HealthSummary {
@@ -31,7 +31,8 @@ export function summarizeHealth(state: ScreenState): HealthSummary {
   const safety = selectSafety(state);
   const missing = nodes.filter((node) => !isNodePresent(state, node));
   if (nodes.length > 0 && nodes.every(({ link }) => link === 'down')) return noResponseSummary(state, nodes);
-  if (safety.level === 'unknown') return { ...CONNECTING, label: nodes.some(isStarting) ? 'STARTING' : 'CONNECTING' };
+  if (safety.level === 'unknown')
+    return { ...CONNECTING_SUMMARY, label: nodes.some(isStarting) ? 'STARTING' : 'CONNECTING' };
   if (safety.level === 'lost') return noQuorumSummary(state, safety, missing);
   const integrity = integritySummary(state);
   if (integrity !== undefined) return integrity;
@@ -42,7 +43,7 @@ export function summarizeHealth(state: ScreenState): HealthSummary {
   return availableSummary(state, safety, missing);
 }
 
-const CONNECTING = { level: 'unknown', texts: [''], command: '' } as const;
+const CONNECTING_SUMMARY = { level: 'unknown', texts: [''], remedyCommand: '' } as const;
 
 const isStarting = ({ process }: NodeView) => process?.state === 'starting';
 
@@ -61,7 +62,7 @@ function isUpViaPeers(state: ScreenState, id: string): boolean {
 function noResponseSummary(state: ScreenState, nodes: readonly NodeView[]): HealthSummary {
   const reason = nodes.find((node) => node.reason !== '')?.reason ?? '';
   const texts = [` from any node${reason === '' ? '' : `: ${reason}`}`, ' from any node', ''] as const;
-  return { level: 'bad', label: 'NO RESPONSE', texts, command: firstRemedy(state, nodes) };
+  return { level: 'bad', label: 'NO RESPONSE', texts, remedyCommand: firstRemedy(state, nodes) };
 }
 
 function noQuorumSummary(state: ScreenState, safety: ClusterSafety, missing: readonly NodeView[]): HealthSummary {
@@ -71,7 +72,7 @@ function noQuorumSummary(state: ScreenState, safety: ClusterSafety, missing: rea
     level: 'bad',
     label: isAll ? 'UNAVAILABLE' : 'PARTLY UNAVAILABLE',
     texts: [isAll ? missingText : `${missingText}: ${describeAffectedGroups(state, safety)}`, missingText, ''],
-    command: firstRemedy(state, missing),
+    remedyCommand: firstRemedy(state, missing),
   };
 }
 
@@ -88,10 +89,10 @@ function integritySummary(state: ScreenState): HealthSummary | undefined {
   const stoppedGroups = [...faulty].filter((group) => areAllReplicasStopped(replicasOf(group)));
   if (stoppedGroups.length > 0) {
     const texts = [`: a bug has stopped ${formatNames(stoppedGroups)}`, ' due to a bug', ''] as const;
-    return { level: 'bad', label: 'PARTLY UNAVAILABLE', texts, command: 'health' };
+    return { level: 'bad', label: 'PARTLY UNAVAILABLE', texts, remedyCommand: 'health' };
   }
   const texts = [`, but a replica of ${formatNames([...faulty])} is faulty`, ', with a faulty replica', ''] as const;
-  return { level: 'warn', label: 'AVAILABLE', texts, command: 'health' };
+  return { level: 'warn', label: 'AVAILABLE', texts, remedyCommand: 'health' };
 }
 
 /** A leadership transfer for rebalancing leaves a group without a leader for up to this long. */
@@ -109,16 +110,21 @@ function isTransferringLeader(state: ScreenState, group: string): boolean {
 function electionSummary(state: ScreenState, leaderless: number): HealthSummary {
   const total = selectGroups(state).length;
   const isNew = Object.keys(state.leaders).length === 0;
-  if (isNew) return { level: 'warn', label: 'STARTING', texts: [': electing leaders', ''], command: '' };
+  if (isNew) return { level: 'warn', label: 'STARTING', texts: [': electing leaders', ''], remedyCommand: '' };
   const texts = [` new leaders for ${leaderless} of ${total} groups`, ' new leaders', ''] as const;
-  return { level: 'warn', label: 'ELECTING', texts, command: '' };
+  return { level: 'warn', label: 'ELECTING', texts, remedyCommand: '' };
 }
 
 function availableSummary(state: ScreenState, safety: ClusterSafety, missing: readonly NodeView[]): HealthSummary {
   const nodes = sortedNodes(state);
   const faulty = nodes.filter((node) => activeFaults(state, node).length > 0);
-  const base = { level: 'warn', label: 'AVAILABLE', command: firstRemedy(state, [...missing, ...faulty]) } as const;
-  if (safety.level === 'edge') return { ...base, texts: atRiskTexts(state, safety, missing, base.command !== '') };
+  const base = {
+    level: 'warn',
+    label: 'AVAILABLE',
+    remedyCommand: firstRemedy(state, [...missing, ...faulty]),
+  } as const;
+  if (safety.level === 'edge')
+    return { ...base, texts: atRiskTexts(state, safety, missing, base.remedyCommand !== '') };
   const full = nodes.filter((node) => isLive(state, node) && (node.told.space ?? 'ok') !== 'ok');
   const warnings = [
     ...(missing.length > 0 ? [`${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
@@ -129,7 +135,12 @@ function availableSummary(state: ScreenState, safety: ClusterSafety, missing: re
     ...describeCertificateExpiry(nodes.filter((node) => isLive(state, node))),
   ].join(', ');
   if (warnings !== '') return { ...base, texts: [`, but ${warnings}`, faulty.length > 0 ? ', with faults' : '', ''] };
-  return { level: 'good', label: 'AVAILABLE', texts: [`, ${describeTolerance(safety)} can fail`, ''], command: '' };
+  return {
+    level: 'good',
+    label: 'AVAILABLE',
+    texts: [`, ${describeTolerance(safety)} can fail`, ''],
+    remedyCommand: '',
+  };
 }
 
 function describeCertificateExpiry(nodes: readonly NodeView[]): string[] {
@@ -149,7 +160,7 @@ function atRiskTexts(
   hasRemedy: boolean,
 ): HealthSummary['texts'] {
   const repairing = sortedNodes(state).filter((node) => isLive(state, node) && node.told.repair != null);
-  const isAll = isAllAtRisk(state, safety);
+  const isAll = isEveryNodeCritical(state, safety);
   const risk = isAll ? 'one more failure stops it' : describeClusterRisk(state, safety, true);
   const missingText =
     hasRemedy || missing.length === 0
@@ -164,9 +175,10 @@ const isAnyDiskFull = (nodes: readonly NodeView[]) => nodes.some(({ told }) => t
 const formatNodeIds = (nodes: readonly NodeView[]) => formatList(nodes.map(({ id }) => id));
 
 /** True if the failure of any node would stop all Raft groups, so the summary need not name nodes. */
-function isAllAtRisk(state: ScreenState, { groups }: ClusterSafety): boolean {
+function isEveryNodeCritical(state: ScreenState, { groups }: ClusterSafety): boolean {
   const present = sortedNodes(state).filter((node) => countsTowardQuorum(state, node.id) && !isIsolated(state, node));
-  const isFragile = ({ critical }: (typeof groups)[number]) => present.every(({ id }) => critical.includes(id));
+  const isFragile = ({ criticalVoters }: (typeof groups)[number]) =>
+    present.every(({ id }) => criticalVoters.includes(id));
   return groups.length === selectGroups(state).length && groups.every(isFragile);
 }
 

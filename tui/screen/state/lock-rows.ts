@@ -16,7 +16,7 @@ export interface LockRow {
   readonly holders: readonly string[];
   readonly held: number;
   /** How long the lock has been held, in ms. */
-  readonly age: number;
+  readonly heldFor_ms: number;
   /** The names of the lock's waiters, possibly truncated. `waiting` is the total number. */
   readonly queue: readonly string[];
   readonly waiting: number;
@@ -33,16 +33,16 @@ export function selectLocks(state: ScreenState): LockRow[] {
   return (told?.locks ?? [])
     .map((lock) => {
       const [holders, queue] = [lock.holders.map(clientLabel), lock.queue.map(clientLabel)];
-      const age = lock.since_ms + Math.max(0, state.now - (locksTold ?? state.now));
+      const heldFor_ms = lock.since_ms + Math.max(0, state.now - (locksTold ?? state.now));
       return {
         ...lock,
         holders,
         queue,
-        age,
+        heldFor_ms,
         isOwn: holders.includes(OWN_CLIENT_LABEL) || queue.includes(OWN_CLIENT_LABEL),
       };
     })
-    .sort((a, b) => b.waiting - a.waiting || Number(b.isOwn) - Number(a.isOwn) || a.age - b.age);
+    .sort((a, b) => b.waiting - a.waiting || Number(b.isOwn) - Number(a.isOwn) || a.heldFor_ms - b.heldFor_ms);
 }
 
 /** Returns the coordination group's leader, or its failed predecessor until the new leader reports `topic`. */

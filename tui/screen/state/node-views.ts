@@ -9,7 +9,7 @@ import { type NodeView, type ReplicaView, SCREEN_LIMITS } from './screen-state.j
 type NodeViews = Readonly<Record<string, NodeView>>;
 
 /** For this long after a node's process starts, connection failures are ignored: it may not be listening yet. */
-const STARTUP_GRACE_MS = 1000;
+const PROCESS_STARTUP_GRACE_MS = 1000;
 
 export function applyObservation(nodes: NodeViews, observation: Observation, at: number): NodeViews {
   const node = ownValue(nodes, observation.node);
@@ -72,7 +72,7 @@ function updateNode(node: NodeView, observation: Observation, at: number): NodeV
 }
 
 function isJustStarted({ process }: NodeView, at: number): boolean {
-  return process?.state === 'running' && at - process.since < STARTUP_GRACE_MS;
+  return process?.state === 'running' && at - process.since < PROCESS_STARTUP_GRACE_MS;
 }
 
 /** Keeps `linkSince` if the link state is unchanged, so that repeated failed attempts count as one outage. */

@@ -26,7 +26,7 @@ export function outageEvents(before: ScreenState, after: ScreenState): NewEvent[
 
 function recoveryEvent(id: string, { back, whole }: Outage): NewEvent {
   if (whole === null) return createEvent('up', `${id} is back and catching up`);
-  return createEvent('good', `${id} is back and caught up within ${formatRoundedUp(whole - (back ?? whole))}`);
+  return createEvent('good', `${id} is back and caught up within ${formatDurationRoundedUp(whole - (back ?? whole))}`);
 }
 
 /** Returns, for example, `n1 was killed. n2 and n3 took over its 15 groups within 0.1s`. */
@@ -37,7 +37,7 @@ function describeOutage(state: ScreenState, node: NodeView, outage: Outage): str
   const { led, taken } = outage;
   const groupsText = led.length === 1 ? 'group' : pluralize(led.length, 'group');
   if (taken !== null) {
-    const failoverText = `${formatList(taken.by)} took over its ${groupsText} within ${formatRoundedUp(taken.ms)}`;
+    const failoverText = `${formatList(taken.by)} took over its ${groupsText} within ${formatDurationRoundedUp(taken.ms)}`;
     return taken.by.length === 0 ? cause : `${cause}. ${failoverText}`;
   }
   const { level, groups } = selectSafety(state);
@@ -46,7 +46,7 @@ function describeOutage(state: ScreenState, node: NodeView, outage: Outage): str
 }
 
 /** Formats a duration rounded up to 0.1 s, which is the precision of the times that the TUI observes. */
-function formatRoundedUp(ms: number): string {
+function formatDurationRoundedUp(ms: number): string {
   return formatDuration(Math.ceil((ms + 1) / 100) * 100);
 }
 

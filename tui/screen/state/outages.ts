@@ -57,10 +57,10 @@ function findFailover(state: ScreenState, id: string, { led, at }: Outage): Outa
   const by = new Set<string>();
   let lastElectedAt = at;
   for (const group of led) {
-    const { leader = '', since = null } = selectGroup(state, group) ?? {};
-    if (leader === '' || since === null) return null;
+    const { leader = '', leaderSince = null } = selectGroup(state, group) ?? {};
+    if (leader === '' || leaderSince === null) return null;
     if (leader !== id) by.add(leader);
-    lastElectedAt = Math.max(lastElectedAt, since);
+    lastElectedAt = Math.max(lastElectedAt, leaderSince);
   }
   return { by: [...by].sort(compareNames), ms: lastElectedAt - at };
 }

@@ -99,7 +99,7 @@ function updateEntry(state: ScreenState, id: number, change: (entry: OutputEntry
   return { ...state, output: state.output.map((entry) => (entry.id === id ? change(entry) : entry)) };
 }
 
-const BYTES_PER_ITEM = 16;
+const ESTIMATED_BYTES_PER_ITEM = 16;
 
 /** Estimates the bytes of an acyclic value: 2 per character, 1 per binary byte and 16 per item. */
 export function estimateBytes(value: unknown): number {
@@ -107,7 +107,7 @@ export function estimateBytes(value: unknown): number {
   const stack: unknown[] = [value];
   while (stack.length > 0) {
     const next = stack.pop();
-    bytes += BYTES_PER_ITEM;
+    bytes += ESTIMATED_BYTES_PER_ITEM;
     if (typeof next === 'string') bytes += 2 * next.length;
     else if (next instanceof Uint8Array) bytes += next.length;
     else if (typeof next === 'object' && next !== null) for (const child of Object.values(next)) stack.push(child);

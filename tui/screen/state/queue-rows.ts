@@ -13,18 +13,23 @@ const SAMPLE_RETENTION_MS = 10_000;
 
 export interface QueuePanelRow extends QueueState {
   /** Incoming messages per second. */
-  readonly in: number;
-  readonly out: number;
+  readonly incomingPerSecond: number;
+  readonly outgoingPerSecond: number;
 }
 
 /** Returns the busiest queues first, then the fullest. */
 export function selectQueues(state: ScreenState): QueuePanelRow[] {
   return reportedQueues(state)
     .map((queue) => {
-      const { in: inRate = 0, out = 0 } = ownValue(state.queues, queue.name) ?? {};
-      return { ...queue, in: inRate, out };
+      const { in: inRate = 0, out: outgoingPerSecond = 0 } = ownValue(state.queues, queue.name) ?? {};
+      return { ...queue, incomingPerSecond: inRate, outgoingPerSecond };
     })
-    .sort((a, b) => b.in + b.out - a.in - a.out || messageCount(b) - messageCount(a) || (a.name < b.name ? -1 : 1));
+    .sort(
+      (a, b) =>
+        b.incomingPerSecond + b.outgoingPerSecond - a.incomingPerSecond - a.outgoingPerSecond ||
+        messageCount(b) - messageCount(a) ||
+        (a.name < b.name ? -1 : 1),
+    );
 }
 
 /** Returns the queue states that shard leaders last reported. A leaderless shard keeps its last state. */
@@ -46,7 +51,7 @@ function reportedQueues(state: ScreenState): QueueState[] {
 function isLeaderless(state: ScreenState, queue: string): boolean {
   const shard = selectGroup(state, routeQueue(queue, shardCount(state)).group);
   const hasLiveNode = Object.values(state.nodes).some((node) => isLive(state, node));
-  return hasLiveNode && (shard === undefined || shard.leader === '' || shard.since === null);
+  return hasLiveNode && (shard === undefined || shard.leader === '' || shard.leaderSince === null);
 }
 
 function messageCount({ ready, delayed, taken, dead }: QueueState): number {
@@ -74,7 +79,7 @@ export function sampleQueues(state: ScreenState, at: number): Readonly<Record<st
   return Object.fromEntries(next);
 }
 
-const UNQUOTED_NAME = /^[\w:][\w:.{}-]*$/;
+const UNQUOTED_NAME_PATTERN = /^[\w:][\w:.{}-]*$/;
 
 export function deadLetterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.queues === after.queues) return [];
@@ -85,7 +90,7 @@ export function deadLetterEvents(before: ScreenState, after: ScreenState): NewEv
     return [
       createEvent(
         'warn',
-        `queue ${name} has ${description}. To inspect: dead ${UNQUOTED_NAME.test(name) ? name : JSON.stringify(name)}`,
+        `queue ${name} has ${description}. To inspect: dead ${UNQUOTED_NAME_PATTERN.test(name) ? name : JSON.stringify(name)}`,
       ),
     ];
   });

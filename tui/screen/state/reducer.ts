@@ -98,7 +98,7 @@ const ROUTINE_STATUS_FIELDS: ReadonlySet<string> = new Set([
   'sessions',
   'files',
 ]);
-const REPLICA_EVENT_FIELDS = [
+const EVENT_TRIGGERING_FIELDS = [
   'role',
   'term',
   'leader',
@@ -119,7 +119,7 @@ function isRoutineUpdate({ nodes, outages }: ScreenState, observation: Observati
   return Object.entries(observation.state.groups ?? {}).every(([id, group]) => {
     const old = node.groups[id];
     return (
-      group !== null && old !== undefined && REPLICA_EVENT_FIELDS.every((key) => isDeepEqual(group[key], old[key]))
+      group !== null && old !== undefined && EVENT_TRIGGERING_FIELDS.every((key) => isDeepEqual(group[key], old[key]))
     );
   });
 }

@@ -3,7 +3,7 @@
 import type { Fault, GroupState } from '../../../protocol/schema/node-state.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
-import { AUTO } from '../../connection/selection.js';
+import { AUTO_SELECTION } from '../../connection/selection.js';
 import { compareNames } from '../../syntax/names.js';
 import type { NodeAbsence, NodeView, ScreenState } from './screen-state.js';
 
@@ -36,7 +36,7 @@ export function shardCount(state: ScreenState): number {
 /** Returns the Raft group that the TUI shows, by default that of the queue `default`; '' while that is unknown. */
 export function focusedGroup(state: ScreenState): string {
   const { focus } = state.view;
-  if (focus !== AUTO) return focus;
+  if (focus !== AUTO_SELECTION) return focus;
   const shards = shardCount(state);
   return shards === 0 ? '' : routeQueue('', shards).group;
 }
@@ -92,7 +92,7 @@ export function staleDuration(state: ScreenState, node: NodeView): number | null
   return Math.max(0, state.now - since);
 }
 
-const NO_PROCESS_ABSENCES: ReadonlySet<NodeAbsence | null> = new Set<NodeAbsence>([
+const NO_PROCESS_STATES: ReadonlySet<NodeAbsence | null> = new Set<NodeAbsence>([
   'stopped',
   'killed',
   'failed',
@@ -102,7 +102,7 @@ const NO_PROCESS_ABSENCES: ReadonlySet<NodeAbsence | null> = new Set<NodeAbsence
 /** Returns a node's injected faults. They end when its process exits, not when this client loses the connection. */
 export function activeFaults(state: ScreenState, node: NodeView): readonly Fault[] {
   const absence = absenceOf(state, node);
-  const hasEnded = NO_PROCESS_ABSENCES.has(absence) || (absence === 'down' && !isReachedByPeers(state, node.id));
+  const hasEnded = NO_PROCESS_STATES.has(absence) || (absence === 'down' && !isReachedByPeers(state, node.id));
   return hasEnded ? [] : (node.told.faults ?? []);
 }
 

@@ -46,15 +46,17 @@ function headerRow(state: ScreenState, width: number, theme: Theme): ScreenRow {
   }
   const left = joinSegments(segments, width, '   ');
   const right =
-    loadTextVariants(state, theme).find((variant) => rowWidth(left) + rowWidth(variant) + SEGMENT_GAP_WIDTH <= width) ??
-    [];
+    requestRateVariants(state, theme).find(
+      (variant) => rowWidth(left) + rowWidth(variant) + SEGMENT_GAP_WIDTH <= width,
+    ) ?? [];
   return justify(left, right, width);
 }
 
-function healthVariants({ level, label, texts, command }: HealthSummary, theme: Theme): ScreenRow[] {
+function healthVariants({ level, label, texts, remedyCommand }: HealthSummary, theme: Theme): ScreenRow[] {
   const { tone, glyph } = LEVEL_STYLES[level];
   const status = span(`${theme.glyphs[glyph]} ${label}`, { tone, bold: true });
-  const remedy: ScreenRow = command === '' ? [] : [span(': '), span(command, { tone: 'command', bold: true })];
+  const remedy: ScreenRow =
+    remedyCommand === '' ? [] : [span(': '), span(remedyCommand, { tone: 'command', bold: true })];
   return [...texts.map((text) => [status, span(text), ...remedy]), [status]];
 }
 
@@ -91,7 +93,7 @@ function faultSegments(state: ScreenState, { texts: [text] }: HealthSummary): Ro
 
 const SPARKLINE_WIDTH = 12;
 
-function loadTextVariants(state: ScreenState, theme: Theme): ScreenRow[] {
+function requestRateVariants(state: ScreenState, theme: Theme): ScreenRow[] {
   const rates = totalRequestRates(state);
   const clients = Math.max(
     0,

@@ -2,7 +2,7 @@
 import type { CompletionCandidate } from '../../commands/parser/index.js';
 import { displayWidth, fitToWidth } from '../../terminal/cells.js';
 import { formatKeys, KEY_BINDINGS } from '../state/key-bindings.js';
-import { BOX_MARGIN, drawBox } from './box.js';
+import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { Lines } from './Lines.js';
 import { dim, fitRow, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
@@ -27,7 +27,7 @@ export function Help({ commands, columns, rows, scroll, theme }: HelpProps) {
   const rowsBelow = all.length - first - height;
   const framed = drawBox(visible, columns, theme, {
     title: [span('help', { bold: true })],
-    corner: rowsBelow > 0 ? [dim(`${rowsBelow} more, PgDn`)] : [],
+    topRightText: rowsBelow > 0 ? [dim(`${rowsBelow} more, PgDn`)] : [],
     footer: [dim('Esc close')],
     borderStyle: { tone: 'command' },
   });
@@ -50,7 +50,7 @@ function helpRows(commands: readonly CompletionCandidate[], columns: number, the
     commands.map((command) => [command.text.trim(), command.help] as const),
     theme,
   );
-  const width = columns - BOX_MARGIN;
+  const width = columns - BOX_FRAME_WIDTH;
   if (width < TWO_COLUMN_WIDTH_MIN) return [...keys, [], ...commandRows];
   const half = Math.floor((width - COLUMN_GAP) / 2);
   return Array.from(

@@ -15,7 +15,8 @@ export const PlaceholdersContext = createContext(new RowPlaceholders());
 export function Lines({ rows, width, theme }: { rows: readonly ScreenRow[]; width: number; theme: Theme }) {
   const placeholders = useContext(PlaceholdersContext);
   const write = useCallback(
-    (_blank: string, line: number) => placeholders.put(paintRow(fitRow(rows[line] ?? [], width, theme), theme), width),
+    (_blank: string, line: number) =>
+      placeholders.storeRow(paintRow(fitRow(rows[line] ?? [], width, theme), theme), width),
     [rows, width, theme, placeholders],
   );
   if (rows.length === 0) return null;

@@ -1,6 +1,6 @@
 /** Renders a node as a card: its role in the title, and its term, commit index, load and cache inside. */
 import { formatCount, formatCountOrDash, formatRate } from '../../format/format.js';
-import { BOX_MARGIN, drawBox } from './box.js';
+import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { Lines } from './Lines.js';
 import type { NodeDisplay } from './node-display.js';
 import { dim, fadeRow, justify, type ScreenRow, span, sparkline } from './row.js';
@@ -18,7 +18,7 @@ export function NodeCard({
   width: number;
   theme: Theme;
 }) {
-  const innerWidth = width - BOX_MARGIN;
+  const innerWidth = width - BOX_FRAME_WIDTH;
   const detailRows = node.isStale ? absentNodeRows(node, innerWidth) : liveNodeRows(node, peakRate, innerWidth, theme);
   const isUnknown = node.term === null && node.condition !== 'no-replica';
   const rows = isUnknown ? [[dim(node.description)], [], []] : [termAndCommitRow(node, innerWidth), ...detailRows];
@@ -26,9 +26,9 @@ export function NodeCard({
     title: [
       span(node.id, { bold: true }),
       span(` ${node.glyph} ${node.label}`, { tone: node.tone, bold: node.label === node.label.toUpperCase() }),
-      ...(node.since === '' ? [] : [dim(` ${node.since}`)]),
+      ...(node.absenceText === '' ? [] : [dim(` ${node.absenceText}`)]),
     ],
-    corner: node.address === '' ? [] : [dim(shortenAddress(node.address))],
+    topRightText: node.address === '' ? [] : [dim(shortenAddress(node.address))],
     borderStyle: borderStyleOf(node),
   });
   return <Lines rows={framed} width={width} theme={theme} />;

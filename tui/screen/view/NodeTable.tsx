@@ -9,7 +9,9 @@ import type { Theme } from './theme.js';
 export function NodeTable(props: { nodes: readonly NodeDisplay[]; hidden: number; width: number; theme: Theme }) {
   const { nodes, hidden, width, theme } = props;
   const idWidth = Math.max(2, ...nodes.map(({ id }) => Math.min(ID_WIDTH_MAX, id.length)));
-  const labelWidth = Math.max(...nodes.map(({ label, since }) => label.length + (since === '' ? 0 : since.length + 1)));
+  const labelWidth = Math.max(
+    ...nodes.map(({ label, absenceText }) => label.length + (absenceText === '' ? 0 : absenceText.length + 1)),
+  );
   const rows = nodes.map((node) => nodeRow(node, idWidth, Math.min(LABEL_WIDTH_MAX, labelWidth), width, theme));
   const overflowRows: ScreenRow[] = hidden > 0 ? [[dim(` and ${hidden} more: see \`nodes\``)]] : [];
   return <Lines rows={[...rows, ...overflowRows]} width={width} theme={theme} />;
@@ -21,9 +23,9 @@ const LABEL_WIDTH_MAX = 20;
 const FULL_LABELS_WIDTH_MIN = 76;
 
 function nodeRow(node: NodeDisplay, idWidth: number, labelWidth: number, width: number, theme: Theme): ScreenRow {
-  const { id, glyph, label, since, tone, isStale, term, commit, missingEntries, rates, cache, warning } = node;
+  const { id, glyph, label, absenceText, tone, isStale, term, commit, missingEntries, rates, cache, warning } = node;
   const isWide = width >= FULL_LABELS_WIDTH_MIN;
-  const state = fitToWidth(`${label}${since === '' ? '' : ` ${since}`}`, labelWidth);
+  const state = fitToWidth(`${label}${absenceText === '' ? '' : ` ${absenceText}`}`, labelWidth);
   const prefix: ScreenRow = [
     span(` ${fitToWidth(span(id).text, idWidth)}`, { bold: true }),
     span(` ${glyph} ${state}`, { tone, bold: label === label.toUpperCase() }),

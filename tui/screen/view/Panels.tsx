@@ -2,7 +2,7 @@
 import { Box } from 'ink';
 import { formatKey, PANEL_KEYS } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
-import { BOX_MARGIN, drawBox } from './box.js';
+import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { Lines } from './Lines.js';
 import type { PanelBand, ScreenLayout } from './layout.js';
 import type { LivePanel } from './live-panel.js';
@@ -58,7 +58,7 @@ function panelRows(
     return rows.map((row) => [span(' '), ...row]);
   }
   const offset = isOpen ? state.scroll : 0;
-  const rows = panel.renderTable(state, { width: width - BOX_MARGIN, offset, rows: height - 2 }, theme);
+  const rows = panel.renderTable(state, { width: width - BOX_FRAME_WIDTH, offset, rows: height - 2 }, theme);
   if (panel.example !== undefined && panel.count(state) === 0 && rows.length < height - 2)
     rows.push([dim('Nothing to show yet. Try '), span(panel.example, { tone: 'command' })]);
   while (rows.length < height - 2) rows.push([]);
@@ -66,7 +66,7 @@ function panelRows(
   const title = span(panel.title ?? panel.name, isOpen ? { bold: true } : { dim: true });
   return drawBox(rows, width, theme, {
     title: [title],
-    corner: cornerText(state, panel, height, width, isOpen),
+    topRightText: cornerText(state, panel, height, width, isOpen),
     borderStyle,
   });
 }

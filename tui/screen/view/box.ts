@@ -6,13 +6,13 @@ import type { Theme } from './theme.js';
 export interface BoxOptions {
   readonly title?: ScreenRow;
   /** The text at the right end of the top border. */
-  readonly corner?: ScreenRow;
+  readonly topRightText?: ScreenRow;
   readonly footer?: ScreenRow;
   readonly borderStyle?: SpanStyle;
 }
 
 /** The cells of a box's width that its borders and padding take. */
-export const BOX_MARGIN = 4;
+export const BOX_FRAME_WIDTH = 4;
 
 export function drawBox(
   rows: readonly ScreenRow[],
@@ -22,7 +22,7 @@ export function drawBox(
 ): ScreenRow[] {
   const { top, bottom } = theme.glyphs.box;
   return [
-    drawBorder(top, options.title ?? [], options.corner ?? [], width, theme, options.borderStyle),
+    drawBorder(top, options.title ?? [], options.topRightText ?? [], width, theme, options.borderStyle),
     ...rows.map((row) => withSideBorders(row, width, theme, options.borderStyle)),
     drawBorder(bottom, [], options.footer ?? [], width, theme, options.borderStyle),
   ];
@@ -34,7 +34,7 @@ export function drawDivider(width: number, theme: Theme, style: SpanStyle = {}):
 
 function withSideBorders(row: ScreenRow, width: number, theme: Theme, style: SpanStyle = {}): ScreenRow {
   const side: TextSpan = { text: theme.glyphs.box.vertical, ...style };
-  return [side, { text: ' ' }, ...fitRow(row, width - BOX_MARGIN, theme), { text: ' ' }, side];
+  return [side, { text: ' ' }, ...fitRow(row, width - BOX_FRAME_WIDTH, theme), { text: ' ' }, side];
 }
 
 function drawBorder(

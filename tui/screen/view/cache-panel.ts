@@ -14,7 +14,7 @@ export const CACHE_PANEL: LivePanel = {
   name: 'cache',
   example: 'write city Oslo',
   legend: 'M=modified E=exclusive S=shared I=invalid',
-  ...listPanel(selectCacheKeys, cacheColumns, summaryRow),
+  ...listPanel(selectCacheKeys, cacheColumns, keySummaryRow),
 };
 
 function cacheColumns(width: number, _: unknown, state: ScreenState, theme: Theme): PanelColumn<CacheKeyView>[] {
@@ -30,7 +30,7 @@ function cacheColumns(width: number, _: unknown, state: ScreenState, theme: Them
   ];
 }
 
-function summaryRow({ key, copies }: CacheKeyView, { now }: ScreenState): ScreenRow {
+function keySummaryRow({ key, copies }: CacheKeyView, { now }: ScreenState): ScreenRow {
   const copySpans = [...copies].map(([id, { state, at }]) =>
     span(` ${id}:${state}`, { ...styleOf(state), inverse: now - at < CHANGE_HIGHLIGHT_MS }),
   );

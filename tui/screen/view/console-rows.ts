@@ -16,8 +16,8 @@ export interface ConsoleRows {
   readonly popup: readonly ScreenRow[];
   readonly prompt: PromptRow;
   /** The number of output rows above the visible ones. */
-  readonly above: number;
-  readonly below: number;
+  readonly hiddenRowsAbove: number;
+  readonly hiddenRowsBelow: number;
 }
 
 export function consoleRows(state: ScreenState, layout: ScreenLayout, hint: string, theme: Theme): ConsoleRows {
@@ -27,15 +27,15 @@ export function consoleRows(state: ScreenState, layout: ScreenLayout, hint: stri
   const all = outputRows(state.output, outputWidth, theme, state.now);
   // While a panel is open, the scroll offset applies to the panel rather than the output.
   const scroll = state.open === null ? state.scroll : 0;
-  const below = Math.min(scroll, Math.max(0, all.length - height));
-  const end = all.length - below;
+  const hiddenRowsBelow = Math.min(scroll, Math.max(0, all.length - height));
+  const end = all.length - hiddenRowsBelow;
   const start = Math.max(0, end - height);
   const visible = all.length === 0 ? welcomeRows(height, state.past !== null) : all.slice(start, end);
   const blank: ScreenRow[] = Array.from({ length: Math.max(0, height - visible.length) }, () => []);
   const prompt = state.question
     ? confirmationPromptRow(outputWidth, theme)
     : promptRow(state.editor, state.view.use, hint, outputWidth, theme);
-  return { output: [...visible, ...blank], popup, prompt, above: start, below };
+  return { output: [...visible, ...blank], popup, prompt, hiddenRowsAbove: start, hiddenRowsBelow };
 }
 
 function popupRows(state: ScreenState, layout: ScreenLayout, theme: Theme): ScreenRow[] {

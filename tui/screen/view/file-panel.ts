@@ -15,7 +15,7 @@ export const FILE_PANEL: LivePanel = {
     (width) => [
       fittedColumn('FILE', width < 50 ? 14 : 32, ({ path }) => span(path)),
       { header: 'SIZE', width: 7, align: 'right', cell: (file) => span(formatSize(file.size)) },
-      { header: 'COPIES', width: 0, cell: (file) => [span(file.on.join(' ')), ...missingCopiesRow(file)] },
+      { header: 'COPIES', width: 0, cell: (file) => [span(file.storedOn.join(' ')), ...missingCopiesRow(file)] },
     ],
     (file) => [
       span(` ${file.path}`, { bold: true }),
@@ -26,8 +26,12 @@ export const FILE_PANEL: LivePanel = {
   ),
 };
 
-function missingCopiesRow({ offline, pending }: FilePanelRow): ScreenRow {
-  if (offline.length > 0)
-    return [span(`   ${formatList(offline)} ${offline.length === 1 ? 'is' : 'are'} offline`, { tone: 'warn' })];
-  return pending.length > 0 ? [dim(`   copying to ${formatList(pending)}`)] : [];
+function missingCopiesRow({ missingOnOffline, pendingNodes }: FilePanelRow): ScreenRow {
+  if (missingOnOffline.length > 0)
+    return [
+      span(`   ${formatList(missingOnOffline)} ${missingOnOffline.length === 1 ? 'is' : 'are'} offline`, {
+        tone: 'warn',
+      }),
+    ];
+  return pendingNodes.length > 0 ? [dim(`   copying to ${formatList(pendingNodes)}`)] : [];
 }

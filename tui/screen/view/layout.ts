@@ -49,7 +49,7 @@ const CARD_ROWS = 5;
 const PANEL_WIDTH_MIN = { cards: 56, lines: 38 };
 /** The console's two borders, its divider and the prompt. */
 const CONSOLE_FRAME_ROWS = 4;
-const FRAME_WIDTH = 4;
+const CONSOLE_FRAME_WIDTH = 4;
 /** From this terminal width, the events panel is displayed to the right of the console. */
 const SIDE_PANEL_COLUMNS_MIN = 170;
 /** The rows that remain for the console while a panel is open at full size. */
@@ -75,7 +75,7 @@ export function computeLayout(state: ScreenState): ScreenLayout {
     consoleHeight,
     consoleWidth,
     outputHeight: consoleHeight - CONSOLE_FRAME_ROWS,
-    outputWidth: consoleWidth - FRAME_WIDTH,
+    outputWidth: consoleWidth - CONSOLE_FRAME_WIDTH,
   };
   return { mode, columns, rows, nodeCount, nodeRows, bands, sideWidth, ...sizes };
 }

@@ -21,7 +21,7 @@ function lockColumns(width: number): PanelColumn<LockRow>[] {
   return [
     fittedColumn('LOCK', width < 50 ? 10 : 28, (lock) => span(lock.name)),
     fittedColumn('HELD BY', width < 50 ? 9 : 20, holdersSpan),
-    { header: 'FOR', width: 6, cell: ({ age, held }) => (held === 0 ? dim('-') : span(formatAge(age))) },
+    { header: 'FOR', width: 6, cell: ({ heldFor_ms, held }) => (held === 0 ? dim('-') : span(formatAge(heldFor_ms))) },
     { header: width < 50 ? 'NEXT' : 'WAIT QUEUE', width: 0, cell: waitersRow },
   ];
 }

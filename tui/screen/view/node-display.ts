@@ -63,7 +63,7 @@ export interface NodeDisplay {
   readonly tone: Tone;
   readonly description: string;
   /** How long the node has been absent (`3s`), or when it stopped (`3s ago`); '' while it is live. */
-  readonly since: string;
+  readonly absenceText: string;
   /** True if the values are the last known ones of a node that is not live. */
   readonly isStale: boolean;
   readonly term: number | null;
@@ -109,7 +109,7 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
     label: showsCoordination ? `${style.label.toLowerCase()} in ${COORDINATION_GROUP}` : style.label,
     tone: style.tone,
     description: describeCondition(state, node, condition),
-    since:
+    absenceText:
       stale_ms === null || condition === 'connecting'
         ? ''
         : `${formatAge(stale_ms)}${ENDED_CONDITIONS.has(condition) ? ' ago' : ''}`,
@@ -212,8 +212,9 @@ function describeResync(node: NodeView, replica: ReplicaView | undefined): strin
 
 function describeFollower(state: ScreenState, leader: string): string {
   if (leader === '') return 'no known leader';
-  const { leader: currentLeader, since = null } = selectGroup(state, focusedGroup(state)) ?? {};
-  if (currentLeader === leader && since !== null) return `following ${leader} for ${formatAge(state.now - since)}`;
+  const { leader: currentLeader, leaderSince = null } = selectGroup(state, focusedGroup(state)) ?? {};
+  if (currentLeader === leader && leaderSince !== null)
+    return `following ${leader} for ${formatAge(state.now - leaderSince)}`;
   // A live node may have just won or lost an election without having reported that yet.
   const node = ownValue(state.nodes, leader);
   return node === undefined || isLive(state, node) ? `following ${leader}` : `its leader ${leader} is unreachable`;

@@ -4,7 +4,7 @@ import type { Reply } from '../../commands/runtime/reply.js';
 import {
   displayedResult,
   isCleanlyCancelled,
-  isOnlyCopy,
+  isReplyOnlyCopy,
   isStoredValue,
   showsResultRows,
   summarizeReply,
@@ -12,7 +12,7 @@ import {
 import { formatDuration, formatLatency, formatSize } from '../../format/format.js';
 import { formatTrace } from '../../format/trace-lines.js';
 import { formatValue } from '../../syntax/format-value.js';
-import { truncateEnd, wrapAll, wrapText } from '../../terminal/cells.js';
+import { truncateEnd, wrapText, wrapWholeText } from '../../terminal/cells.js';
 import { sanitize } from '../../terminal/sanitize.js';
 import type { OutputEntry } from '../state/screen-state.js';
 import { dim, fitRow, justify, rowText, rowWidth, type ScreenRow, sliceRow, span, type TextSpan } from './row.js';
@@ -20,7 +20,7 @@ import { fitsUntruncated, isTable, TABLE_ROWS_MAX, tableRows } from './table.js'
 import type { Theme, Tone } from './theme.js';
 import { isPlainObject, recordRow, valueRow, wholeValueRow } from './value-row.js';
 
-const TEXT_ROWS_MAX = 12;
+const WRAPPED_ROWS_MAX = 12;
 const INDENT = 2;
 /** Maximum number of queued commands that are listed, so that the running command stays visible. */
 const QUEUED_LINES_SHOWN_MAX = 3;
@@ -94,7 +94,7 @@ function commandLineRow(line: string, theme: Theme): ScreenRow {
 }
 
 function noteRows(text: string, tone: Tone, width: number): ScreenRow[] {
-  return wrapText(span(text).text, width, TEXT_ROWS_MAX).map(
+  return wrapText(span(text).text, width, WRAPPED_ROWS_MAX).map(
     (line): ScreenRow => [span(line, { tone, dim: tone === 'plain' })],
   );
 }
@@ -126,7 +126,7 @@ function successRows(original: Reply, width: number, theme: Theme): ScreenRow[] 
   const isLong = isStoredValue(reply) && isLongValue(reply.result, width);
   const sentence = isStoredValue(reply) && reply.found !== false ? '' : summarizeReply(original);
   const isComplete = isStoredValue(reply) || (sentence !== '' && !showsResultRows(original));
-  const renderDetails = reply.parsed !== undefined && isOnlyCopy(reply.parsed) ? dequeuedRows : detailRows;
+  const renderDetails = reply.parsed !== undefined && isReplyOnlyCopy(reply.parsed) ? dequeuedRows : detailRows;
   const details = (isLong ? longValueRows : isComplete ? () => [] : renderDetails)(
     reply.result,
     width - INDENT * 2,
@@ -214,7 +214,7 @@ function isTextResult(result: unknown): result is { readonly text: string } {
 }
 
 function plainRows(line: string, width: number): ScreenRow[] {
-  return wrapText(span(line).text, width, TEXT_ROWS_MAX).map((piece): ScreenRow => [span(piece)]);
+  return wrapText(span(line).text, width, WRAPPED_ROWS_MAX).map((piece): ScreenRow => [span(piece)]);
 }
 
 /** Formats the responding node and the latency: `n1 2.1ms`. */
@@ -238,7 +238,7 @@ function wrapRow(row: ScreenRow, width: number, theme: Theme): ScreenRow[] {
   const rows: ScreenRow[] = [];
   let rest = row;
   while (rowWidth(rest) > width) {
-    if (rows.length === TEXT_ROWS_MAX - 1) return [...rows, fitRow(rest, width, theme)];
+    if (rows.length === WRAPPED_ROWS_MAX - 1) return [...rows, fitRow(rest, width, theme)];
     const text = rest.map((piece) => piece.text).join('');
     const [head = ''] = wrapText(text, width, 2);
     rows.push(sliceRow(rest, 0, head.length));
@@ -261,22 +261,22 @@ function errorRows(reply: Reply, width: number, theme: Theme): ScreenRow[] {
     ...(error.definite ? [] : [span(' outcome unknown', { tone })]),
     span(`  ${error.message}`),
   ];
-  const hint = error.hint === '' ? [] : wrapText(span(error.hint).text, width - INDENT * 2, TEXT_ROWS_MAX);
+  const hint = error.hint === '' ? [] : wrapText(span(error.hint).text, width - INDENT * 2, WRAPPED_ROWS_MAX);
   return [
     ...withNodeAndLatency(head, [dim(formatNodeAndLatency(reply))], width, theme),
     ...hint.map((line): ScreenRow => [dim(`    ${line}`)]),
   ];
 }
 
-const EXIT_ENTRIES_MAX = 20;
-const EXIT_LINES_MAX = 200;
+const ENTRIES_PRINTED_ON_EXIT_MAX = 20;
+const LINES_PRINTED_ON_EXIT_MAX = 200;
 
 /** Renders the last output entries as plain lines without escape codes. */
 export function exitOutputLines(entries: readonly OutputEntry[], width: number, theme: Theme, now: number): string[] {
-  const started = entries.filter((entry) => entry.form !== 'queued').slice(-EXIT_ENTRIES_MAX);
+  const started = entries.filter((entry) => entry.form !== 'queued').slice(-ENTRIES_PRINTED_ON_EXIT_MAX);
   return started
     .flatMap((entry) => outputRows([entry.form === 'running' ? noResponseNote(entry) : entry], width, theme, now))
-    .slice(-EXIT_LINES_MAX)
+    .slice(-LINES_PRINTED_ON_EXIT_MAX)
     .map((row) => rowText(row, theme));
 }
 
@@ -300,7 +300,7 @@ function formatValueSize(value: unknown): string {
 function wholeValueRows(value: unknown, width: number): ScreenRow[] {
   // Sanitize in pieces, because `sanitize` truncates long texts.
   const text = (formatValue(value).match(/.{1,16384}/gsu) ?? []).map(sanitize).join('');
-  return wrapAll(text, Math.max(1, width)).map((line): ScreenRow => [span(line)]);
+  return wrapWholeText(text, Math.max(1, width)).map((line): ScreenRow => [span(line)]);
 }
 
 /** Renders a long value in full, followed by a hint on how to scroll to its start. */

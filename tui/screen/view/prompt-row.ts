@@ -1,6 +1,6 @@
 /** Renders the prompt row: the input line, the cursor, and the command's usage at the right. */
 
-import { AUTO } from '../../connection/selection.js';
+import { AUTO_SELECTION } from '../../connection/selection.js';
 import { displayWidth, truncateEnd, truncateStart } from '../../terminal/cells.js';
 import { sanitize } from '../../terminal/sanitize.js';
 import type { EditorState } from '../editor/editor.js';
@@ -32,7 +32,7 @@ function promptPrefix(editor: EditorState, use: string, theme: Theme): ScreenRow
     const style = search.failed ? ({ tone: 'bad' } as const) : ({ tone: 'command' } as const);
     return [span(`${search.failed ? 'not found' : 'search'} "${search.query}" `, style)];
   }
-  const node: readonly TextSpan[] = use === AUTO ? [] : [span(use, { tone: 'command' })];
+  const node: readonly TextSpan[] = use === AUTO_SELECTION ? [] : [span(use, { tone: 'command' })];
   return [...node, span(`${theme.glyphs.prompt} `, { tone: 'good', bold: true })];
 }
 

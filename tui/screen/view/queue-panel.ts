@@ -16,22 +16,22 @@ export const QUEUE_PANEL: LivePanel = {
     ...(blockedCount(queue) > 0 ? [span(` ${formatCompactCount(blockedCount(queue))} blocked`)] : []),
     ...(queue.taken > 0 ? [span(` ${formatCompactCount(queue.taken)} taken`)] : []),
     ...(queue.dead > 0 ? [span(` ${formatCompactCount(queue.dead)} dead`, { tone: 'warn', bold: true })] : []),
-    dim(` ${formatRate(queue.out)}/s `),
+    dim(` ${formatRate(queue.outgoingPerSecond)}/s `),
   ]),
 };
 
 /** The panel width needed for both the DELAYED and BLOCKED columns. A narrower panel drops DELAYED to fit DEAD. */
-const BOTH_COLUMNS_WIDTH_MIN = 48;
+const DELAYED_AND_BLOCKED_WIDTH_MIN = 48;
 
-const WAITING_COLUMNS = [
+const NOT_READY_COLUMNS = [
   ['DELAYED', delayedCount],
   ['BLOCKED', blockedCount],
 ] as const;
 
 function queueColumns(width: number, visible: readonly QueuePanelRow[]): PanelColumn<QueuePanelRow>[] {
   // DELAYED and BLOCKED appear only while non-zero, because they displace the rate and worker columns.
-  const waiting = WAITING_COLUMNS.filter(([, count]) => visible.some((queue) => count(queue) > 0));
-  if (waiting.length > 1 && width < BOTH_COLUMNS_WIDTH_MIN) waiting.shift();
+  const waiting = NOT_READY_COLUMNS.filter(([, count]) => visible.some((queue) => count(queue) > 0));
+  if (waiting.length > 1 && width < DELAYED_AND_BLOCKED_WIDTH_MIN) waiting.shift();
   const extraWidth = waiting.reduce((sum, [head]) => sum + head.length + 2, 0);
   const numberColumn = (
     header: string,
@@ -48,8 +48,13 @@ function queueColumns(width: number, visible: readonly QueuePanelRow[]): PanelCo
     ...waiting.map(([head, count]) => numberColumn(head, head.length, (queue) => formatCompactCount(count(queue)))),
     numberColumn('TAKEN', 5, ({ taken }) => formatCompactCount(taken)),
     { header: 'DEAD', width: 4, align: 'right', cell: deadLetterSpan },
-    numberColumn('IN/S', 5, (queue) => formatRate(queue.in), 46 + extraWidth),
-    numberColumn('OUT/S', 5, ({ out }) => formatRate(out), extraWidth === 0 ? 0 : 38 + extraWidth),
+    numberColumn('IN/S', 5, (queue) => formatRate(queue.incomingPerSecond), 46 + extraWidth),
+    numberColumn(
+      'OUT/S',
+      5,
+      ({ outgoingPerSecond }) => formatRate(outgoingPerSecond),
+      extraWidth === 0 ? 0 : 38 + extraWidth,
+    ),
     { header: 'WORKERS', width: 0, panelWidthMin: 54 + extraWidth, cell: (queue) => span(describeWorkers(queue)) },
   ];
 }

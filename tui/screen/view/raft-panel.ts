@@ -16,7 +16,7 @@ function defineField(label: string, description: string, format: (node: NodeDisp
 }
 
 /** Formats a term or index, or a dash if the node has no replica of the focused group. */
-const replicaValue = (index: 'term' | 'commit' | 'applied') => (node: NodeDisplay) =>
+const replicaFieldFormatter = (index: 'term' | 'commit' | 'applied') => (node: NodeDisplay) =>
   formatCountOrDash(node.condition === 'no-replica' ? null : node[index]);
 const formatRole = ({ condition, glyph, label }: NodeDisplay) =>
   condition === 'no-replica' ? 'no replica' : `${glyph} ${label}`;
@@ -26,9 +26,9 @@ const formatLogSize = ({ log_bytes }: NodeDisplay) => (log_bytes === null ? '-' 
 
 const NODE_FIELDS = [
   defineField('role', 'the leader orders entries; followers replicate them', formatRole),
-  defineField('term', 'election number; a higher term supersedes a lower one', replicaValue('term')),
-  defineField('commit', 'last entry known to be on disk on a majority', replicaValue('commit')),
-  defineField('applied', 'last entry that this node has applied to its state', replicaValue('applied')),
+  defineField('term', 'election number; a higher term supersedes a lower one', replicaFieldFormatter('term')),
+  defineField('commit', 'last entry known to be on disk on a majority', replicaFieldFormatter('commit')),
+  defineField('applied', 'last entry that this node has applied to its state', replicaFieldFormatter('applied')),
   defineField('lag', 'entries behind the highest known commit index', ({ lag }) => formatCountOrDash(lag)),
   defineField('leads', 'Raft groups that this node leads, of all that it hosts', formatLedGroups),
   defineField('log', 'size of the write-ahead log, shared by all groups', formatLogSize),

@@ -10,7 +10,7 @@ export class RowPlaceholders {
   #rows: { readonly text: string; readonly width: number }[] = [];
 
   /** Stores a painted row of `width` cells, and returns its placeholder character. */
-  put(text: string, width: number): string {
+  storeRow(text: string, width: number): string {
     this.#rows.push({ text, width });
     return String.fromCharCode(PRIVATE_USE_START + this.#rows.length - 1);
   }

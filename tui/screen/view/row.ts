@@ -90,11 +90,11 @@ export function paintRow(row: ScreenRow, theme: Theme): string {
   for (const piece of row) {
     const next = ansiCodeOf(piece, theme);
     if (piece.text === '') continue;
-    if (next !== codes) painted += codes === '' ? next : RESET + next;
+    if (next !== codes) painted += codes === '' ? next : RESET_STYLE + next;
     painted += theme.ascii ? toAscii(piece.text) : piece.text;
     codes = next;
   }
-  return codes === '' ? painted : painted + RESET;
+  return codes === '' ? painted : painted + RESET_STYLE;
 }
 
 export function rowText(row: ScreenRow, theme: Theme): string {
@@ -102,7 +102,7 @@ export function rowText(row: ScreenRow, theme: Theme): string {
   return (theme.ascii ? toAscii(text) : text).trimEnd();
 }
 
-const RESET = '\u001b[0m';
+const RESET_STYLE = '\u001b[0m';
 
 function ansiCodeOf({ bold, dim, inverse, tone = 'plain' }: TextSpan, theme: Theme): string {
   const colour = theme.colour ? TONE_CODES[tone] : null;

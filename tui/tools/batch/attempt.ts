@@ -6,7 +6,7 @@ import { errorReply, executeCommand } from '../../commands/runtime/execute.js';
 import type { Reply } from '../../commands/runtime/reply.js';
 import type { CommandContext } from '../../connection/command-call.js';
 import type { RunStep } from './batch.js';
-import { type Expectation, fillExpectation, findDifference, type ReplyDifference } from './expectation.js';
+import { type Expectation, findDifference, interpolateExpectation, type ReplyDifference } from './expectation.js';
 import { fillCommand, type VariableLookup } from './template.js';
 
 export interface BatchClock {
@@ -20,7 +20,7 @@ export interface AttemptResult {
   readonly expected: Expectation | null;
   readonly difference: ReplyDifference | null;
   /** Why the step failed although its reply matches the expectation, or null. */
-  readonly reason: string | null;
+  readonly failureReason: string | null;
   readonly tries: number;
 }
 
@@ -36,7 +36,7 @@ export async function runWithRetries(
 ): Promise<AttemptResult> {
   const { within_ms } = step;
   const line = fillCommand(step.command, lookup).text;
-  const expected = step.expect === null ? null : fillExpectation(step.expect, lookup);
+  const expected = step.expect === null ? null : interpolateExpectation(step.expect, lookup);
   const started = clock.now();
   const remaining_ms = () => (within_ms === null ? Number.POSITIVE_INFINITY : started + within_ms - clock.now());
   let reported: Pick<AttemptResult, 'reply' | 'difference'> | undefined;
@@ -46,10 +46,10 @@ export async function runWithRetries(
     // The last attempt may have too little time to get a reply, so report the previous attempt's reply instead.
     const isTimeout = difference !== null && reply.error?.code === 'DEADLINE';
     if (reported === undefined || !isTimeout) reported = { reply, difference };
-    const finish = (reason: string | null): AttemptResult => ({
+    const finish = (failureReason: string | null): AttemptResult => ({
       ...(reported ?? { reply, difference }),
       expected,
-      reason,
+      failureReason,
       tries,
     });
     if (difference === null)

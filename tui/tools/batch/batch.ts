@@ -62,7 +62,7 @@ export interface RunStep {
   /** The command is retried for up to this long until it meets the expectation; null allows only one attempt. */
   readonly within_ms: number | null;
   /** The client whose session runs the command; null for the step's own client. */
-  readonly as: string | null;
+  readonly asClient: string | null;
   readonly repeat: Repetition | null;
 }
 

@@ -9,7 +9,7 @@ import type { BatchClient, BatchStep, LeafStep, Repetition, RunStep } from './ba
 import { BATCH_LIMITS } from './limits.js';
 import { getReplyField } from './reply-fields.js';
 import { createSyntheticReply, type StepResult } from './step-result.js';
-import { fillText, MissingVariableError, parseTemplate, type VariableLookup } from './template.js';
+import { interpolateText, MissingVariableError, parseTemplate, type VariableLookup } from './template.js';
 
 export interface ClientEnvironment {
   context(client: string): CommandContext;
@@ -98,7 +98,7 @@ export class ClientRunner {
     const lookup = this.#variables.createLookup(iteration.repeatCounter);
     let attempted: AttemptResult;
     try {
-      const commandContext = context(step.as ?? this.#client.name);
+      const commandContext = context(step.asClient ?? this.#client.name);
       attempted = await runWithRetries(step, lookup, commandContext, clock, iteration.signal);
     } catch (error) {
       // The step that captures the variable was skipped. Only `finally` steps can get this error.
@@ -106,7 +106,8 @@ export class ClientRunner {
       throw error;
     }
     const { reply, expected, difference, tries: lastRunAttempts } = attempted;
-    const reason = attempted.reason ?? (difference === null ? this.#variables.capture(step, reply, lookup) : null);
+    const reason =
+      attempted.failureReason ?? (difference === null ? this.#variables.capture(step, reply, lookup) : null);
     const outcome = difference === null && reason === null ? 'held' : iteration.signal.aborted ? 'stopped' : 'missed';
     return this.#recordRun(
       step,
@@ -127,7 +128,7 @@ export class ClientRunner {
       return this.#recordRun(
         step,
         iteration,
-        { ...DEFAULT_RESULT_FIELDS, outcome, reply: createSyntheticReply(command, ms), reason },
+        { ...DEFAULT_STEP_RESULT_FIELDS, outcome, reply: createSyntheticReply(command, ms), reason },
         ms,
       );
     };
@@ -147,7 +148,7 @@ export class ClientRunner {
   #recordRun(
     step: LeafStep,
     iteration: Iteration,
-    result: Pick<StepResult, keyof typeof DEFAULT_RESULT_FIELDS | 'outcome' | 'reply'>,
+    result: Pick<StepResult, keyof typeof DEFAULT_STEP_RESULT_FIELDS | 'outcome' | 'reply'>,
     ms: number,
   ): boolean {
     const previous = this.#tallyByStep.get(step);
@@ -170,7 +171,7 @@ export class ClientRunner {
   }
 }
 
-const DEFAULT_RESULT_FIELDS = { expected: null, difference: null, reason: null, lastRunAttempts: 1 } as const;
+const DEFAULT_STEP_RESULT_FIELDS = { expected: null, difference: null, reason: null, lastRunAttempts: 1 } as const;
 
 class ClientVariables {
   readonly #predefined: ReadonlyMap<string, unknown>;
@@ -190,7 +191,7 @@ class ClientVariables {
   /** Stores the reply fields that a step captures. Returns an error message, or null on success. */
   capture(step: RunStep, reply: Reply, lookup: VariableLookup): string | null {
     for (const [name, path] of step.capture) {
-      const field = String(fillText(parseTemplate(path), lookup));
+      const field = String(interpolateText(parseTemplate(path), lookup));
       const value = field === 'result' ? reply.result : getReplyField(reply, field);
       if (value === undefined) return `cannot capture ${name}: the reply has no field ${field}`;
       this.#captured.set(name, value);

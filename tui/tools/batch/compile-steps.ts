@@ -44,14 +44,14 @@ interface StepScope {
   readonly depth: number;
   /** True inside a repeat, where `${i}` is defined. */
   readonly inRepeat: boolean;
-  readonly as: string | null;
+  readonly asClient: string | null;
   readonly inFinally: boolean;
 }
 
-const TOP_LEVEL_SCOPE: StepScope = { depth: 0, inRepeat: false, as: null, inFinally: false };
+const TOP_LEVEL_SCOPE: StepScope = { depth: 0, inRepeat: false, asClient: null, inFinally: false };
 
 /** Placeholder values for captured variables during validation: a number, name, duration, fence and receipt. */
-const SAMPLE_VALUES: readonly unknown[] = [1, 'x', '1s', 'x:1', 's0.x.1.1'];
+const SAMPLE_VARIABLE_VALUES: readonly unknown[] = [1, 'x', '1s', 'x:1', 's0.x.1.1'];
 
 class StepCompiler {
   readonly #context: StepCompilerContext;
@@ -76,8 +76,8 @@ class StepCompiler {
           `\`do\` steps can be nested at most ${BATCH_LIMITS.nesting_depth_max} levels deep`,
         );
       const repeat = this.#compileRepeat(raw, path);
-      const as = this.#checkClient(raw.as, [...path, 'as']) ?? scope.as;
-      const inner = { ...scope, depth: scope.depth + 1, inRepeat: scope.inRepeat || repeat !== null, as };
+      const asClient = this.#checkClient(raw.as, [...path, 'as']) ?? scope.asClient;
+      const inner = { ...scope, depth: scope.depth + 1, inRepeat: scope.inRepeat || repeat !== null, asClient };
       return { kind: 'do', steps: this.compileList(raw.do, [...path, 'do'], inner), repeat };
     }
     const location = source.locate(path);
@@ -114,7 +114,7 @@ class StepCompiler {
       expect,
       capture: [...(raw.capture ?? [])],
       within_ms: raw.within === undefined ? null : quantities.readDuration_ms(raw.within, [...path, 'within']),
-      as: this.#checkClient(raw.as, [...path, 'as']) ?? scope.as,
+      asClient: this.#checkClient(raw.as, [...path, 'as']) ?? scope.asClient,
       repeat,
     };
     if (expect !== null) this.#checkNestedTemplates(expect, [...path, 'expect'], inRepeat);
@@ -176,7 +176,7 @@ class StepCompiler {
     const values = new Map<string, unknown>([...quantities.variables, ['i', 1], ['client', clientName], ['index', 1]]);
     const unbound = new Set(listVariables(command).flatMap(({ name }) => (values.has(name) ? [] : [name])));
     let first: CommandProblem | null = null;
-    for (const samples of combineSamples([...unbound])) {
+    for (const samples of combineSampleValues([...unbound])) {
       const filled = fillCommand(command, (name) => values.get(name) ?? samples.get(name) ?? null);
       const checked = checkCommand(filled.text);
       if (!('message' in checked)) return checked.commandName === 'exit' ? EXIT_NOT_ALLOWED : null;
@@ -230,14 +230,14 @@ const EXIT_NOT_ALLOWED: CommandProblem = {
   position: 0,
 };
 
-function combineSamples(names: readonly string[]): Map<string, unknown>[] {
+function combineSampleValues(names: readonly string[]): Map<string, unknown>[] {
   let combinations = [new Map<string, unknown>()];
   for (const name of names)
     combinations = combinations
-      .flatMap((combination) => SAMPLE_VALUES.map((sample) => new Map([...combination, [name, sample]])))
-      .slice(0, COMBINATIONS_MAX);
+      .flatMap((combination) => SAMPLE_VARIABLE_VALUES.map((sample) => new Map([...combination, [name, sample]])))
+      .slice(0, SAMPLE_COMBINATIONS_MAX);
   return combinations;
 }
 
 /** Enough to try every combination of sample values for five variables. */
-const COMBINATIONS_MAX = SAMPLE_VALUES.length ** 5;
+const SAMPLE_COMBINATIONS_MAX = SAMPLE_VARIABLE_VALUES.length ** 5;

@@ -34,7 +34,7 @@ export interface CompileContext {
 export function compileBatch(raw: RawBatch, context: CompileContext): Batch {
   const quantities = new QuantityReader(compileVariables(raw, context), context.source, context.errors);
   const clients = compileClients(raw, quantities, context);
-  checkSize(clients, context);
+  checkBatchLimits(clients, context);
   checkBarriers(clients, context.errors);
   const { file } = context;
   const drill = compileDrillSettings(raw, quantities);
@@ -170,13 +170,13 @@ function listDeclaredClients(
   });
 }
 
-function checkSize(clients: readonly BatchClient[], { source, errors }: CompileContext): void {
+function checkBatchLimits(clients: readonly BatchClient[], { source, errors }: CompileContext): void {
   const { clients_max, steps_max, runs_max } = BATCH_LIMITS;
   if (clients.length > clients_max)
     errors.add(source.locateKey(['clients']), `a batch can have at most ${clients_max} clients, got ${clients.length}`);
   const leaves = new Set(clients.flatMap((client) => flattenSteps([...client.steps, ...client.finally])));
   if (leaves.size > steps_max) errors.add(source.locateOffset(0), formatStepLimitError());
-  const runs = clients.reduce((sum, client) => sum + countRuns([...client.steps, ...client.finally]), 0);
+  const runs = clients.reduce((sum, client) => sum + countStepRuns([...client.steps, ...client.finally]), 0);
   if (runs > runs_max)
     errors.add(
       source.locateOffset(0),
@@ -184,10 +184,10 @@ function checkSize(clients: readonly BatchClient[], { source, errors }: CompileC
     );
 }
 
-function countRuns(steps: readonly BatchStep[]): number {
+function countStepRuns(steps: readonly BatchStep[]): number {
   return steps.reduce((sum, step) => {
     const times = 'repeat' in step ? (step.repeat?.times ?? 1) : 1;
-    return sum + times * (step.kind === 'do' ? countRuns(step.steps) : 1);
+    return sum + times * (step.kind === 'do' ? countStepRuns(step.steps) : 1);
   }, 0);
 }
 

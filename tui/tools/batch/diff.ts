@@ -2,7 +2,7 @@
 
 import { truncate } from '../../format/format.js';
 import { escapeHidden } from '../../syntax/format-value.js';
-import { Phrase, type ReplyDifference } from './expectation.js';
+import { type ReplyDifference, ValueDescription } from './expectation.js';
 
 /** A diff line, marked '-' if only the expected value has it, '+' if only the actual value has it, else ' '. */
 export interface DiffLine {
@@ -17,7 +17,7 @@ export const DIFF_LINE_LENGTH_MAX = 160;
 const ONE_LINE_JSON_LENGTH_MAX = 60;
 
 export function formatDiff({ field, expected, actual }: ReplyDifference): DiffLine[] {
-  const isPhrase = expected instanceof Phrase || actual instanceof Phrase;
+  const isPhrase = expected instanceof ValueDescription || actual instanceof ValueDescription;
   const isOneLine =
     isPhrase || [expected, actual].every((value) => JSON.stringify(value).length <= ONE_LINE_JSON_LENGTH_MAX);
   const prefix = field === '' || field === 'result' ? '' : `${field}: `;
@@ -34,7 +34,7 @@ export function formatDiff({ field, expected, actual }: ReplyDifference): DiffLi
 
 /** Formats a value as readable JSON with bytes in `hex:` notation. A `Phrase` is printed verbatim. */
 function formatValue(value: unknown, isOneLine: boolean): string[] {
-  if (value instanceof Phrase) return [escapeHidden(value.text)];
+  if (value instanceof ValueDescription) return [escapeHidden(value.text)];
   if (isOneLine)
     return [escapeHidden(JSON.stringify(bytesToHex(value)).replaceAll('":', '": ').replaceAll(',"', ', "'))];
   return JSON.stringify(bytesToHex(value), null, 2).split('\n').map(escapeHidden);

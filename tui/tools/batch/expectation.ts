@@ -4,7 +4,7 @@ import type { ErrorCode } from '../../../protocol/errors.js';
 import type { Reply } from '../../commands/runtime/reply.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { getReplyField, resultToJson } from './reply-fields.js';
-import { fillText, parseTemplate, parseTypedValue, type VariableLookup } from './template.js';
+import { interpolateText, parseTemplate, parseTypedValue, type VariableLookup } from './template.js';
 import { coerceToNumber } from './yaml-numbers.js';
 
 /** Conditions on a reply, all of which must hold. Unless `error` is set, the command must also succeed. */
@@ -32,7 +32,7 @@ export interface ReplyDifference {
 }
 
 /** A textual description that replaces a value in a diff, such as "above 5". */
-export class Phrase {
+export class ValueDescription {
   readonly text: string;
 
   constructor(text: string) {
@@ -41,11 +41,11 @@ export class Phrase {
 }
 
 /** Substitutes variables in an expectation. @throws MissingVariableError */
-export function fillExpectation(expectation: Expectation, lookup: VariableLookup): Expectation {
-  const fill = (value: unknown) => fillValue(value, lookup);
+export function interpolateExpectation(expectation: Expectation, lookup: VariableLookup): Expectation {
+  const fill = (value: unknown) => interpolateValue(value, lookup);
   const filled = Object.entries(expectation).map(([name, value]) => {
-    if (name === 'all') return [name, (value as Expectation[]).map((item) => fillExpectation(item, lookup))];
-    if (name === 'match') return [name, String(fillText(parseTemplate(String(value)), lookup, escapePattern))];
+    if (name === 'all') return [name, (value as Expectation[]).map((item) => interpolateExpectation(item, lookup))];
+    if (name === 'match') return [name, String(interpolateText(parseTemplate(String(value)), lookup, escapePattern))];
     return [name, fill(value)];
   });
   return Object.fromEntries(filled) as Expectation;
@@ -56,9 +56,9 @@ export function findDifference(expectation: Expectation | null, reply: Reply): R
   const { error } = expectation ?? {};
   if (error !== undefined) {
     const codes: readonly string[] = typeof error === 'string' ? [error] : error;
-    const expected = new Phrase(codes.map((code) => `error ${code}`).join(' or '));
+    const expected = new ValueDescription(codes.map((code) => `error ${code}`).join(' or '));
     if (reply.error === null)
-      return { field: '', expected, actual: new Phrase(`success: ${formatValue(reply.result)}`) };
+      return { field: '', expected, actual: new ValueDescription(`success: ${formatValue(reply.result)}`) };
     if (!codes.includes(reply.error.code)) return { field: '', expected, actual: describeError(reply) };
   } else if (reply.error !== null) {
     return { field: '', expected: describeExpectation(expectation), actual: describeError(reply) };
@@ -73,7 +73,7 @@ export function parsePattern(text: string): RegExp {
   return new RegExp(source, flags);
 }
 
-export function isPattern(text: string): boolean {
+export function isRegexLiteral(text: string): boolean {
   return REGEX_LITERAL.test(text);
 }
 
@@ -90,14 +90,18 @@ function checkConditions(expectation: Expectation, reply: Reply): ReplyDifferenc
   const { empty, field = 'result', all = [] } = expectation;
   const isEmpty = reply.found === false || (Array.isArray(reply.result) && reply.result.length === 0);
   if (empty !== undefined && empty !== isEmpty)
-    return { field: 'result', expected: new Phrase(empty ? 'nothing' : 'something'), actual: describeResult(reply) };
+    return {
+      field: 'result',
+      expected: new ValueDescription(empty ? 'nothing' : 'something'),
+      actual: describeResult(reply),
+    };
   const actual = field === 'result' ? resultToJson(reply) : getReplyField(reply, field);
   for (const name of OPERATORS) {
     if (!Object.hasOwn(expectation, name)) continue;
     const operand = expectation[name];
     if (PREDICATE_BY_OPERATOR[name](actual, operand)) continue;
-    const expected = name === 'equals' ? operand : new Phrase(describeCondition(name, operand));
-    return { field, expected, actual: actual === undefined ? new Phrase('(no such field)') : actual };
+    const expected = name === 'equals' ? operand : new ValueDescription(describeCondition(name, operand));
+    return { field, expected, actual: actual === undefined ? new ValueDescription('(no such field)') : actual };
   }
   for (const item of all) {
     const difference = findDifference({ ...item, error: item.error ?? expectation.error }, reply);
@@ -146,32 +150,32 @@ function describeCondition(name: (typeof OPERATORS)[number], operand: unknown): 
 }
 
 function describeExpectation(expectation: Expectation | null): unknown {
-  if (expectation === null) return new Phrase('success');
+  if (expectation === null) return new ValueDescription('success');
   if (Object.hasOwn(expectation, 'equals') && expectation.field === undefined) return expectation.equals;
   const parts = OPERATORS.filter((name) => Object.hasOwn(expectation, name)).map((name) =>
     describeCondition(name, expectation[name]),
   );
-  if (parts.length === 0) return new Phrase('success');
-  return new Phrase(`${expectation.field ?? 'result'} ${parts.join(', ')}`);
+  if (parts.length === 0) return new ValueDescription('success');
+  return new ValueDescription(`${expectation.field ?? 'result'} ${parts.join(', ')}`);
 }
 
-function describeError({ error }: Reply): Phrase {
-  return new Phrase(`error ${error?.code}: ${error?.message.replace(/\.$/, '')}. ${error?.hint}`);
+function describeError({ error }: Reply): ValueDescription {
+  return new ValueDescription(`error ${error?.code}: ${error?.message.replace(/\.$/, '')}. ${error?.hint}`);
 }
 
 function describeResult(reply: Reply): unknown {
-  return reply.found === false ? new Phrase('nothing') : resultToJson(reply);
+  return reply.found === false ? new ValueDescription('nothing') : resultToJson(reply);
 }
 
 /** Substitutes variables in every string of a value, and converts `hex:` strings to the JSON form of bytes. */
-function fillValue(value: unknown, lookup: VariableLookup): unknown {
+function interpolateValue(value: unknown, lookup: VariableLookup): unknown {
   if (typeof value === 'string') {
-    const filled = fillText(parseTemplate(value), lookup);
+    const filled = interpolateText(parseTemplate(value), lookup);
     return typeof filled === 'string' ? decodeHexString(filled) : filled;
   }
-  if (Array.isArray(value)) return value.map((item) => fillValue(item, lookup));
+  if (Array.isArray(value)) return value.map((item) => interpolateValue(item, lookup));
   if (value === null || typeof value !== 'object') return value;
-  return Object.fromEntries(Object.entries(value).map(([key, child]) => [key, fillValue(child, lookup)]));
+  return Object.fromEntries(Object.entries(value).map(([key, child]) => [key, interpolateValue(child, lookup)]));
 }
 
 function decodeHexString(text: string): unknown {

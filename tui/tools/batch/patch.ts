@@ -12,12 +12,12 @@ export interface PatchedBatch {
 const PATCH_ROUNDS_MAX = 8;
 
 /** Patches `value` in place until it passes the schema. Returns null if it is beyond repair. */
-export function patchBatch(value: unknown, issues: readonly z.core.$ZodIssue[]): PatchedBatch | null {
+export function patchSchemaErrors(value: unknown, issues: readonly z.core.$ZodIssue[]): PatchedBatch | null {
   let remaining = issues;
   let hasDroppedSteps = false;
   for (let round = 0; round < PATCH_ROUNDS_MAX; round++) {
     for (const issue of remaining) {
-      const outcome = patchIssue(value, issue);
+      const outcome = patchSchemaIssue(value, issue);
       if (outcome === 'hopeless') return null;
       if (outcome === 'step') hasDroppedSteps = true;
     }
@@ -30,7 +30,7 @@ export function patchBatch(value: unknown, issues: readonly z.core.$ZodIssue[]):
 
 type AnyObject = Record<PropertyKey, unknown>;
 
-function patchIssue(root: unknown, issue: z.core.$ZodIssue): 'part' | 'step' | 'hopeless' {
+function patchSchemaIssue(root: unknown, issue: z.core.$ZodIssue): 'part' | 'step' | 'hopeless' {
   const { path } = issue;
   if (issue.code === 'unrecognized_keys') {
     const parent = getObjectAt(root, path);

@@ -22,7 +22,7 @@ export function parsePlainBatch(text: string, file: string, errors: BatchErrors)
     if ('message' in checked)
       errors.add({ ...location, column: (checked.position ?? location.column - 1) + 1 }, checked.message);
     else if (checked.commandName === 'exit') break;
-    const defaults = { expect: null, capture: [], within_ms: null, as: null, repeat: null };
+    const defaults = { expect: null, capture: [], within_ms: null, asClient: null, repeat: null };
     steps.push({
       kind: 'run',
       number: steps.length + 1,

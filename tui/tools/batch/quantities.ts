@@ -2,7 +2,7 @@
 
 import { parseWaitTime } from '../../syntax/value.js';
 import type { BatchErrors, BatchSource, ValuePath } from './source.js';
-import { fillText, MissingVariableError, parseTemplate } from './template.js';
+import { interpolateText, MissingVariableError, parseTemplate } from './template.js';
 import { coerceToNumber } from './yaml-numbers.js';
 
 /** Variables that the runner sets: the repeat counter, the client's name and the number of the client's copy. */
@@ -43,7 +43,7 @@ export class QuantityReader {
   #substituteVariables(raw: unknown, path: ValuePath): unknown {
     if (typeof raw !== 'string') return raw;
     try {
-      return fillText(parseTemplate(raw), (name) => this.variables.get(name));
+      return interpolateText(parseTemplate(raw), (name) => this.variables.get(name));
     } catch (error) {
       const message =
         error instanceof MissingVariableError

@@ -11,7 +11,7 @@ import { findPasteArtifact, findVersionMismatch, findYamlErrors, type YamlProble
 import type { Batch } from './batch.js';
 import { compileBatch } from './compile.js';
 import { BATCH_LIMITS } from './limits.js';
-import { patchBatch } from './patch.js';
+import { patchSchemaErrors } from './patch.js';
 import { parsePlainBatch } from './plain-batch.js';
 import { BATCH_FORMAT_VERSION, batchSchema } from './schema.js';
 import { BatchErrors, BatchSource, didYouMean } from './source.js';
@@ -118,7 +118,7 @@ function parseStructuredBatch(
       notes,
     };
   for (const issue of result.error.issues) addIssue(issue, source, errors);
-  const repaired = patchBatch(value, result.error.issues);
+  const repaired = patchSchemaErrors(value, result.error.issues);
   return (
     repaired &&
     compileBatch(repaired.raw, {

@@ -4,12 +4,12 @@ import type { Reply } from '../../commands/runtime/reply.js';
 import { findClosestName } from '../../syntax/closest-name.js';
 import { toJson } from '../../syntax/format-value.js';
 
-const ROOT_KEYS = ['command', 'ok', 'result', 'error', 'node', 'group', 'term', 'index', 'ms', 'found'];
+const TOP_LEVEL_REPLY_FIELDS = ['command', 'ok', 'result', 'error', 'node', 'group', 'term', 'index', 'ms', 'found'];
 
 export function findFieldPathError(path: string): string | null {
   const [root = '', ...rest] = path.split('.');
-  if (ROOT_KEYS.includes(root) && rest.every((segment) => segment !== '')) return null;
-  const suggestion = findClosestName(root, ROOT_KEYS) ?? (path === '' ? 'result' : `result.${path}`);
+  if (TOP_LEVEL_REPLY_FIELDS.includes(root) && rest.every((segment) => segment !== '')) return null;
+  const suggestion = findClosestName(root, TOP_LEVEL_REPLY_FIELDS) ?? (path === '' ? 'result' : `result.${path}`);
   return `expected the path of a reply field, such as result.id, node or error.code; did you mean ${suggestion}?`;
 }
 
@@ -32,7 +32,7 @@ function replyToJson({ parsed: _, ...fields }: Reply): unknown {
 }
 
 /** True if a table cell equals `name`. Objects never match: `String()` throws for one with the key `toString`. */
-function isNamed(cell: unknown, name: string): boolean {
+function isCellEqual(cell: unknown, name: string): boolean {
   return !(cell instanceof Object) && String(cell) === name;
 }
 
@@ -40,7 +40,7 @@ function getChild(value: unknown, segment: string): unknown {
   if (Array.isArray(value)) {
     if (segment === 'length') return value.length;
     if (/^\d+$/.test(segment)) return value[Number(segment)];
-    return value.find((row) => row instanceof Object && isNamed(Object.values(row)[0], segment));
+    return value.find((row) => row instanceof Object && isCellEqual(Object.values(row)[0], segment));
   }
   return value instanceof Object && Object.hasOwn(value, segment)
     ? (value as Record<string, unknown>)[segment]

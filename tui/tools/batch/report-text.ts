@@ -2,7 +2,7 @@
 
 import { redactSecrets } from '../../../protocol/secrets/secret-text.js';
 import type { Reply } from '../../commands/runtime/reply.js';
-import { isOnlyCopy } from '../../commands/runtime/reply-presentation.js';
+import { isReplyOnlyCopy } from '../../commands/runtime/reply-presentation.js';
 import { truncate } from '../../format/format.js';
 import { renderText } from '../../line-mode/render.js';
 import { escapeHidden, formatValue } from '../../syntax/format-value.js';
@@ -15,7 +15,7 @@ import type { BatchTotals, StepResult } from './step-result.js';
 export interface ReportStyle {
   readonly colour: boolean;
   /** If true, outcomes are shown as ticks and crosses instead of words. */
-  readonly glyphs: boolean;
+  readonly usesGlyphs: boolean;
   readonly columns: number;
 }
 
@@ -40,13 +40,13 @@ export function formatStep(stepResult: StepResult, batch: Batch, style: ReportSt
   const command = escapeHidden(isRepeated ? step.command.source : reply.command);
   const times = runs > 1 ? `  ×${runs}` : '';
   const replyText = outcome === 'held' ? formatShortReply(reply) : '';
-  const mark = style.glyphs ? glyph : label;
+  const mark = style.usesGlyphs ? glyph : label;
   const available = Math.max(
     20,
     style.columns - mark.length - TIME_COLUMN_WIDTH - 3 - clientLabel.length - times.length,
   );
   const fullText = redactSecrets(replyText === '' || isRepeated ? command : `${command}  → ${replyText}`);
-  const line = formatRemovedValue(reply) === null ? truncate(fullText, available) : fullText;
+  const line = formatDequeuedValue(reply) === null ? truncate(fullText, available) : fullText;
   const first = `${colourize(mark, tone, style)} ${colourize(formatElapsed(ms).padStart(TIME_COLUMN_WIDTH), 'dim', style)}  ${clientLabel}${line}${times}`;
   return outcome === 'missed' ? [first, ...formatFailure(stepResult, batch, style)].join('\n') : first;
 }
@@ -102,7 +102,7 @@ function formatFailure(stepResult: StepResult, { file, clients }: Batch, style: 
   ];
   if (reason !== null) lines.push(escapeHidden(reason));
   if (difference !== null) {
-    const removed = formatRemovedValue(reply) ?? '';
+    const removed = formatDequeuedValue(reply) ?? '';
     if (removed.length > DIFF_LINE_LENGTH_MAX) lines.push(`removed from the queue: ${removed}`);
     lines.push(`${colourize('- expected', 'bad', style)}  ${colourize('+ got', 'good', style)}`);
     for (const { mark, text } of formatDiff(difference)) {
@@ -114,14 +114,14 @@ function formatFailure(stepResult: StepResult, { file, clients }: Batch, style: 
 }
 
 /** Formats the value that a command dequeued, else null. Never truncate it: the queue no longer has the value. */
-function formatRemovedValue({ parsed, ok, found, result }: Reply): string | null {
-  return ok && found !== false && parsed !== undefined && isOnlyCopy(parsed) ? formatValue(result) : null;
+function formatDequeuedValue({ parsed, ok, found, result }: Reply): string | null {
+  return ok && found !== false && parsed !== undefined && isReplyOnlyCopy(parsed) ? formatValue(result) : null;
 }
 
 /** Formats the reply of a passed step on one line. Returns '' if it needs several lines. */
 function formatShortReply(reply: Reply): string {
   if (reply.error !== null) return `${reply.error.code}, as expected`;
-  const removed = formatRemovedValue(reply);
+  const removed = formatDequeuedValue(reply);
   if (removed !== null) return removed;
   // A `barrier` or `sleep` step runs no command, so it has no output.
   const text = reply.parsed === undefined ? '' : renderText(reply, reply.parsed.word);

@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { CODES, isErrorCode } from '../../../protocol/errors.js';
 import { findClosestName } from '../../syntax/closest-name.js';
-import { isPattern, parsePattern } from './expectation.js';
+import { isRegexLiteral, parsePattern } from './expectation.js';
 import { BATCH_LIMITS } from './limits.js';
 import { findFieldPathError } from './reply-fields.js';
 import { didYouMean } from './source.js';
@@ -10,54 +10,56 @@ import { VARIABLE_NAME_PATTERN } from './template.js';
 
 export const BATCH_FORMAT_VERSION = 1;
 
-const NAME_RULE = 'expected a variable name of letters, digits and _ that does not start with a digit';
-const CLIENT_RULE = `expected a client name of 1 to ${BATCH_LIMITS.name_length_max} letters, digits, dots, underscores or hyphens`;
-const CODE_RULE = 'expected an error code such as NO_LEADER, or a list of error codes';
-const NUMBER_RULE = `expected a number, or a \${variable}`;
+const VARIABLE_NAME_ERROR = 'expected a variable name of letters, digits and _ that does not start with a digit';
+const CLIENT_NAME_ERROR = `expected a client name of 1 to ${BATCH_LIMITS.name_length_max} letters, digits, dots, underscores or hyphens`;
+const INVALID_CODE_ERROR = 'expected an error code such as NO_LEADER, or a list of error codes';
+const NUMBER_ERROR = `expected a number, or a \${variable}`;
 const NODES_MAX = BATCH_LIMITS.temp_nodes_max;
-const TEMP_RULE = `expected true, or { nodes: N } with N from 1 to ${NODES_MAX}`;
-const STEP_RULE = 'expected a command, or a step with one of the keys run, do, barrier, sleep or vanish';
-const FAULTS_RULE = 'expected hold-writes, which makes a killed node lose its unsynced writes, as in a power failure';
-const DRILL_RULE = 'expected drill settings, such as { outage: 5s, durability: quorum }';
-const ADDRESS_RULE = 'expected node addresses, as host:port,host:port or as a list';
+const TEMP_CLUSTER_ERROR = `expected true, or { nodes: N } with N from 1 to ${NODES_MAX}`;
+const STEP_ERROR = 'expected a command, or a step with one of the keys run, do, barrier, sleep or vanish';
+const FAULTS_ERROR = 'expected hold-writes, which makes a killed node lose its unsynced writes, as in a power failure';
+const DRILL_SETTINGS_ERROR = 'expected drill settings, such as { outage: 5s, durability: quorum }';
+const ADDRESS_ERROR = 'expected node addresses, as host:port,host:port or as a list';
 
 const nonEmptyString = (rule: string) => z.string({ error: rule }).min(1, { error: rule });
-const clientName = nonEmptyString(CLIENT_RULE)
-  .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*$/, { error: CLIENT_RULE })
-  .max(BATCH_LIMITS.name_length_max, { error: CLIENT_RULE });
-const quantity = (rule: string) => z.union([z.number(), z.string().min(1)], { error: rule });
-const duration = quantity('expected a duration such as 200ms, 5s or 2m');
-const count = quantity(`expected an integer, or a \${variable}`);
+const clientNameSchema = nonEmptyString(CLIENT_NAME_ERROR)
+  .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*$/, { error: CLIENT_NAME_ERROR })
+  .max(BATCH_LIMITS.name_length_max, { error: CLIENT_NAME_ERROR });
+const quantitySchema = (rule: string) => z.union([z.number(), z.string().min(1)], { error: rule });
+const durationSchema = quantitySchema('expected a duration such as 200ms, 5s or 2m');
+const countSchema = quantitySchema(`expected an integer, or a \${variable}`);
 
-const code = z.string({ error: CODE_RULE }).superRefine((input, context) => {
+const errorCodeSchema = z.string({ error: INVALID_CODE_ERROR }).superRefine((input, context) => {
   if (isErrorCode(input)) return;
   const codes = Object.keys(CODES).map((name) => name.toLowerCase());
   const advice = didYouMean(input.toLowerCase(), codes, (name) => name.toUpperCase());
   context.addIssue({ code: 'custom', message: `unknown error code ${input}${advice}` });
 });
-const field = z
+const fieldPathSchema = z
   .string({ error: 'expected the path of a reply field, such as result.id' })
   .superRefine((path, context) => {
     const problem = findFieldPathError(path);
     if (problem !== null) context.addIssue({ code: 'custom', message: problem });
   });
-const pattern = z.string({ error: 'expected a regular expression, such as /^job-/' }).superRefine((source, context) => {
-  try {
-    // Variables are substituted later, so validate the pattern with a letter in place of each.
-    parsePattern(source.replace(/\$\{\w+\}/g, 'x'));
-  } catch (error) {
-    context.addIssue({ code: 'custom', message: (error as Error).message });
-  }
-});
-const numericBound = z.union([z.number(), z.string().regex(/^\$\{\w+\}$/, { error: NUMBER_RULE })], {
-  error: NUMBER_RULE,
+const regexSchema = z
+  .string({ error: 'expected a regular expression, such as /^job-/' })
+  .superRefine((source, context) => {
+    try {
+      // Variables are substituted later, so validate the pattern with a letter in place of each.
+      parsePattern(source.replace(/\$\{\w+\}/g, 'x'));
+    } catch (error) {
+      context.addIssue({ code: 'custom', message: (error as Error).message });
+    }
+  });
+const numericBound = z.union([z.number(), z.string().regex(/^\$\{\w+\}$/, { error: NUMBER_ERROR })], {
+  error: NUMBER_ERROR,
 });
 
-const conditions = {
-  field: field.optional(),
+const conditionFields = {
+  field: fieldPathSchema.optional(),
   equals: z.unknown().optional(),
   not: z.unknown().optional(),
-  match: pattern.optional(),
+  match: regexSchema.optional(),
   in: z
     .array(z.unknown(), { error: 'expected a list of values' })
     .min(1, { error: '`in` needs at least one value' })
@@ -66,34 +68,39 @@ const conditions = {
   below: numericBound.optional(),
 };
 
-const emptyFlag = z.boolean({ error: 'expected true or false' }).optional();
-const missingConditionError = '`field` needs a condition: equals, not, match, in, above or below';
+const emptyFlagSchema = z.boolean({ error: 'expected true or false' }).optional();
+const MISSING_CONDITION_ERROR = '`field` needs a condition: equals, not, match, in, above or below';
 const hasCondition = (input: object) =>
-  !('field' in input) || Object.keys(input).some((key) => key !== 'field' && key in conditions);
+  !('field' in input) || Object.keys(input).some((key) => key !== 'field' && key in conditionFields);
 
-const condition = z
-  .strictObject({ ...conditions, empty: emptyFlag })
-  .refine(hasCondition, { error: missingConditionError });
-const expectation = z
+const conditionSchema = z
+  .strictObject({ ...conditionFields, empty: emptyFlagSchema })
+  .refine(hasCondition, { error: MISSING_CONDITION_ERROR });
+const expectationSchema = z
   .strictObject({
-    ...conditions,
-    empty: emptyFlag,
-    error: z.union([code, z.array(code, { error: CODE_RULE }).min(1)], { error: CODE_RULE }).optional(),
+    ...conditionFields,
+    empty: emptyFlagSchema,
+    error: z
+      .union([errorCodeSchema, z.array(errorCodeSchema, { error: INVALID_CODE_ERROR }).min(1)], {
+        error: INVALID_CODE_ERROR,
+      })
+      .optional(),
     all: z
-      .array(condition, { error: 'expected a list of conditions' })
+      .array(conditionSchema, { error: 'expected a list of conditions' })
       .min(1, { error: '`all` needs at least one condition' })
       .optional(),
   })
-  .refine(hasCondition, { error: missingConditionError });
+  .refine(hasCondition, { error: MISSING_CONDITION_ERROR });
 
 /** Schema of `expect`: a map of conditions, a `/.../` pattern, or any other value, which the result must equal. */
 const expectSchema = z.unknown().transform((input, context) => {
-  if (typeof input === 'string' && isPattern(input)) return parseNested(expectation, { match: input }, context);
+  if (typeof input === 'string' && isRegexLiteral(input))
+    return parseNested(expectationSchema, { match: input }, context);
   const isMap = input instanceof Object && !Array.isArray(input);
-  return parseNested(expectation, isMap ? input : { equals: input }, context);
+  return parseNested(expectationSchema, isMap ? input : { equals: input }, context);
 });
 
-const repeat = { repeat: count.optional(), pace: duration.optional() };
+const repeatFields = { repeat: countSchema.optional(), pace: durationSchema.optional() };
 
 /** Schema of a map keyed by variable name. It yields a Map, because `z.record` silently drops `__proto__`. */
 function variableMap<T extends z.ZodType>(value: T, error: string) {
@@ -103,44 +110,50 @@ function variableMap<T extends z.ZodType>(value: T, error: string) {
       : input;
   const name = z
     .string()
-    .refine((input) => VARIABLE_NAME_PATTERN.test(input), { error: NAME_RULE, params: { isKey: true } });
+    .refine((input) => VARIABLE_NAME_PATTERN.test(input), { error: VARIABLE_NAME_ERROR, params: { isKey: true } });
   return z.preprocess(toMap, z.map(name, value, { error }));
 }
 
-const runStep = z.strictObject({
+const runStepSchema = z.strictObject({
   run: nonEmptyString('expected a command as typed at the prompt, quoted if YAML requires it'),
   expect: expectSchema.optional(),
   capture: variableMap(
-    field,
+    fieldPathSchema,
     'expected a map from variable names to reply fields, such as { id: result.id }',
   ).optional(),
-  within: duration.optional(),
+  within: durationSchema.optional(),
   as: nonEmptyString('expected the name of a client').optional(),
-  ...repeat,
+  ...repeatFields,
 });
 
-const doStep = z.strictObject({
+const doStepSchema = z.strictObject({
   get do() {
-    return steps;
+    return stepListSchema;
   },
   as: nonEmptyString('expected the name of a client').optional(),
-  ...repeat,
+  ...repeatFields,
 });
 
-const barrierStep = z.strictObject({ barrier: nonEmptyString('expected the name of a barrier') });
-const sleepStep = z.strictObject({ sleep: duration });
-const vanishStep = z.strictObject({ vanish: nonEmptyString('expected the name of a client') });
+const barrierStepSchema = z.strictObject({ barrier: nonEmptyString('expected the name of a barrier') });
+const sleepStepSchema = z.strictObject({ sleep: durationSchema });
+const vanishStepSchema = z.strictObject({ vanish: nonEmptyString('expected the name of a client') });
 
 export type RawStep =
-  | z.infer<typeof runStep>
+  | z.infer<typeof runStepSchema>
   | { do: RawStep[]; as?: string | undefined; repeat?: number | string | undefined; pace?: number | string | undefined }
-  | z.infer<typeof barrierStep>
-  | z.infer<typeof sleepStep>
-  | z.infer<typeof vanishStep>;
+  | z.infer<typeof barrierStepSchema>
+  | z.infer<typeof sleepStepSchema>
+  | z.infer<typeof vanishStepSchema>;
 
-const STEP_SCHEMAS = { run: runStep, do: doStep, barrier: barrierStep, sleep: sleepStep, vanish: vanishStep } as const;
+const STEP_SCHEMAS = {
+  run: runStepSchema,
+  do: doStepSchema,
+  barrier: barrierStepSchema,
+  sleep: sleepStepSchema,
+  vanish: vanishStepSchema,
+} as const;
 
-const step: z.ZodType<RawStep> = z.unknown().transform((input, context) => {
+const stepSchema: z.ZodType<RawStep> = z.unknown().transform((input, context) => {
   if (typeof input === 'string' && input !== '') return { run: input };
   const keys = input instanceof Object && !Array.isArray(input) ? Object.keys(input) : [];
   const kinds = Object.entries(STEP_SCHEMAS).filter(([name]) => keys.includes(name));
@@ -153,7 +166,7 @@ const step: z.ZodType<RawStep> = z.unknown().transform((input, context) => {
   const rule =
     kinds.length > 1
       ? `a step can have only one of the keys ${kinds.map(([name]) => name).join(' and ')}`
-      : `${STEP_RULE}${suggestion === undefined ? '' : `; did you mean ${suggestion}?`}`;
+      : `${STEP_ERROR}${suggestion === undefined ? '' : `; did you mean ${suggestion}?`}`;
   context.addIssue({
     code: 'custom',
     message: looksUnquoted ? `${rule}; put quotes around a command that contains ": "` : rule,
@@ -161,15 +174,20 @@ const step: z.ZodType<RawStep> = z.unknown().transform((input, context) => {
   return z.NEVER;
 });
 
-const steps = z.array(step, { error: 'expected a list of steps' }).min(1, { error: 'expected at least one step' });
+const stepListSchema = z
+  .array(stepSchema, { error: 'expected a list of steps' })
+  .min(1, { error: 'expected at least one step' });
 
-const nodeCount = z.int({ error: TEMP_RULE }).min(1, { error: TEMP_RULE }).max(NODES_MAX, { error: TEMP_RULE });
-const client = z.strictObject({
-  name: clientName,
-  count: count.optional(),
-  ttl: duration.optional(),
-  steps: steps.optional(),
-  finally: steps.optional(),
+const nodeCountSchema = z
+  .int({ error: TEMP_CLUSTER_ERROR })
+  .min(1, { error: TEMP_CLUSTER_ERROR })
+  .max(NODES_MAX, { error: TEMP_CLUSTER_ERROR });
+const clientSchema = z.strictObject({
+  name: clientNameSchema,
+  count: countSchema.optional(),
+  ttl: durationSchema.optional(),
+  steps: stepListSchema.optional(),
+  finally: stepListSchema.optional(),
 });
 
 export const batchSchema = z.strictObject({
@@ -181,33 +199,33 @@ export const batchSchema = z.strictObject({
     .optional(),
   description: z.string({ error: 'expected a string' }).optional(),
   connect: z
-    .union([nonEmptyString(ADDRESS_RULE), z.array(nonEmptyString(ADDRESS_RULE)).min(1)], { error: ADDRESS_RULE })
+    .union([nonEmptyString(ADDRESS_ERROR), z.array(nonEmptyString(ADDRESS_ERROR)).min(1)], { error: ADDRESS_ERROR })
     .optional(),
-  temp: z.union([z.boolean(), z.strictObject({ nodes: nodeCount })], { error: TEMP_RULE }).optional(),
-  faults: z.literal('hold-writes', { error: FAULTS_RULE }).optional(),
+  temp: z.union([z.boolean(), z.strictObject({ nodes: nodeCountSchema })], { error: TEMP_CLUSTER_ERROR }).optional(),
+  faults: z.literal('hold-writes', { error: FAULTS_ERROR }).optional(),
   drill: z
     .strictObject(
       {
-        outage: duration.optional(),
-        size: count.optional(),
+        outage: durationSchema.optional(),
+        size: countSchema.optional(),
         durability: z.enum(['memory', 'quorum'], { error: 'expected memory or quorum' }).optional(),
       },
-      { error: DRILL_RULE },
+      { error: DRILL_SETTINGS_ERROR },
     )
     .optional(),
   vars: variableMap(z.unknown(), 'expected a map from variable names to values, such as { jobs: 5 }').optional(),
   clients: z
-    .array(client, { error: 'expected a list of clients' })
+    .array(clientSchema, { error: 'expected a list of clients' })
     .min(1, { error: 'expected at least one client' })
     .optional(),
-  steps: steps.optional(),
-  finally: steps.optional(),
+  steps: stepListSchema.optional(),
+  finally: stepListSchema.optional(),
 });
 
 /** A batch file after schema validation and before compilation. */
 export type RawBatch = z.infer<typeof batchSchema>;
-export type RawClient = z.infer<typeof client>;
-export type RawRunStep = z.infer<typeof runStep>;
+export type RawClient = z.infer<typeof clientSchema>;
+export type RawRunStep = z.infer<typeof runStepSchema>;
 
 /** Parses a value with a nested schema, and forwards that schema's issues to `context` with their paths. */
 function parseNested<T>(schema: z.ZodType<T>, input: unknown, context: z.RefinementCtx): T {

@@ -52,14 +52,14 @@ export class BatchSessions {
   constructor(target: BatchTarget, options: GlobalOptions, getTtl: (client: string) => number | null) {
     this.#options = options;
     this.#getTtl = getTtl;
-    const { cluster, clientId, login, config, data, follow, readonly, timeout } = options;
+    const { cluster, clientId, login, config, data: dataDirectory, follow, readonly, timeout } = options;
     const faults = faultModeOf(options) ?? (target.kind === 'temp' ? target.faults : undefined);
     this.#handle = new ClusterHandle({
       connect: target.kind === 'connect' ? target.addresses : [],
       temp: target.kind === 'temp',
       ...(target.kind === 'temp' ? { nodes: target.nodes } : {}),
       ...(faults === undefined ? {} : { faults }),
-      ...{ cluster, clientId, login, config, data, follow, readonly, timeout_ms: timeout },
+      ...{ cluster, clientId, login, config, dataDirectory, follow, readonly, timeout_ms: timeout },
     });
   }
 

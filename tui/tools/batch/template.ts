@@ -103,7 +103,7 @@ export function fillCommand({ parts }: Template, lookup: VariableLookup): Filled
     const next = nextPart === undefined ? '' : 'text' in nextPart ? (nextPart.text[0] ?? '') : '$';
     const isAlone = isTokenBoundary(text.at(-1)) && isTokenBoundary(next);
     const value = encodeVariable(requireVariable(part.name, lookup), scanner, isAlone);
-    needsQuotes ||= !isAlone && !scanner.quoted && scanner.depth === 0 && /[\s(),]/.test(value);
+    needsQuotes ||= !isAlone && !scanner.isInQuotes && scanner.depth === 0 && /[\s(),]/.test(value);
     text += value;
   });
   endArgument();
@@ -121,7 +121,7 @@ export function fillCommand({ parts }: Template, lookup: VariableLookup): Filled
  * converts each value to text and passes it through `escapeValue`.
  * @throws MissingVariableError
  */
-export function fillText(
+export function interpolateText(
   text: Template,
   lookup: VariableLookup,
   escapeValue: (text: string) => string = (value) => value,
@@ -153,17 +153,17 @@ function asText(value: unknown): string {
 
 /** Tracks whether the current position in a command line is inside quotes or brackets. */
 class NestingScanner {
-  quoted = false;
+  isInQuotes = false;
   depth = 0;
   #escaped = false;
 
   advance(text: string): void {
     for (const character of text) {
       if (this.#escaped) this.#escaped = false;
-      else if (this.quoted && character === '\\') this.#escaped = true;
-      else if (character === '"') this.quoted = !this.quoted;
-      else if (!this.quoted && /[{[]/.test(character)) this.depth++;
-      else if (!this.quoted && /[}\]]/.test(character)) this.depth--;
+      else if (this.isInQuotes && character === '\\') this.#escaped = true;
+      else if (character === '"') this.isInQuotes = !this.isInQuotes;
+      else if (!this.isInQuotes && /[{[]/.test(character)) this.depth++;
+      else if (!this.isInQuotes && /[}\]]/.test(character)) this.depth--;
     }
   }
 }
@@ -172,8 +172,8 @@ function isTokenBoundary(character: string | undefined): boolean {
   return character === undefined || character === '' || /[\s(),[\]{}:]/.test(character);
 }
 
-function encodeVariable(value: unknown, { quoted, depth }: NestingScanner, isAlone: boolean): string {
-  if (quoted) return JSON.stringify(asText(value)).slice(1, -1);
+function encodeVariable(value: unknown, { isInQuotes, depth }: NestingScanner, isAlone: boolean): string {
+  if (isInQuotes) return JSON.stringify(asText(value)).slice(1, -1);
   if (depth > 0 && isAlone) return JSON.stringify(toJson(value));
   return typeof value === 'string' && (!isAlone || canOmitQuotes(value)) ? value : formatValue(value);
 }

@@ -5,7 +5,7 @@ import { getValueWarnings } from '../../syntax/value.js';
 import type { SourceMessage } from '../../syntax/yaml-errors.js';
 
 /** Keys of an expectation under which everything, at any depth, is user data. */
-const VALUE_KEYS: ReadonlySet<string> = new Set(['equals', 'not', 'in']);
+const USER_DATA_KEYS: ReadonlySet<string> = new Set(['equals', 'not', 'in']);
 
 /** Converts values that only look like numbers to strings, in place. In a JSON file, numbers stay numbers. */
 export function normalizeNumbers(
@@ -20,7 +20,7 @@ export function normalizeNumbers(
       if (key === 'key' || typeof value !== 'number' || source === undefined) return;
       const offset = range?.[0] ?? 0;
       const keys = pathToKeys(path);
-      if (!isJson && isValuePath(keys)) {
+      if (!isJson && isUserDataPath(keys)) {
         if (parseBareNumber(source) === undefined) scalar.value = source;
         // Warn only about variables, because an expected value is only compared and never stored.
         else if (keys[0] === 'vars')
@@ -40,8 +40,8 @@ function pathToKeys(path: readonly (Document | Node | Pair)[]): string[] {
   return path.flatMap((ancestor) => (isPair(ancestor) && isScalar(ancestor.key) ? [String(ancestor.key.value)] : []));
 }
 
-function isValuePath(keys: readonly string[]): boolean {
-  return keys[0] === 'vars' || keys.at(-1) === 'expect' || keys.some((key) => VALUE_KEYS.has(key));
+function isUserDataPath(keys: readonly string[]): boolean {
+  return keys[0] === 'vars' || keys.at(-1) === 'expect' || keys.some((key) => USER_DATA_KEYS.has(key));
 }
 
 /** Converts a numeric string back to a number, as for `repeat: ${jobs}` with 1e3. Other values are unchanged. */

@@ -23,7 +23,7 @@ import { benchWork } from './work.js';
 /** `out` receives the results, and `notes` the progress messages. */
 export interface BenchOutput {
   readonly out: OutputWriter;
-  readonly notes: OutputWriter;
+  readonly messageWriter: OutputWriter;
 }
 
 /** Resolves to the exit code, 1 if any command failed. Aborting the signal prints the results so far. */
@@ -31,7 +31,7 @@ export async function runBenchmark(
   kind: BenchKind,
   options: GlobalOptions & Partial<BenchOptions>,
   signal: AbortSignal,
-  { out, notes }: BenchOutput,
+  { out, messageWriter }: BenchOutput,
 ): Promise<number> {
   const command = `bench ${kind}`;
   const results: BenchResult[] = [];
@@ -40,7 +40,7 @@ export async function runBenchmark(
       results.push(result);
       if (options.json) void out.writeLine(renderJson(successReply(command, { result }, null)));
     },
-    onProgress: (text) => void notes.writeLine(text),
+    onProgress: (text) => void messageWriter.writeLine(text),
   };
   let error: unknown = null;
   let profile = false;
@@ -56,7 +56,7 @@ export async function runBenchmark(
   if (!options.json) await out.writeLine(formatBenchReport(results, profile));
   if (error === null) return results.some((result) => 'errors' in result && result.errors > 0) ? EXIT.failed : EXIT.ok;
   const reply = errorReply(command, error, null);
-  await (options.json ? out.writeLine(renderJson(reply)) : notes.writeLine(renderText(reply, null)));
+  await (options.json ? out.writeLine(renderJson(reply)) : messageWriter.writeLine(renderText(reply, null)));
   return exitCodeOf(reply);
 }
 

@@ -16,9 +16,9 @@ const FAILOVER_TIMEOUT_MS = 30_000;
 const WARM_UP_COMMANDS = 50;
 const POLL_INTERVAL_MS = 1;
 const FAILURE_BACKOFF_MS = 5;
-const MESSAGE = encode(Buffer.alloc(256, 'x'));
+const MESSAGE_BODY = encode(Buffer.alloc(256, 'x'));
 
-const FAULTS = [
+const FAILOVER_FAULTS = [
   { fault: 'kill', undo: 'start' },
   { fault: 'pause', undo: 'resume' },
 ] as const;
@@ -33,7 +33,7 @@ export async function benchFailover(
   if (supervisor === null)
     throw new ConcordError('NO_KEEPER', 'bench failover kills nodes, so it runs only on its own temporary cluster');
   await using client = await connect({ nodes: reachableAddresses, timeout_ms: FAILOVER_TIMEOUT_MS });
-  for (const { fault, undo } of FAULTS) {
+  for (const { fault, undo } of FAILOVER_FAULTS) {
     const gaps_ms: number[] = [];
     const failures = new Map<string, number>();
     const noise = sampleLoadAverage();
@@ -84,7 +84,7 @@ async function runTrial(
 ): Promise<number> {
   const commands = new CommandLoop(client, failures);
   try {
-    await waitForAck('a command sent before the fault', () => commands.acknowledged >= WARM_UP_COMMANDS);
+    await waitForAck('a command sent before the fault', () => commands.acknowledgedCount >= WARM_UP_COMMANDS);
     const leader = cluster.leaderOf(cluster.groupOf());
     const start = performance.now();
     await supervisor.control(fault, leader);
@@ -92,9 +92,9 @@ async function runTrial(
       // The old leader may still respond between the request for the fault and the fault itself.
       await waitForAck(
         `a command sent after the failure of leader ${leader}`,
-        () => commands.responder.node !== leader,
+        () => commands.lastResponder.node !== leader,
       );
-      return commands.responder.since_ms - start;
+      return commands.lastResponder.since_ms - start;
     } finally {
       await supervisor.control(undo, leader);
     }
@@ -110,9 +110,9 @@ async function waitForAck(description: string, condition: () => boolean): Promis
 
 /** Sends one command at a time, back to back, until it is stopped. */
 class CommandLoop {
-  acknowledged = 0;
+  acknowledgedCount = 0;
   /** The node that acknowledged the last command, and the time of its first consecutive acknowledgement. */
-  responder = { node: '', since_ms: 0 };
+  lastResponder = { node: '', since_ms: 0 };
   #isStopping = false;
   readonly #stopped: Promise<void>;
 
@@ -128,9 +128,9 @@ class CommandLoop {
   async #run(client: Cluster, failures: Map<string, number>): Promise<void> {
     while (!this.#isStopping) {
       try {
-        const { node } = await client.command('queue.enqueue', [MESSAGE]);
-        if (node !== this.responder.node) this.responder = { node, since_ms: performance.now() };
-        this.acknowledged++;
+        const { node } = await client.command('queue.enqueue', [MESSAGE_BODY]);
+        if (node !== this.lastResponder.node) this.lastResponder = { node, since_ms: performance.now() };
+        this.acknowledgedCount++;
       } catch (error) {
         const code = error instanceof ConcordError ? error.code : 'INTERNAL';
         failures.set(code, (failures.get(code) ?? 0) + 1);

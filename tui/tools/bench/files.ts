@@ -4,13 +4,13 @@ import type { Cluster } from '../../../protocol/client/types.js';
 import type { BenchTarget } from './load/target.js';
 import { LatencyHistogram } from './measurement/histogram.js';
 import { CallPipeline } from './measurement/pipeline.js';
-import { readProcesses, readRssAnon } from './measurement/proc.js';
+import { readPerNodeProcess, readRssAnon } from './measurement/proc.js';
 import { type FileBenchResult, roundTo, sampleLoadAverage } from './measurement/results.js';
 
 const PATH_PREFIX = 'bench/';
 const SMALL_FILE_BYTES = 4096;
 const CONCURRENT_FILES = 64;
-const PIECE_BYTES = 1 << 16;
+const STREAM_PIECE_BYTES = 1 << 16;
 
 type FileMeasurement = Omit<FileBenchResult, 'bench' | 'load_before' | 'load_after' | 'rss_anon_bytes'>;
 
@@ -38,7 +38,7 @@ export async function benchFiles(
     for (const step of steps) {
       const finishLoadSample = sampleLoadAverage();
       const result = await step();
-      const rss_anon_bytes = Object.fromEntries(readProcesses(pids, readRssAnon));
+      const rss_anon_bytes = Object.fromEntries(readPerNodeProcess(pids, readRssAnon));
       onResult({ bench: 'file', ...result, rss_anon_bytes, ...finishLoadSample() });
     }
   } finally {
@@ -84,10 +84,10 @@ function toMeasurement(
 
 /** Generates `size` bytes in which no two chunks are equal, because the cluster deduplicates equal chunks. */
 async function* generateUniqueBytes(size: number): AsyncGenerator<Buffer> {
-  const random = randomBytes(PIECE_BYTES);
-  for (let offset = 0; offset < size; offset += PIECE_BYTES) {
+  const random = randomBytes(STREAM_PIECE_BYTES);
+  for (let offset = 0; offset < size; offset += STREAM_PIECE_BYTES) {
     const piece = Buffer.from(random);
-    piece.writeUInt32BE(offset / PIECE_BYTES, 0);
+    piece.writeUInt32BE(offset / STREAM_PIECE_BYTES, 0);
     yield piece.subarray(0, size - offset);
   }
 }

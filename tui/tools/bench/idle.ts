@@ -1,9 +1,9 @@
 /** `bench idle`: measures the CPU, memory and disk use of an idle cluster. */
 import { delay } from '../../platform/control-flow.js';
 import type { BenchTarget } from './load/target.js';
-import { readProcesses, readRssAnon, totalCpu_us } from './measurement/proc.js';
+import { readPerNodeProcess, readRssAnon, totalCpu_us } from './measurement/proc.js';
 import { type IdleResult, roundTo, sampleLoadAverage, toSortedRecord } from './measurement/results.js';
-import { countElections, sampleEnd, sampleStart, usageBetween } from './measurement/usage.js';
+import { countElections, sampleUsageAtEnd, sampleUsageAtStart, usageBetween } from './measurement/usage.js';
 import { createInterruptedError } from './measurement/workload.js';
 
 /**
@@ -19,10 +19,10 @@ export async function benchIdle(
   await delay(rest * 1000, signal);
   if (signal.aborted) throw createInterruptedError();
   const finishLoadSample = sampleLoadAverage();
-  const from = await sampleStart(cluster, pids);
+  const from = await sampleUsageAtStart(cluster, pids);
   await delay(seconds * 1000, signal);
-  const to = await sampleEnd(cluster, pids);
-  const { ms, cpuByNode, syncs, others_us } = usageBetween(from, to);
+  const to = await sampleUsageAtEnd(cluster, pids);
+  const { ms, cpuByNode, syncs, otherProcessesCpu_us } = usageBetween(from, to);
   const percent = (us: number) => roundTo(us / ms / 10, 2);
   const total_us = [...cpuByNode.values()].reduce((sum, time) => sum + totalCpu_us(time), 0);
   return {
@@ -32,9 +32,9 @@ export async function benchIdle(
     interrupted: signal.aborted,
     cpu_percent: cpuByNode.size === 0 ? null : percent(total_us),
     cpu_percent_of: toSortedRecord(cpuByNode, (time) => percent(totalCpu_us(time))),
-    other_cores: others_us === null ? null : roundTo(others_us / ms / 1000, 2),
+    other_cores: otherProcessesCpu_us === null ? null : roundTo(otherProcessesCpu_us / ms / 1000, 2),
     syncs_per_s: toSortedRecord(syncs, (count) => roundTo((count / ms) * 1000, 2)),
-    rss_anon_bytes: toSortedRecord(readProcesses(pids, readRssAnon), (bytes) => bytes),
+    rss_anon_bytes: toSortedRecord(readPerNodeProcess(pids, readRssAnon), (bytes) => bytes),
     elections: countElections(from, to),
     ...finishLoadSample(),
   };

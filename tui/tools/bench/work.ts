@@ -11,18 +11,18 @@ import { readCombinedCpu } from './measurement/proc.js';
 import type { BenchStepResult } from './measurement/results.js';
 import { measureSteps, type StepMeasurement, WARM_UP_MS } from './measurement/steps.js';
 
-const QUEUE = 'bench';
+const QUEUE_NAME = 'bench';
 /** A queue in the same shard as `QUEUE`, because the name in braces determines the shard. */
-const BASELINE_QUEUE = `{${QUEUE}} beside`;
+const BASELINE_QUEUE_NAME = `{${QUEUE_NAME}} beside`;
 const WORKER_CONCURRENCY = 64;
 /** Messages to prefill per second of the benchmark, which is more than a worker can process. */
-const PREFILL_PER_S = 80_000;
+const PREFILL_MESSAGES_PER_S = 80_000;
 const PREFILL_MESSAGES_MAX = 500_000;
 const PREFILL_BYTES_MAX = 512 << 20;
 /** Longer than the usual warm-up, because the freshly filled nodes have not yet compiled the delivery code. */
 const WORK_WARM_UP_MS = 3 * WARM_UP_MS;
 /** The queue settings and job results to measure. The defaults run first, so that other variants cannot slow them. */
-const VARIANTS: readonly {
+const WORKER_VARIANTS: readonly {
   readonly what: string;
   readonly settings: Partial<QueueSettings>;
   readonly result?: object;
@@ -32,7 +32,7 @@ const VARIANTS: readonly {
   { what: 'the same, results kept', settings: { keep_ms: 600_000 }, result: { path: 'thumb/a.png' } },
   { what: 'the same, with limits', settings: { concurrency: 10_000, rate: 100_000 } },
 ];
-const DEFAULT_SETTINGS = { keep_ms: 0, rate: 0, concurrency: 0 };
+const DEFAULT_QUEUE_SETTINGS = { keep_ms: 0, rate: 0, concurrency: 0 };
 /** Delay after each message, so that the worker is idle again before the next one. */
 const IDLE_PAUSE_MS = 3;
 
@@ -51,30 +51,30 @@ export async function benchWork(
   const [producer, worker] = clients;
   const value = Buffer.alloc(size, 'x');
   const ms = seconds * 1000;
-  const queue = producer.queue(QUEUE);
+  const queue = producer.queue(QUEUE_NAME);
   const messageCount = Math.min(
     PREFILL_MESSAGES_MAX,
     PREFILL_BYTES_MAX / Math.max(1, size),
-    (WORK_WARM_UP_MS / 1000 + seconds) * PREFILL_PER_S,
+    (WORK_WARM_UP_MS / 1000 + seconds) * PREFILL_MESSAGES_PER_S,
   );
   let baseline: StepMeasurement | undefined;
   try {
     if ((await queue.size()) > 0)
       throw new ConcordError(
         'INVALID',
-        `queue ${QUEUE} has messages, which the benchmark would consume: empty it first`,
+        `queue ${QUEUE_NAME} has messages, which the benchmark would consume: empty it first`,
       );
     await measureSteps(
       { bench: 'work', size },
       [
-        ...VARIANTS.map(({ what, settings, result }) => async () => {
-          await fill(producer, value, messageCount - (await queue.size()));
-          await queue.settings({ ...DEFAULT_SETTINGS, ...settings });
+        ...WORKER_VARIANTS.map(({ what, settings, result }) => async () => {
+          await prefillQueue(producer, value, messageCount - (await queue.size()));
+          await queue.settings({ ...DEFAULT_QUEUE_SETTINGS, ...settings });
           return { what, ...(await measureWorker(worker, messageCount, ms, result, pids)) };
         }),
         async () => {
-          await purgeQueue(producer, QUEUE);
-          await queue.settings(DEFAULT_SETTINGS);
+          await purgeQueue(producer, QUEUE_NAME);
+          await queue.settings(DEFAULT_QUEUE_SETTINGS);
           const [delivered, enqueued] = await measureDelivery(producer, worker, value, ms);
           baseline = enqueued;
           return delivered;
@@ -86,18 +86,18 @@ export async function benchWork(
       onResult,
     );
   } finally {
-    for (const name of [QUEUE, BASELINE_QUEUE]) await purgeQueue(producer, name).catch(() => {});
-    await queue.settings(DEFAULT_SETTINGS).catch(() => {});
+    for (const name of [QUEUE_NAME, BASELINE_QUEUE_NAME]) await purgeQueue(producer, name).catch(() => {});
+    await queue.settings(DEFAULT_QUEUE_SETTINGS).catch(() => {});
     await Promise.all(clients.map((client) => client.close()));
   }
 }
 
-async function fill(client: Cluster, value: Buffer, count: number): Promise<void> {
+async function prefillQueue(client: Cluster, value: Buffer, count: number): Promise<void> {
   const batchMax = QUEUE_SERVICE.limits.messages_per_command_max.value;
   const batch = new Array<Buffer>(
     Math.max(1, Math.min(batchMax, Math.floor(500_000 / Math.max(1, value.length)))),
   ).fill(value);
-  for (let done = 0; done < count; done += batch.length) await client.queue(QUEUE).produceMany(batch);
+  for (let done = 0; done < count; done += batch.length) await client.queue(QUEUE_NAME).produceMany(batch);
 }
 
 async function purgeQueue(client: Cluster, queue: string): Promise<void> {
@@ -120,7 +120,7 @@ async function measureWorker(
     if (done >= messages) stop.abort();
   };
   const working = client
-    .queue(QUEUE)
+    .queue(QUEUE_NAME)
     .work(() => result, { concurrency: WORKER_CONCURRENCY, signal: stop.signal, onProgress });
   await Promise.race([sleep(WORK_WARM_UP_MS), working]);
   const [before, startedAt, cpuBefore] = [done, performance.now(), readCombinedCpu(pids.values())];
@@ -142,7 +142,7 @@ async function measureDelivery(
   const latencies = { delivered: new LatencyHistogram(), enqueued: new LatencyHistogram() };
   const stop = new AbortController();
   let onDelivery = () => {};
-  const working = worker.queue(QUEUE).work(() => onDelivery(), { signal: stop.signal });
+  const working = worker.queue(QUEUE_NAME).work(() => onDelivery(), { signal: stop.signal });
   const began = performance.now();
   /** Starts timing a call. The returned function records the latency, unless the call began during the warm-up. */
   const startTimer = (histogram: LatencyHistogram) => {
@@ -160,10 +160,10 @@ async function measureDelivery(
         resolve();
       };
     });
-    await Promise.all([producer.queue(QUEUE).produce(value), delivered]);
+    await Promise.all([producer.queue(QUEUE_NAME).produce(value), delivered]);
     await sleep(IDLE_PAUSE_MS);
     const recordEnqueue = startTimer(latencies.enqueued);
-    await producer.queue(BASELINE_QUEUE).enqueue(value);
+    await producer.queue(BASELINE_QUEUE_NAME).enqueue(value);
     recordEnqueue();
   }
   stop.abort();

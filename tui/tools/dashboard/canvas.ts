@@ -3,7 +3,7 @@ import blessed from 'blessed';
 import contrib from 'blessed-contrib';
 import { formatCount } from '../../format/format.js';
 import { fitToWidth, truncateEnd } from '../../terminal/cells.js';
-import { stopForeground } from '../../terminal/environment.js';
+import { suspendProcessGroup } from '../../terminal/environment.js';
 import { sanitize } from '../../terminal/sanitize.js';
 import type { NodeSeries } from './series.js';
 
@@ -36,7 +36,7 @@ const NODE_COLOURS = [
 const DEFAULT_COLOUR = 'normal';
 const BORDER_STYLE = { border: { type: 'line' }, style: { label: { bold: true } } } as const;
 const AXIS_LABEL_INTERVAL_S = 15;
-const MESSAGES_BOX_COLUMNS_MIN = 100;
+const MESSAGES_BOX_SCREEN_WIDTH_MIN = 100;
 const MESSAGES_BOX_WIDTH = 24;
 const CACHE_BOX_WIDTH = 20;
 /** One row for each MESI state, plus the border. */
@@ -44,7 +44,7 @@ const CACHE_BOX_HEIGHT = 6;
 
 export class DashboardCanvas {
   readonly #screen: blessed.Widgets.Screen;
-  #draw: ((frame: DashboardFrame) => void) | null = null;
+  #drawFrame: ((frame: DashboardFrame) => void) | null = null;
   #lastFrame: DashboardFrame | null = null;
   readonly #ascii: boolean;
 
@@ -66,15 +66,15 @@ export class DashboardCanvas {
     );
     // Charts cannot be resized, so rebuild them.
     this.#screen.on('resize', () => {
-      this.#draw = null;
+      this.#drawFrame = null;
       if (this.#lastFrame !== null) this.show(this.#lastFrame);
     });
   }
 
   show(frame: DashboardFrame): void {
     this.#lastFrame = frame;
-    this.#draw ??= this.#buildLayout();
-    this.#draw(frame);
+    this.#drawFrame ??= this.#buildLayout();
+    this.#drawFrame(frame);
     this.#screen.render();
   }
 
@@ -87,7 +87,7 @@ export class DashboardCanvas {
     const screen = this.#screen as blessed.Widgets.Screen & { leave(): void; enter(): void };
     screen.leave();
     process.stdin.setRawMode(false);
-    stopForeground();
+    suspendProcessGroup();
     process.stdin.setRawMode(true);
     screen.enter();
     screen.render();
@@ -108,7 +108,7 @@ export class DashboardCanvas {
     const middleHeight = Math.max(6, Math.min(9, Math.floor(rows * 0.25)));
     const middleTop = 1 + chartHeight;
     const logTop = middleTop + middleHeight;
-    const isWide = columns >= MESSAGES_BOX_COLUMNS_MIN;
+    const isWide = columns >= MESSAGES_BOX_SCREEN_WIDTH_MIN;
     const hasCacheBox = isWide || rows - logTop >= CACHE_BOX_HEIGHT;
     const nodesWidth = isWide ? columns - MESSAGES_BOX_WIDTH - CACHE_BOX_WIDTH : columns;
     const logsWidth = isWide || !hasCacheBox ? columns : columns - CACHE_BOX_WIDTH;

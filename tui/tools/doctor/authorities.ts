@@ -22,7 +22,8 @@ export function buildAuthorityReport(status: AuthorityStatus): AuthorityReport {
       'fix the certificate files: the node reloads them every minute, and a restart would fail until they are fixed';
     return refusal === null ? [] : [warningFinding(`${id} keeps its previous certificate: ${refusal}`, remedy)];
   });
-  const { findings, notes } = status.next === null ? checkSteadyState(status) : checkRotation(status, status.next);
+  const { findings, notes } =
+    status.nextCaId === null ? checkCasOutsideRotation(status) : checkRotation(status, status.nextCaId);
   return { findings: [...reloadFindings, ...checkLockouts(status), ...findings], notes };
 }
 
@@ -64,19 +65,19 @@ function checkRotation(status: AuthorityStatus, next: string): AuthorityReport {
   return { findings, notes: findings.length === 0 ? [note] : [] };
 }
 
-function checkSteadyState(status: AuthorityStatus): AuthorityReport {
-  const { nodes, users, current } = status;
-  if (nodes.some(({ root }) => root !== current)) {
+function checkCasOutsideRotation(status: AuthorityStatus): AuthorityReport {
+  const { nodes, users, currentCaId } = status;
+  if (nodes.some(({ root }) => root !== currentCaId)) {
     const issuers = nodes.map(({ id, root }) => `${id} ${describeAuthority(status, root)}`).join(', ');
     const remedy = 'install a certificate signed by the new CA on the remaining nodes';
     return { findings: [warningFinding(`nodes have certificates from different CAs: ${issuers}`, remedy)], notes: [] };
   }
-  const name = describeAuthority(status, current);
+  const name = describeAuthority(status, currentCaId);
   const served = nodes.flatMap((node) => node.served);
   // A secret that pins an intermediate or cross-signed certificate works only while that stays in the chain.
   const indirectUsers = users
     .filter(
-      ([, ids]) => ids.every((id) => id !== null && id !== current) && ids.some((id) => served.includes(id ?? '')),
+      ([, ids]) => ids.every((id) => id !== null && id !== currentCaId) && ids.some((id) => served.includes(id ?? '')),
     )
     .map(([user]) => user);
   if (indirectUsers.length > 0) {
@@ -88,7 +89,7 @@ function checkSteadyState(status: AuthorityStatus): AuthorityReport {
       notes: [],
     };
   }
-  const otherCas = trustedAuthorities(status).filter(({ id }) => id !== current);
+  const otherCas = trustedAuthorities(status).filter(({ id }) => id !== currentCaId);
   const note = `all nodes have a certificate from the CA ${name}; the \`ca\` file also trusts ${joinNames(otherCas.map(({ id }) => shortCaId(id)))}`;
   return { findings: [], notes: otherCas.length > 0 ? [note] : [] };
 }

@@ -49,7 +49,7 @@ export interface MachineFacts {
 }
 
 /** `doctor` warns if the median fsync latency exceeds this, because every command waits for an fsync. */
-const MEDIAN_SYNC_MS_MAX = 20;
+const MEDIAN_FSYNC_MS_MAX = 20;
 /** The p99 fsync latency threshold, which matches the monitoring alert. */
 const P99_SYNC_SECONDS_MAX = 0.1;
 const NODE_OVERHEAD_BYTES = 100 * 2 ** 20;
@@ -98,7 +98,7 @@ function checkDisk({ directory, free, total, kind, syncs_ms }: DiskFacts, requir
     warn(`${directory} is on an in-memory file system: its data is lost when this machine stops`, moveRemedy);
   if (medianSync_ms === undefined)
     warn(`disk latency was not measured: this user cannot write to ${directory}`, 'run `sudo concord doctor`');
-  else if (medianSync_ms > MEDIAN_SYNC_MS_MAX)
+  else if (medianSync_ms > MEDIAN_FSYNC_MS_MAX)
     warn(
       `slow disk: the median fsync takes ${formatLatency(medianSync_ms)}, and every command waits for an fsync`,
       'check what else writes to this disk, or move the data directory to a local SSD',
@@ -139,9 +139,9 @@ function checkCertificateExpiry(
 
 export function diagnoseCluster(status: ClusterStatus, p99SyncSeconds: ReadonlyMap<string, number>): DoctorFinding[] {
   return [
-    ...findProblems(status).map(({ description, cause, remedy, isOutage }) =>
+    ...findProblems(status).map(({ description, linkFailureCause, remedy, isOutage }) =>
       (isOutage ? errorFinding : warningFinding)(
-        cause === undefined ? description : `${description}: ${cause}`,
+        linkFailureCause === undefined ? description : `${description}: ${linkFailureCause}`,
         remedy,
       ),
     ),

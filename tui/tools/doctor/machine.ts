@@ -18,7 +18,7 @@ import type { DiskFacts, MachineFacts, NodeFacts } from './findings.js';
 
 const execFileAsync = promisify(execFile);
 
-const SYNC_SAMPLES = 20;
+const FSYNC_SAMPLE_COUNT = 20;
 const SYNC_TEST_BLOCK = Buffer.alloc(4096, 1);
 const SUBPROCESS_TIMEOUT_MS = 10_000;
 
@@ -29,9 +29,9 @@ const MEMORY_FS_TYPES: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
 export type PidsByNode = ReadonlyMap<string, number>;
 
 /** Inspects a machine with a deployed node. `file` is its configuration, or '' if it uses environment variables. */
-export async function inspectOwnMachine(file: string, pids: PidsByNode): Promise<MachineFacts> {
+export async function inspectDeployedMachine(file: string, pids: PidsByNode): Promise<MachineFacts> {
   const settings = readOwnNode(file);
-  const { id, listen, http } = settings;
+  const { id, listenAddress, httpAddress } = settings;
   const configError = await execFileAsync(
     process.execPath,
     [NODE_PROGRAM, '--check', ...(file === '' ? [] : ['--config', file])],
@@ -46,19 +46,21 @@ export async function inspectOwnMachine(file: string, pids: PidsByNode): Promise
         .trim(),
   );
   return {
-    ...(await inspectSystem(settings.data)),
+    ...(await inspectSystem(settings.dataDirectory)),
     configPath: file || 'the CONCORD_NODE_* variables',
     configError,
     // Check the ports only if the configuration is valid, because otherwise the addresses are unknown.
-    nodes: [await inspectNode(id, settings.data, configError === '' ? [listen, http] : [], pids)],
-    settings: settings.numbers,
+    nodes: [
+      await inspectNode(id, settings.dataDirectory, configError === '' ? [listenAddress, httpAddress] : [], pids),
+    ],
+    settings: settings.resourceLimits,
     // Ignore an unusable certificate here, because `concord-node --check` reports it.
-    certificateExpiresAt: tryOr(() => readCredentials(settings.files).expires_at, null),
+    certificateExpiresAt: tryOr(() => readCredentials(settings.certificatePaths).expires_at, null),
   };
 }
 
 /** Inspects a machine that runs the local cluster. @throws ConcordError BAD_CONFIG */
-export async function inspectLocalMachine(
+export async function inspectLocalClusterMachine(
   { config, data }: { readonly config: string | null; readonly data: string | null },
   pids: PidsByNode,
 ): Promise<MachineFacts> {
@@ -99,7 +101,7 @@ export function hasSystemd(): boolean {
 }
 
 /** True if the data directory has no identity file. False if the current user cannot read the directory. */
-export function lacksIdentity(data: string): boolean {
+export function lacksIdentityFile(data: string): boolean {
   return tryOr(() => statSync(join(data, 'identity.json'), { throwIfNoEntry: false }) === undefined, false);
 }
 
@@ -146,7 +148,7 @@ function measureSyncs(directory: string): number[] {
     const fd = openSync(path, 'wx');
     try {
       // Discard the first sample, which also allocates the block. A node's log segments are preallocated.
-      for (let i = 0; i <= SYNC_SAMPLES; i++) {
+      for (let i = 0; i <= FSYNC_SAMPLE_COUNT; i++) {
         writeSync(fd, SYNC_TEST_BLOCK, 0, SYNC_TEST_BLOCK.length, 0);
         const startedAt = performance.now();
         fdatasyncSync(fd);

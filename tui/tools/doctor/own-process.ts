@@ -42,20 +42,20 @@ export function unreachableFinding(message: string, own: OwnNodeProcess | null):
 
 /** The advice covers both a new node and lost data, because the unreachable cluster cannot show which applies. */
 function missingDataAdvice(own: OwnNodeProcess): string {
-  const { id, data } = own.node;
-  return `${id} is not running, and its data directory ${data} is missing or has no data. If ${id} has run before, check that the volume is mounted; if the data is lost, restore a backup or see "Replacing a failed node" in the manual. If ${id} is new, read ${describeLog(own)}`;
+  const { id, dataDirectory } = own.node;
+  return `${id} is not running, and its data directory ${dataDirectory} is missing or has no data. If ${id} has run before, check that the volume is mounted; if the data is lost, restore a backup or see "Replacing a failed node" in the manual. If ${id} is new, read ${describeLog(own)}`;
 }
 
 function isSystemdService({ node, hasSystemd }: OwnNodeProcess): boolean {
-  return hasSystemd === true && !node.isFromVariables;
+  return hasSystemd === true && !node.isFromEnvVariables;
 }
 
 function describeLog(own: OwnNodeProcess): string {
   return own.node.logFile || (isSystemdService(own) ? 'its log (`journalctl -u concord-node -e`)' : 'its log');
 }
 
-function lostDataAdvice({ node: { id, data } }: OwnNodeProcess): string {
-  return `${id} is a member, but ${data} does not have its data: check that the volume is mounted. If the data is lost, see "Replacing a failed node" in the manual`;
+function lostDataAdvice({ node: { id, dataDirectory } }: OwnNodeProcess): string {
+  return `${id} is a member, but ${dataDirectory} does not have its data: check that the volume is mounted. If the data is lost, see "Replacing a failed node" in the manual`;
 }
 
 function ownNodeAdvice(own: OwnNodeProcess): string {

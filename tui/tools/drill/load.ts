@@ -31,7 +31,7 @@ export class DrillLoad {
   readonly #runId = randomUUID();
   readonly #stop = new AbortController();
   readonly #cancelDequeues = new AbortController();
-  #running: Promise<unknown> = Promise.resolve();
+  #loopsFinished: Promise<unknown> = Promise.resolve();
   #messageCount = 0;
 
   constructor(clients: readonly Cluster[], { cacheDurability, messageBytes }: DrillSettings, clock: BatchClock) {
@@ -48,7 +48,7 @@ export class DrillLoad {
     while ((await first.queue(RESOURCE_NAME).dequeue()) !== undefined);
     await first.cache().set(RESOURCE_NAME, 0, { durability: 'quorum' });
     await (await first.lock(RESOURCE_NAME).acquire()).release();
-    this.#running = Promise.all([
+    this.#loopsFinished = Promise.all([
       this.#runWriter(first),
       ...this.#clients.flatMap((client) => [
         this.#runProducer(client),
@@ -75,7 +75,7 @@ export class DrillLoad {
     void this.#clock
       .sleep(DRAIN_TIMEOUT_MS, AbortSignal.any([forceStop, drained.signal]))
       .then(() => this.#cancelDequeues.abort());
-    await this.#running;
+    await this.#loopsFinished;
     const [first] = this.#clients;
     let dequeued: number | null | undefined;
     if (first !== undefined) {

@@ -10,8 +10,8 @@ import type { Supervisor } from '../../supervisor/types.js';
 import type { DrillFailure } from './report.js';
 
 /** The queue of the background load. The recording focuses on its Raft group, whose log is read at each tick. */
-const QUEUE = 'drill';
-const LOG_COMMAND = `log 40 --group ${QUEUE}`;
+const LOAD_QUEUE_NAME = 'drill';
+const RAFT_LOG_COMMAND = `log 40 --group ${LOAD_QUEUE_NAME}`;
 const TICK_MS = 1000;
 
 export class DrillRecorder {
@@ -23,7 +23,7 @@ export class DrillRecorder {
   /** Starts recording. `context` must have its own session. @throws ConcordError */
   async start(context: CommandContext): Promise<void> {
     const [cluster, supervisor] = [await context.cluster(), await context.supervisor()];
-    this.#focusGroup = cluster.groupOf(QUEUE);
+    this.#focusGroup = cluster.groupOf(LOAD_QUEUE_NAME);
     const unwatch = supervisor === null ? () => {} : this.#watchProcesses(supervisor);
     const unobserve = cluster.observe((news) => this.#record({ kind: 'observation', news }));
     const timer = setInterval(() => this.#record({ kind: 'tick' }), TICK_MS);
@@ -81,7 +81,7 @@ export class DrillRecorder {
   async #pollLog(context: CommandContext): Promise<void> {
     const { signal } = this.#stopped;
     while (!signal.aborted) {
-      const { ok, result } = await executeLine(LOG_COMMAND, context, signal);
+      const { ok, result } = await executeLine(RAFT_LOG_COMMAND, context, signal);
       if (ok && Array.isArray(result)) this.#record({ kind: 'log', rows: result });
       await new Promise((resolve) => setTimeout(resolve, TICK_MS).unref());
     }

@@ -22,7 +22,7 @@ export interface ProcessIdentity {
 
 export interface ListedProcess extends ProcessIdentity {
   readonly parent: number;
-  readonly isMarked: boolean;
+  readonly hasEnvMarker: boolean;
 }
 
 /** Selects known and marked processes and their descendants, parents first so that a shell cannot start more. */
@@ -31,7 +31,7 @@ export function selectProcessTree(
   listed: readonly ListedProcess[],
 ): ListedProcess[] {
   const starts = new Map(known.map(({ pid, start }) => [pid, start]));
-  const seeds = listed.filter(({ pid, start, isMarked }) => isMarked || starts.get(pid) === start);
+  const seeds = listed.filter(({ pid, start, hasEnvMarker }) => hasEnvMarker || starts.get(pid) === start);
   const found = new Set(seeds);
   const addChildren = (set: Set<ListedProcess>) => {
     for (const { pid } of set) for (const other of listed) if (other.parent === pid) set.add(other);
@@ -115,7 +115,7 @@ function listFromProc(marker: string): ListedProcess[] {
   return pids.flatMap((pid) => {
     const { state, parent, start } = parseProcStat(readProcFile(`${pid}/stat`));
     if ('ZX'.includes(state)) return [];
-    return [{ pid: Number(pid), parent, start, isMarked: readProcFile(`${pid}/environ`).includes(marker) }];
+    return [{ pid: Number(pid), parent, start, hasEnvMarker: readProcFile(`${pid}/environ`).includes(marker) }];
   });
 }
 
@@ -129,7 +129,7 @@ export function parsePs(text: string, marker: string): ListedProcess[] {
   return text.split('\n').flatMap((line) => {
     const [, pid, parent, state, start = ''] = /^\s*(\d+)\s+(\d+)\s+(\S)\S*\s+(.*?\d:\d\d:\d\d \d{4})/.exec(line) ?? [];
     if (pid === undefined || state === 'Z') return [];
-    return [{ pid: Number(pid), parent: Number(parent), start, isMarked: line.includes(marker) }];
+    return [{ pid: Number(pid), parent: Number(parent), start, hasEnvMarker: line.includes(marker) }];
   });
 }
 

@@ -29,7 +29,7 @@ export function onDirectSignals(listener: (signal: NodeJS.Signals) => void): () 
   /** Recently received signals, each with whether it was sent only to this process. */
   const recent = new Map<NodeJS.Signals, Promise<boolean>>();
   const handleSignal = async (signal: NodeJS.Signals) => {
-    const isDirect = probe.hasSurvived();
+    const isDirect = probe.hasSurvivedSignal();
     const previous = recent.get(signal);
     if (previous === undefined) {
       recent.set(signal, isDirect);
@@ -62,32 +62,32 @@ export function onDirectSignals(listener: (signal: NodeJS.Signals) => void): () 
 
 /** Detects signals sent to the whole process group with a `cat` child process, which only such a signal kills. */
 class GroupSignalProbe {
-  #cat = startCat();
+  #catProcess = spawnCatProcess();
   #lastCheck = Promise.resolve(true);
 
   /** Resolves to false if the latest signal hit the whole process group. Checks run in order, one per signal. */
-  hasSurvived(): Promise<boolean> {
+  hasSurvivedSignal(): Promise<boolean> {
     this.#lastCheck = this.#lastCheck.then(() => this.#ping());
     return this.#lastCheck;
   }
 
   async #ping(): Promise<boolean> {
-    const { process, echoes } = this.#cat;
+    const { process, echoes } = this.#catProcess;
     // Without a probe the target is unknown. Forward the signal, because a duplicate is safer than a lost signal.
     if (process.pid === undefined) return true;
     process.stdin.write('\n');
     const { done } = await echoes.next();
-    if (done) this.#cat = startCat();
+    if (done) this.#catProcess = spawnCatProcess();
     return !done;
   }
 
   close(): void {
-    this.#cat.process.stdin.end();
+    this.#catProcess.process.stdin.end();
   }
 }
 
 /** The returned `echoes` iterator ends when the process dies. */
-function startCat() {
+function spawnCatProcess() {
   const process = spawn('cat', { cwd: '/', stdio: ['pipe', 'pipe', 'ignore'] });
   process.on('error', () => {});
   process.stdin.on('error', () => {});

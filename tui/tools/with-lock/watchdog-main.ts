@@ -4,7 +4,7 @@ import { ProcessTree } from './process-tree.js';
 import { ignoreSignals } from './signals.js';
 import type { WatchdogReport } from './watchdog.js';
 
-const TICK_MS = 100;
+const CHECK_INTERVAL_MS = 100;
 /**
  * After this many ticks without a report, `with-lock` counts as stopped. While it reports, it handles the loss of the
  * lock itself. Ticks are counted instead of time, because a system sleep pauses both processes.
@@ -13,11 +13,11 @@ const MISSED_TICKS_MAX = 7;
 /** A suspended `with-lock` may still resume, so its program gets SIGTERM only this long before SIGKILL. */
 const SUSPENDED_GRACE_MS = 1000;
 /** Time to find and kill the processes before the lock can expire. */
-const KILL_MARGIN_MS = 2 * TICK_MS;
+const KILL_MARGIN_MS = 2 * CHECK_INTERVAL_MS;
 
-let report: WatchdogReport | undefined;
+let lastReport: WatchdogReport | undefined;
 let partialLine = '';
-let missedTicks = 0;
+let ticksSinceReport = 0;
 let isTerminating = false;
 
 function timeUntilKill_ms({ safeUntil_ms }: WatchdogReport): number {
@@ -27,9 +27,9 @@ function timeUntilKill_ms({ safeUntil_ms }: WatchdogReport): number {
 async function terminateProgram(): Promise<void> {
   if (isTerminating) return;
   isTerminating = true;
-  if (report !== undefined) {
-    const grace_ms = Math.max(0, Math.min(report.killAfter_ms, timeUntilKill_ms(report)));
-    await new ProcessTree(report.root, report.mark).terminate(grace_ms);
+  if (lastReport !== undefined) {
+    const grace_ms = Math.max(0, Math.min(lastReport.killAfter_ms, timeUntilKill_ms(lastReport)));
+    await new ProcessTree(lastReport.root, lastReport.mark).terminate(grace_ms);
   }
   process.exit(0);
 }
@@ -43,13 +43,13 @@ process.stdin.on('data', (text: string) => {
   const lines = (partialLine + text).split('\n');
   partialLine = lines.pop() ?? '';
   const last = lines.at(-1);
-  if (last !== undefined) report = JSON.parse(last) as WatchdogReport;
-  missedTicks = 0;
+  if (last !== undefined) lastReport = JSON.parse(last) as WatchdogReport;
+  ticksSinceReport = 0;
 });
 process.stdin.on('end', terminateProgram).on('error', terminateProgram);
 setInterval(() => {
-  if (isTerminating || report === undefined || ++missedTicks < MISSED_TICKS_MAX) return;
-  if (timeUntilKill_ms(report) > Math.min(report.killAfter_ms, SUSPENDED_GRACE_MS)) return;
+  if (isTerminating || lastReport === undefined || ++ticksSinceReport < MISSED_TICKS_MAX) return;
+  if (timeUntilKill_ms(lastReport) > Math.min(lastReport.killAfter_ms, SUSPENDED_GRACE_MS)) return;
   process.stdout.write('ending\n');
   void terminateProgram();
-}, TICK_MS);
+}, CHECK_INTERVAL_MS);

@@ -12,7 +12,7 @@ const WATCHDOG_PROGRAM = fileURLToPath(new URL('./watchdog-main.js', import.meta
 const REPORT_INTERVAL_MS = 200;
 /** A killed watchdog is restarted, unless it has died this many times in a row, each within `EARLY_EXIT_MS`. */
 const EARLY_EXITS_MAX = 10;
-const EARLY_EXIT_MS = 1000;
+const EARLY_EXIT_THRESHOLD_MS = 1000;
 
 /** One JSON line to the watchdog. Each report is complete, so a restarted watchdog needs no earlier one. */
 export interface WatchdogReport {
@@ -34,7 +34,7 @@ export class Watchdog {
   readonly #options: WatchdogOptions;
   readonly #timer: NodeJS.Timeout;
   #child: ChildProcessByStdio<Writable, Readable, null> | null = null;
-  #root: ProcessIdentity | null = null;
+  #programProcess: ProcessIdentity | null = null;
   #earlyExits = 0;
 
   /** Does not wait for the watchdog process to start, because the pipe buffers the reports and the end of input. */
@@ -45,7 +45,7 @@ export class Watchdog {
   }
 
   watch(root: ProcessIdentity): void {
-    this.#root = root;
+    this.#programProcess = root;
     this.#sendReport();
   }
 
@@ -81,7 +81,7 @@ export class Watchdog {
       child.once('exit', (code, signal) => {
         if (this.#child !== child) return;
         this.#child = null;
-        this.#earlyExits = performance.now() - started_ms < EARLY_EXIT_MS ? this.#earlyExits + 1 : 0;
+        this.#earlyExits = performance.now() - started_ms < EARLY_EXIT_THRESHOLD_MS ? this.#earlyExits + 1 : 0;
         if (this.#earlyExits < EARLY_EXITS_MAX) this.#start();
         else this.#fail(`it keeps exiting with ${signal ?? `code ${code}`}`);
       });
@@ -100,7 +100,7 @@ export class Watchdog {
     // Read the clock first, so that a pause between the two calls makes the deadline earlier and never later.
     const until_ms = machineUptimeMs() + safeFor_ms();
     const safeUntil_ms = Number.isFinite(until_ms) ? until_ms : null;
-    const report: WatchdogReport = { mark, root: this.#root, killAfter_ms, safeUntil_ms };
+    const report: WatchdogReport = { mark, root: this.#programProcess, killAfter_ms, safeUntil_ms };
     this.#child?.stdin.write(`${JSON.stringify(report)}\n`);
   }
 }

@@ -54,15 +54,15 @@ describe('the `doctor` report on certificate authorities', () => {
   const report = (
     nodes: NodeCertificateStatus[],
     secrets: Record<string, string>,
-    current: string,
-    next: string | null,
+    currentCaId: string,
+    nextCaId: string | null,
   ) => {
     const { findings, notes } = buildAuthorityReport({
       nodes,
       users: createUserSecrets(secrets),
       hasCaIds: true,
-      current,
-      next,
+      currentCaId,
+      nextCaId,
     });
     return [...findings.map(({ what }) => what), ...notes.map((note) => `note: ${note}`)];
   };

@@ -28,8 +28,8 @@ async function runCli(...args: string[]): Promise<ActionInvocation> {
       return 7;
     };
   const actions = {
-    interact: stubAction('interact'),
-    run: stubAction('run'),
+    runInteractive: stubAction('interact'),
+    runLines: stubAction('run'),
     up: stubAction('up'),
     down: stubAction('down'),
     invite: stubAction('invite'),

@@ -21,19 +21,19 @@ describe('quorum health of a Raft group', () => {
       ...none,
       level: 'safe',
       alive: 3,
-      critical: [],
+      criticalVoters: [],
     });
-    const two = { ...none, level: 'edge', alive: 2, critical: ['n1', 'n2'] };
+    const two = { ...none, level: 'edge', alive: 2, criticalVoters: ['n1', 'n2'] };
     expect(computeQuorumHealth(parseVoters('n1 n2 n3-'), 'n1')).to.deep.equal(two);
     expect(computeQuorumHealth(parseVoters('n1 n2 n3-'), '')).to.deep.equal(two);
-    const one = { ...none, level: 'lost', alive: 1, critical: [] };
+    const one = { ...none, level: 'lost', alive: 1, criticalVoters: [] };
     expect(computeQuorumHealth(parseVoters('n1 n2- n3-'), 'n1')).to.deep.equal(one);
   });
 
   it('counts a voter under repair for replication under an existing leader, but not for elections', () => {
     const health = (text: string, leader: string) => {
-      const { level, alive, critical } = computeQuorumHealth(parseVoters(text), leader);
-      return [level, alive, critical.join(' ')];
+      const { level, alive, criticalVoters } = computeQuorumHealth(parseVoters(text), leader);
+      return [level, alive, criticalVoters.join(' ')];
     };
     expect(health('n1 n2 n3*', 'n1'), 'without n1, no candidate gets two votes').to.deep.equal(['edge', 2, 'n1']);
     expect(health('n1 n2 n3*', ''), 'an election needs both n1 and n2').to.deep.equal(['edge', 2, 'n1 n2']);
@@ -57,9 +57,9 @@ describe('quorum health of a Raft group', () => {
           const without = all.map((one) => (one.id === id ? { ...one, alive: false } : one));
           const after = computeQuorumHealth(without, id === leader ? '' : leader);
           const isCritical = alive && health.level !== 'lost' && after.level === 'lost';
-          expect(health.critical.includes(id)).to.equal(isCritical);
+          expect(health.criticalVoters.includes(id)).to.equal(isCritical);
         }
-        expect(health.level === 'edge').to.equal(health.critical.length > 0);
+        expect(health.level === 'edge').to.equal(health.criticalVoters.length > 0);
       }),
     );
   });

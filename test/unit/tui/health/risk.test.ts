@@ -5,8 +5,11 @@ import { describeGroups, describeRisk } from '../../../../tui/health/risk.js';
 const shardNames = (...numbers: number[]) => numbers.map((number) => `s${number}`);
 
 /** Returns Raft groups that lose their quorum if any of the `critical` nodes fails. */
-function groupsAtRisk(critical: readonly string[], ...ids: string[]): { id: string; critical: readonly string[] }[] {
-  return ids.map((id) => ({ id, critical }));
+function groupsAtRisk(
+  criticalVoters: readonly string[],
+  ...ids: string[]
+): { id: string; criticalVoters: readonly string[] }[] {
+  return ids.map((id) => ({ id, criticalVoters }));
 }
 
 describe('summary of the risk from one more node failure', () => {

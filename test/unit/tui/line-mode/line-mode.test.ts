@@ -49,7 +49,7 @@ async function runLineMode(
   const code = await runLines({
     lines,
     out: new OutputWriter(out),
-    notes: new OutputWriter(notes),
+    messageWriter: new OutputWriter(notes),
     json: false,
     raw: false,
     stopOnError: false,

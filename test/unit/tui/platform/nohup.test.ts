@@ -3,13 +3,13 @@ import { expect } from 'chai';
 import { isUnderNohup } from '../../../../tui/platform/nohup.js';
 
 describe('nohup detection', () => {
-  const NO_EVIDENCE = { startedAs: '/usr/bin/node', stdinInfo: '', parentStatus: '' };
+  const NO_EVIDENCE = { underscoreVariable: '/usr/bin/node', stdinInfo: '', parentProcStatus: '' };
   const input = (flags: string) => `pos:\t0\nflags:\t${flags}\nmnt_id:\t25\n`;
   const parent = (ignored: string) => `SigBlk:\t0000000000000001\nSigIgn:\t${ignored}\nSigCgt:\t0000000000000001\n`;
 
   it('detects nohup from the program path that the shell reports', () => {
     expect(isUnderNohup(NO_EVIDENCE)).to.equal(false);
-    expect(isUnderNohup({ ...NO_EVIDENCE, startedAs: '/usr/bin/nohup' })).to.equal(true);
+    expect(isUnderNohup({ ...NO_EVIDENCE, underscoreVariable: '/usr/bin/nohup' })).to.equal(true);
   });
 
   it('detects nohup from a write-only standard input', () => {
@@ -19,7 +19,7 @@ describe('nohup detection', () => {
   });
 
   it('detects nohup from a parent process that ignores SIGHUP', () => {
-    expect(isUnderNohup({ ...NO_EVIDENCE, parentStatus: parent('0000000000000005') })).to.equal(true);
-    expect(isUnderNohup({ ...NO_EVIDENCE, parentStatus: parent('0000000000001004') })).to.equal(false);
+    expect(isUnderNohup({ ...NO_EVIDENCE, parentProcStatus: parent('0000000000000005') })).to.equal(true);
+    expect(isUnderNohup({ ...NO_EVIDENCE, parentProcStatus: parent('0000000000001004') })).to.equal(false);
   });
 });

@@ -8,7 +8,7 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { parseAddress } from '../../../../protocol/platform/address.js';
 import { pollUntil } from '../../../platform/control-flow.js';
 import { findFreeAddresses } from '../../../supervisor/ports.js';
-import type { NodeLayout, ServerLaunchSpec } from '../drivers/servers.js';
+import type { ServerLaunchSpec, ServerNodePlacement } from '../drivers/servers.js';
 
 /** Three RabbitMQ nodes take up to a minute to start on two busy cores. */
 const STARTUP_TIMEOUT_MS = 120_000;
@@ -67,7 +67,7 @@ export class ServerProcesses {
     return free;
   }
 
-  #spawn(server: ServerLaunchSpec, layout: Omit<NodeLayout, 'directory'>) {
+  #spawn(server: ServerLaunchSpec, layout: Omit<ServerNodePlacement, 'directory'>) {
     const directory = join(this.#directory, `${server.id}${layout.index + 1}`);
     const log = `${directory}.log`;
     mkdirSync(directory, { mode: 0o700 });

@@ -32,7 +32,7 @@ const FRAME_HEADER_BYTES = 7;
 const BASIC_CLASS_ID = 60;
 /** The flag of `delivery-mode`, the only message property that is set. `PERSISTENT` stores the message on disk. */
 const DELIVERY_MODE_FLAG = 1 << 12;
-const PERSISTENT = 2;
+const DELIVERY_MODE_PERSISTENT = 2;
 
 export function encodeMethod(channel: number, method: number, ...fields: readonly Buffer[]): Buffer {
   return encodeFrame(METHOD_FRAME, channel, [uint32(method), ...fields]);
@@ -44,7 +44,7 @@ export function encodePersistentPublish(channel: number, queue: string, message:
     encodeMethod(channel, METHODS.basicPublish, uint16(0), shortString(''), shortString(queue), uint8(0)),
     encodeFrame(HEADER_FRAME, channel, [
       ...[uint16(BASIC_CLASS_ID), uint16(0), uint32(0), uint32(message.length)],
-      ...[uint16(DELIVERY_MODE_FLAG), uint8(PERSISTENT)],
+      ...[uint16(DELIVERY_MODE_FLAG), uint8(DELIVERY_MODE_PERSISTENT)],
     ]),
   ];
   const payloadMax = FRAME_BYTES_MAX - FRAME_HEADER_BYTES - 1;

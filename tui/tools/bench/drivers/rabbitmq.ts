@@ -19,10 +19,10 @@ import {
 import { connectionError, connectToServer, type ServerWriter, writeCoalesced, writeRejectedError } from './writer.js';
 
 const SERVER_NAME = 'RabbitMQ';
-const QUEUE = 'bench';
+const QUEUE_NAME = 'bench';
 /** AMQP reserves channel 0 for connection methods. The benchmark needs only one other channel. */
 const CONTROL_CHANNEL = 0;
-const CHANNEL = 1;
+const PUBLISH_CHANNEL = 1;
 /** Credentials of RabbitMQ's default user, which can log in only from the same machine. */
 const CREDENTIALS = '\0guest\0guest';
 const DECLARE_FLAG_PASSIVE = 1;
@@ -38,7 +38,7 @@ export async function declareRabbitmqQueue(addresses: readonly string[]): Promis
   const declare = async (address: string, flags: number) => {
     const channel = await openWriter(address, 0);
     await channel
-      .call(METHODS.queueDeclare, uint16(0), shortString(QUEUE), uint8(flags), QUEUE_ARGUMENTS)
+      .call(METHODS.queueDeclare, uint16(0), shortString(QUEUE_NAME), uint8(flags), QUEUE_ARGUMENTS)
       .finally(() => channel.close());
   };
   await declare(leader, DECLARE_FLAG_DURABLE);
@@ -73,7 +73,7 @@ class RabbitmqWriter implements ServerWriter {
 
   constructor(socket: Socket, address: string, size: number) {
     this.#socket = socket;
-    this.#message = encodePersistentPublish(CHANNEL, QUEUE, Buffer.alloc(size, 'x'));
+    this.#message = encodePersistentPublish(PUBLISH_CHANNEL, QUEUE_NAME, Buffer.alloc(size, 'x'));
     socket.on('data', (chunk: Buffer) => {
       const all = this.#partialFrame.length === 0 ? chunk : Buffer.concat([this.#partialFrame, chunk]);
       this.#partialFrame = decodeMethods(all, (method, fields) => this.#onMethod(method, fields));
@@ -99,7 +99,7 @@ class RabbitmqWriter implements ServerWriter {
     const tuneOk = encodeMethod(
       CONTROL_CHANNEL,
       METHODS.connectionTuneOk,
-      uint16(CHANNEL),
+      uint16(PUBLISH_CHANNEL),
       uint32(FRAME_BYTES_MAX),
       uint16(0),
     );
@@ -114,7 +114,7 @@ class RabbitmqWriter implements ServerWriter {
 
   /** Calls an AMQP method and waits for its response. @throws ConcordError */
   call(method: number, ...fields: readonly Buffer[]): Promise<void> {
-    return this.#request(encodeMethod(CHANNEL, method, ...fields));
+    return this.#request(encodeMethod(PUBLISH_CHANNEL, method, ...fields));
   }
 
   write(): Promise<void> {
@@ -125,11 +125,11 @@ class RabbitmqWriter implements ServerWriter {
   }
 
   purge(): Promise<void> {
-    return this.call(METHODS.queuePurge, uint16(0), shortString(QUEUE), uint8(0));
+    return this.call(METHODS.queuePurge, uint16(0), shortString(QUEUE_NAME), uint8(0));
   }
 
   cleanUp(): Promise<void> {
-    return this.call(METHODS.queueDelete, uint16(0), shortString(QUEUE), uint8(0));
+    return this.call(METHODS.queueDelete, uint16(0), shortString(QUEUE_NAME), uint8(0));
   }
 
   close(): void {

@@ -9,7 +9,7 @@ export type ServerDurability = 'memory' | 'majority';
 
 export const ZOOKEEPER_SESSION_TIMEOUT_MS = 86_400_000;
 
-export interface NodeLayout {
+export interface ServerNodePlacement {
   readonly index: number;
   /** The listen addresses of every node of the server. The first address of each node is for clients. */
   readonly addresses: readonly (readonly string[])[];
@@ -34,7 +34,7 @@ export interface ServerLaunchSpec {
   readonly portsPerNode: number;
   /** Another server that must be listening before the nodes of this server start. */
   readonly dependency?: ServerLaunchSpec;
-  createSettings(layout: NodeLayout): LaunchSettings;
+  createSettings(layout: ServerNodePlacement): LaunchSettings;
 }
 
 export interface ComparedServer extends ServerLaunchSpec {

@@ -13,21 +13,21 @@ import {
   writeRejectedError,
 } from './writer.js';
 
-const NAME = 'ZooKeeper';
+const SERVER_NAME = 'ZooKeeper';
 const CREATE_OPCODE = 1;
 const SET_DATA_OPCODE = 5;
-const OK = 0;
-const NODE_EXISTS = -110;
+const CODE_OK = 0;
+const CODE_NODE_EXISTS = -110;
 const PASSWORD_BYTES = 16;
 const OPEN_ACL = Buffer.concat([int32(1), int32(31), lengthPrefixed('world'), lengthPrefixed('anyone')]);
 const ANY_VERSION = int32(-1);
-const PERSISTENT = int32(0);
+const CREATE_MODE_PERSISTENT = int32(0);
 /** Offset of the error code in a response, after the request ID and the transaction ID. */
 const ERROR_CODE_OFFSET = 12;
 
 /** Finds the leader by sending `srvr` to each node. @throws ConcordError UNREACHABLE */
 export function findZookeeperLeader(addresses: readonly string[]): Promise<string> {
-  return findServerLeader(NAME, addresses, async (address, signal) => {
+  return findServerLeader(SERVER_NAME, addresses, async (address, signal) => {
     const socket = connect({ ...parseAddress(address), signal });
     socket.write('srvr');
     return /^Mode: leader$/m.test(await text(socket));
@@ -36,7 +36,7 @@ export function findZookeeperLeader(addresses: readonly string[]): Promise<strin
 
 /** Opens a session on a ZooKeeper node. @throws ConcordError UNREACHABLE */
 export async function connectZookeeper(address: string, size: number): Promise<ServerWriter> {
-  const writer = new ZookeeperWriter(await connectToServer(NAME, address), address, size);
+  const writer = new ZookeeperWriter(await connectToServer(SERVER_NAME, address), address, size);
   await writer.open();
   return writer;
 }
@@ -55,7 +55,7 @@ class ZookeeperWriter implements ServerWriter {
     this.#address = address;
     this.#value = lengthPrefixed('x'.repeat(size));
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));
-    this.#pending = new OrderedRequests(socket, NAME, address);
+    this.#pending = new OrderedRequests(socket, SERVER_NAME, address);
   }
 
   /** Requests a new session, by sending zeros as the last seen transaction ID, the session ID and the password. */
@@ -66,7 +66,12 @@ class ZookeeperWriter implements ServerWriter {
   }
 
   createKey(key: string): Promise<void> {
-    return this.#request(CREATE_OPCODE, [lengthPrefixed(`/${key}`), lengthPrefixed(''), OPEN_ACL, PERSISTENT]);
+    return this.#request(CREATE_OPCODE, [
+      lengthPrefixed(`/${key}`),
+      lengthPrefixed(''),
+      OPEN_ACL,
+      CREATE_MODE_PERSISTENT,
+    ]);
   }
 
   write(key: string): Promise<void> {
@@ -83,7 +88,7 @@ class ZookeeperWriter implements ServerWriter {
   }
 
   #send(fields: readonly Buffer[]): Promise<void> {
-    if (this.#socket.destroyed) return Promise.reject(connectionError(NAME, this.#address));
+    if (this.#socket.destroyed) return Promise.reject(connectionError(SERVER_NAME, this.#address));
     writeCoalesced(this.#socket, lengthPrefixed(Buffer.concat(fields)));
     return this.#pending.add();
   }
@@ -101,10 +106,10 @@ class ZookeeperWriter implements ServerWriter {
 
   #onResponse(response: Buffer): void {
     // The first response is the session handshake, which has no error code. A rejected session is just disconnected.
-    const code = this.#isOpen ? response.readInt32BE(ERROR_CODE_OFFSET) : OK;
+    const code = this.#isOpen ? response.readInt32BE(ERROR_CODE_OFFSET) : CODE_OK;
     this.#isOpen = true;
-    const isSuccess = code === OK || code === NODE_EXISTS;
-    this.#pending.settleNext(isSuccess ? null : writeRejectedError(NAME, `error ${code}`));
+    const isSuccess = code === CODE_OK || code === CODE_NODE_EXISTS;
+    this.#pending.settleNext(isSuccess ? null : writeRejectedError(SERVER_NAME, `error ${code}`));
   }
 }
 

@@ -9,7 +9,7 @@ const FILL_AND_DRAIN_DEPTH = 256;
 export class BenchQueues {
   readonly group: string;
   /** One enqueue function per client. Each writes to the queues round-robin. */
-  readonly enqueues: readonly (() => Promise<number>)[];
+  readonly enqueueCalls: readonly (() => Promise<number>)[];
   readonly #queues: readonly BenchQueue[];
 
   /** Uses the queue `default` if `count` is 1, and otherwise `q0`, `q1` and so on. `size` is in bytes per message. */
@@ -18,7 +18,7 @@ export class BenchQueues {
     const queues = names.map((name) => new BenchQueue(name, clients, Buffer.alloc(size, 'x')));
     this.group = clients[0]?.groupOf(names[0]) ?? '';
     this.#queues = queues;
-    this.enqueues = clients.map((_, client) => {
+    this.enqueueCalls = clients.map((_, client) => {
       let next = client;
       return () => (queues[next++ % count] as BenchQueue).enqueue(client);
     });
@@ -30,17 +30,17 @@ export class BenchQueues {
   }
 
   fill(count: number): Promise<void> {
-    return new CallPipeline({ calls: this.enqueues, depth: FILL_AND_DRAIN_DEPTH, calls_max: count }).finish();
+    return new CallPipeline({ calls: this.enqueueCalls, depth: FILL_AND_DRAIN_DEPTH, calls_max: count }).finish();
   }
 
   /** Records failed enqueues. Each queue can then lack that many messages without failing the check. */
   recordFailures(enqueues: number): void {
-    for (const queue of this.#queues) queue.missing_max += enqueues;
+    for (const queue of this.#queues) queue.failedEnqueues += enqueues;
   }
 
   /** @throws ConcordError INTERNAL if a queue has lost an acknowledged message */
   async check(): Promise<void> {
-    for (const queue of this.#queues) await queue.check();
+    for (const queue of this.#queues) await queue.checkMessageCount();
   }
 
   /** Checks that no queue has lost a message, and then empties the queues. @throws ConcordError */
@@ -51,9 +51,9 @@ export class BenchQueues {
 
 class BenchQueue {
   /** Enqueues started minus messages removed, which is an upper bound on the queue's size. */
-  enqueued = 0;
+  size_max = 0;
   /** Number of failed enqueues, whose messages may be missing from the queue. */
-  missing_max = 0;
+  failedEnqueues = 0;
   readonly #name: string;
   readonly #message: Buffer;
   readonly #handlesByClient: readonly Queue[];
@@ -65,7 +65,7 @@ class BenchQueue {
   }
 
   enqueue(client: number): Promise<number> {
-    this.enqueued++;
+    this.size_max++;
     return (this.#handlesByClient[client] as Queue).enqueue(this.#message);
   }
 
@@ -76,18 +76,18 @@ class BenchQueue {
     throw new ConcordError('INVALID', message, { definite: true });
   }
 
-  async check(): Promise<number> {
+  async checkMessageCount(): Promise<number> {
     const size = await this.#readSize();
-    if (size >= this.enqueued - this.missing_max && size <= this.enqueued) return size;
-    const message = `message count mismatch: queue ${this.#name} holds ${size} messages, but ${this.enqueued} were enqueued, of which ${this.missing_max} may have failed`;
+    if (size >= this.size_max - this.failedEnqueues && size <= this.size_max) return size;
+    const message = `message count mismatch: queue ${this.#name} holds ${size} messages, but ${this.size_max} were enqueued, of which ${this.failedEnqueues} may have failed`;
     throw new ConcordError('INTERNAL', message);
   }
 
   async drain(): Promise<void> {
-    const size = await this.check();
+    const size = await this.checkMessageCount();
     const calls = this.#handlesByClient.map((handle) => () => handle.dequeue());
     await new CallPipeline({ calls, depth: FILL_AND_DRAIN_DEPTH, calls_max: size }).finish();
-    this.enqueued -= size;
+    this.size_max -= size;
   }
 
   async #readSize(): Promise<number> {

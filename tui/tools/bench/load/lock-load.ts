@@ -13,7 +13,7 @@ interface BenchLock {
 
 export class LockWorkload implements Workload {
   readonly group = COORDINATION_GROUP;
-  readonly handOvers: LatencyHistogram | null;
+  readonly handOverLatencies: LatencyHistogram | null;
   readonly #clients: readonly Cluster[];
   readonly #lockCount: number;
   readonly #now: () => number;
@@ -24,7 +24,7 @@ export class LockWorkload implements Workload {
     this.#clients = clients;
     this.#lockCount = lockCount;
     this.#now = now;
-    this.handOvers = lockCount > 0 ? new LatencyHistogram() : null;
+    this.handOverLatencies = lockCount > 0 ? new LatencyHistogram() : null;
   }
 
   createCalls(depth: number): (() => Promise<unknown>)[] {
@@ -48,7 +48,7 @@ export class LockWorkload implements Workload {
     const held = await handle.acquire();
     // If no release was in progress, the lock was free, so there is no handover to record.
     if (this.#isRecording && !Number.isNaN(lock.releasedAt_ms))
-      this.handOvers?.record(this.#now() - lock.releasedAt_ms);
+      this.handOverLatencies?.record(this.#now() - lock.releasedAt_ms);
     const releasedAt_ms = this.#now();
     lock.releasedAt_ms = releasedAt_ms;
     await held.release();

@@ -60,7 +60,7 @@ export const BENCH_DEFAULTS: Readonly<Record<BenchKind, BenchOptions>> = {
 
 const CLIENTS_MAX = 64;
 const SECONDS_MAX = 3600;
-const DEPTHS_MAX = 16;
+const IN_FLIGHT_VALUES_MAX = 16;
 const TRIALS_MAX = 1000;
 const RUNS_MAX = 100;
 const LOCKS_MAX = 10_000;
@@ -229,7 +229,8 @@ export function resolveBenchOptions(kind: BenchKind, options: GlobalOptions & Pa
 
 function parseDepths(text: string): number[] {
   const list = text.split(',');
-  if (list.length > DEPTHS_MAX) throw new InvalidArgumentError(`Expected at most ${DEPTHS_MAX} values.`);
+  if (list.length > IN_FLIGHT_VALUES_MAX)
+    throw new InvalidArgumentError(`Expected at most ${IN_FLIGHT_VALUES_MAX} values.`);
   return list.map(integerParser(1, CLIENTS_MAX * LIMITS.window_max));
 }
 

@@ -39,10 +39,10 @@ function createEnqueueLoad(queues: BenchQueues, size: number): Workload {
   return {
     group: queues.group,
     calls_max: messagesBeforeDrain(size),
-    createCalls: () => queues.enqueues,
+    createCalls: () => queues.enqueueCalls,
     prepare: () => queues.assertEmpty(),
     recordFailures: (calls) => queues.recordFailures(calls),
-    check: () => queues.check(),
+    checkNoDataLoss: () => queues.check(),
     drain: () => queues.drain(),
     cleanUp: () => queues.drain(),
   };
@@ -54,7 +54,7 @@ function createSizeReadLoad(queues: BenchQueues, clients: readonly Cluster[]): W
     group: queues.group,
     createCalls: () => calls,
     prepare: () => queues.assertEmpty().then(() => queues.fill(READ_BENCH_QUEUE_LENGTH)),
-    check: () => queues.check(),
+    checkNoDataLoss: () => queues.check(),
     cleanUp: () => queues.drain(),
   };
 }

@@ -76,7 +76,7 @@ export class WriteWorkload implements Workload {
     if (calls >= PIPELINE_FAILURES_MAX) this.#fatalError = first;
   }
 
-  async check(): Promise<void> {
+  async checkNoDataLoss(): Promise<void> {
     if (this.#fatalError !== null) throw this.#fatalError;
   }
 

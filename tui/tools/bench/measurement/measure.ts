@@ -3,8 +3,15 @@ import type { Cluster } from '../../../../protocol/client/types.js';
 import { delay } from '../../../platform/control-flow.js';
 import { LatencyHistogram } from './histogram.js';
 import { CallPipeline } from './pipeline.js';
-import { readProcesses, readRssAnon } from './proc.js';
-import { addUsage, countElections, type IntervalUsage, sampleEnd, sampleStart, usageBetween } from './usage.js';
+import { readPerNodeProcess, readRssAnon } from './proc.js';
+import {
+  addUsage,
+  countElections,
+  type IntervalUsage,
+  sampleUsageAtEnd,
+  sampleUsageAtStart,
+  usageBetween,
+} from './usage.js';
 import type { Workload } from './workload.js';
 import { createInterruptedError } from './workload.js';
 
@@ -23,7 +30,7 @@ export interface LoadSample {
   readonly latencies: LatencyHistogram;
   readonly usage: IntervalUsage;
   /** Times from a lock's release until the next holder has it; null if the load has no contended locks. */
-  readonly handOvers: LatencyHistogram | null;
+  readonly handOverLatencies: LatencyHistogram | null;
   /** The leader of the busiest Raft group at the end of the measurement, or '' if it has none. */
   readonly leader: string;
   /** Number of elections from the first call to the last, including the warm-up. */
@@ -44,9 +51,9 @@ export async function measureWorkload(
   const duration_ms = seconds * 1000;
   const { calls_max = Number.POSITIVE_INFINITY } = workload;
   const latencies = new LatencyHistogram();
-  workload.handOvers?.clear();
+  workload.handOverLatencies?.clear();
   const failures = new Map<string, number>();
-  const first = await sampleStart(cluster, pids);
+  const first = await sampleUsageAtStart(cluster, pids);
   let usage: IntervalUsage | null = null;
   let hasGivenUp = false;
   while (!hasGivenUp && !signal.aborted && (usage?.ms ?? 0) < duration_ms) {
@@ -55,13 +62,13 @@ export async function measureWorkload(
     try {
       await warmUp(Math.min(WARM_UP_MS_MAX, 2 * duration_ms), pipeline, calls_max, signal);
       if (signal.aborted) break;
-      const from = await sampleStart(cluster, pids);
+      const from = await sampleUsageAtStart(cluster, pids);
       pipeline.recordInto(latencies);
       workload.setRecording?.(true);
       await waitWhileRunning(duration_ms - (usage?.ms ?? 0), pipeline, signal);
       pipeline.recordInto(null);
       workload.setRecording?.(false);
-      const intervalUsage = usageBetween(from, await sampleEnd(cluster, pids));
+      const intervalUsage = usageBetween(from, await sampleUsageAtEnd(cluster, pids));
       usage = usage === null ? intervalUsage : addUsage(usage, intervalUsage);
     } finally {
       pipeline.stop();
@@ -73,15 +80,15 @@ export async function measureWorkload(
     hasGivenUp = pipeline.hasTooManyFailures;
   }
   if (usage === null) throw createInterruptedError();
-  await workload.check?.();
+  await workload.checkNoDataLoss?.();
   return {
     latencies,
-    handOvers: workload.handOvers ?? null,
+    handOverLatencies: workload.handOverLatencies ?? null,
     usage,
     leader: cluster.leaderOf(workload.group),
-    elections: countElections(first, await sampleEnd(cluster, pids)),
+    elections: countElections(first, await sampleUsageAtEnd(cluster, pids)),
     failures,
-    finalRssAnonBytes: readProcesses(pids, readRssAnon),
+    finalRssAnonBytes: readPerNodeProcess(pids, readRssAnon),
     interrupted: signal.aborted,
   };
 }

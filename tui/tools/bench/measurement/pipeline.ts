@@ -38,7 +38,7 @@ export class CallPipeline {
     for (let i = 0; i < options.depth; i++) {
       const call = options.calls[i % options.calls.length];
       if (call === undefined) this.#closeSlot();
-      else this.#runSlot(call);
+      else this.#runSequentialCalls(call);
     }
     if (options.depth === 0) this.#ended.resolve();
   }
@@ -83,7 +83,7 @@ export class CallPipeline {
   }
 
   /** Makes one call after another. The callbacks are created only once, to keep the overhead per call low. */
-  #runSlot(call: () => Promise<unknown>): void {
+  #runSequentialCalls(call: () => Promise<unknown>): void {
     let started = 0;
     const next = () => {
       if (this.#remainingCalls === 0) {

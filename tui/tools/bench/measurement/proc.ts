@@ -3,7 +3,7 @@ import type { NodeState } from '../../../../protocol/schema/node-state.js';
 import { parseProcStat, readProcFile } from '../../../platform/procfs.js';
 
 /** The unit of CPU times in /proc, which is 1/100 s on every Linux system. */
-const TICK_US = 10_000;
+const PROC_CPU_TICK_US = 10_000;
 
 /** The CPU time of all threads of a process since its start. */
 export interface CpuTime {
@@ -29,7 +29,7 @@ export function readCombinedCpu(pids: Iterable<number>): number | null {
 
 export function parseProcessStatCpu(stat: string): CpuTime {
   const { userTicks, systemTicks } = parseProcStat(stat);
-  return { user_us: userTicks * TICK_US, system_us: systemTicks * TICK_US };
+  return { user_us: userTicks * PROC_CPU_TICK_US, system_us: systemTicks * PROC_CPU_TICK_US };
 }
 
 /** Returns the anonymous resident memory (heap, buffers, stacks) of a process in bytes; null if unavailable. */
@@ -49,7 +49,7 @@ export function parseMachineCpu(stat: string): number {
     .replace(/^cpu +/, '')
     .split(' ', 3)
     .map(Number);
-  return ((user ?? 0) + (nice ?? 0) + (system ?? 0)) * TICK_US;
+  return ((user ?? 0) + (nice ?? 0) + (system ?? 0)) * PROC_CPU_TICK_US;
 }
 
 /** True if a node has a loopback address. The pid of a remote node would refer to an unrelated local process. */
@@ -62,7 +62,10 @@ export function totalCpu_us(time: CpuTime | undefined): number {
 }
 
 /** Calls `read` with each node's pid, and returns the non-null results by node name. */
-export function readProcesses<T>(pids: ReadonlyMap<string, number>, read: (pid: number) => T | null): Map<string, T> {
+export function readPerNodeProcess<T>(
+  pids: ReadonlyMap<string, number>,
+  read: (pid: number) => T | null,
+): Map<string, T> {
   const values = new Map<string, T>();
   for (const [node, pid] of pids) {
     const value = read(pid);

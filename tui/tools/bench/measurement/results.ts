@@ -148,8 +148,8 @@ export type LoadConditions = LoadAverages &
 
 export function summarizeLoad(conditions: LoadConditions, sample: LoadSample): LoadResult {
   const { load_before, load_after, ...parameters } = conditions;
-  const { latencies, handOvers, usage, leader, interrupted } = sample;
-  const handOver = (q: number) => (handOvers === null ? null : roundTo(handOvers.quantile(q), 3));
+  const { latencies, handOverLatencies, usage, leader, interrupted } = sample;
+  const handOver = (q: number) => (handOverLatencies === null ? null : roundTo(handOverLatencies.quantile(q), 3));
   const { ms } = usage;
   const commands = latencies.count;
   const cpu = (part: (time: CpuTime) => number) =>
@@ -172,7 +172,7 @@ export function summarizeLoad(conditions: LoadConditions, sample: LoadSample): L
     cpu_system_us: cpu(({ system_us }) => system_us),
     budget_us: CPU_BUDGET_US,
     client_core_share: roundTo(totalCpu_us(usage.clientCpu) / ms / 1000, 3),
-    other_cores: usage.others_us === null ? null : roundTo(usage.others_us / ms / 1000, 2),
+    other_cores: usage.otherProcessesCpu_us === null ? null : roundTo(usage.otherProcessesCpu_us / ms / 1000, 2),
     syncs_per_s: toSortedRecord(usage.syncs, (count) => Math.round((count / ms) * 1000)),
     rss_anon_bytes: toSortedRecord(sample.finalRssAnonBytes, (bytes) => bytes),
     elections: sample.elections,

@@ -4,7 +4,14 @@
  */
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { METRIC_PREFIX, type MetricName, type MetricRow } from '../../../../protocol/schema/metrics.js';
-import { type CpuTime, readMachineCpu_us, readOwnCpu, readProcessCpu, readProcesses, totalCpu_us } from './proc.js';
+import {
+  type CpuTime,
+  readMachineCpu_us,
+  readOwnCpu,
+  readPerNodeProcess,
+  readProcessCpu,
+  totalCpu_us,
+} from './proc.js';
 
 /** A busy node is slow to return its metrics. A node that exceeds this timeout is left out. */
 const METRICS_TIMEOUT_MS = 3000;
@@ -23,7 +30,7 @@ export interface UsageSample {
   readonly at_ms: number;
   readonly clientCpu: CpuTime;
   readonly cpuByLocalNode: ReadonlyMap<string, CpuTime>;
-  readonly machine_us: number | null;
+  readonly machineCpu_us: number | null;
   readonly countersByNode: ReadonlyMap<string, NodeCounters>;
 }
 
@@ -34,19 +41,25 @@ export interface IntervalUsage {
   /** Disk syncs by node. The counts are fractional because they are scaled to the interval. */
   readonly syncs: ReadonlyMap<string, number>;
   /** CPU time of all other processes on this machine; null if it cannot be measured. */
-  readonly others_us: number | null;
+  readonly otherProcessesCpu_us: number | null;
 }
 
 export type MetricsSource = Pick<Cluster, 'members' | 'admin'>;
 
 /** Samples usage at the start of an interval. Queries the nodes first, so that this happens before the interval. */
-export async function sampleStart(cluster: MetricsSource, pids: ReadonlyMap<string, number>): Promise<UsageSample> {
+export async function sampleUsageAtStart(
+  cluster: MetricsSource,
+  pids: ReadonlyMap<string, number>,
+): Promise<UsageSample> {
   const counters = await fetchCounters(cluster);
   return { ...sampleLocalProcesses(pids), countersByNode: counters };
 }
 
 /** Samples usage at the end of an interval. Queries the nodes last, so that this happens after the interval. */
-export async function sampleEnd(cluster: MetricsSource, pids: ReadonlyMap<string, number>): Promise<UsageSample> {
+export async function sampleUsageAtEnd(
+  cluster: MetricsSource,
+  pids: ReadonlyMap<string, number>,
+): Promise<UsageSample> {
   const local = sampleLocalProcesses(pids);
   return { ...local, countersByNode: await fetchCounters(cluster) };
 }
@@ -61,7 +74,7 @@ export function usageBetween(from: UsageSample, to: UsageSample): IntervalUsage 
     if (before === undefined || after.uptime_ms <= before.uptime_ms) continue;
     const scale = ms / (after.uptime_ms - before.uptime_ms);
     syncs.set(node, (after.syncs - before.syncs) * scale);
-    cpuByNode.set(node, sum({ user_us: 0, system_us: 0 }, cpuBetween(before.cpu, after.cpu), scale));
+    cpuByNode.set(node, addCpuTimes({ user_us: 0, system_us: 0 }, cpuBetween(before.cpu, after.cpu), scale));
   }
   for (const [node, after] of to.cpuByLocalNode) {
     const before = from.cpuByLocalNode.get(node);
@@ -73,23 +86,27 @@ export function usageBetween(from: UsageSample, to: UsageSample): IntervalUsage 
     (sum, node) => sum + totalCpu_us(cpuByNode.get(node)),
     totalCpu_us(clientCpu),
   );
-  const machine_us = from.machine_us === null || to.machine_us === null ? null : to.machine_us - from.machine_us;
+  const machine_us =
+    from.machineCpu_us === null || to.machineCpu_us === null ? null : to.machineCpu_us - from.machineCpu_us;
   return {
     ms,
     clientCpu,
     cpuByNode,
     syncs,
-    others_us: machine_us === null ? null : Math.max(0, machine_us - measured_us),
+    otherProcessesCpu_us: machine_us === null ? null : Math.max(0, machine_us - measured_us),
   };
 }
 
 export function addUsage(a: IntervalUsage, b: IntervalUsage): IntervalUsage {
   return {
     ms: a.ms + b.ms,
-    clientCpu: sum(a.clientCpu, b.clientCpu),
-    cpuByNode: mergeMaps(a.cpuByNode, b.cpuByNode, sum),
+    clientCpu: addCpuTimes(a.clientCpu, b.clientCpu),
+    cpuByNode: mergeMaps(a.cpuByNode, b.cpuByNode, addCpuTimes),
     syncs: mergeMaps(a.syncs, b.syncs, (x, y) => x + y),
-    others_us: a.others_us === null || b.others_us === null ? null : a.others_us + b.others_us,
+    otherProcessesCpu_us:
+      a.otherProcessesCpu_us === null || b.otherProcessesCpu_us === null
+        ? null
+        : a.otherProcessesCpu_us + b.otherProcessesCpu_us,
   };
 }
 
@@ -104,8 +121,8 @@ export function countElections(from: UsageSample, to: UsageSample): number {
 }
 
 function sampleLocalProcesses(pids: ReadonlyMap<string, number>): Omit<UsageSample, 'countersByNode'> {
-  const cpuByLocalNode = readProcesses(pids, readProcessCpu);
-  return { at_ms: performance.now(), clientCpu: readOwnCpu(), cpuByLocalNode, machine_us: readMachineCpu_us() };
+  const cpuByLocalNode = readPerNodeProcess(pids, readProcessCpu);
+  return { at_ms: performance.now(), clientCpu: readOwnCpu(), cpuByLocalNode, machineCpu_us: readMachineCpu_us() };
 }
 
 async function fetchCounters(cluster: MetricsSource): Promise<Map<string, NodeCounters>> {
@@ -139,12 +156,12 @@ export function parseCounters(rows: readonly MetricRow[]): NodeCounters {
 }
 
 /** Returns `a + factor * b`. */
-function sum(a: CpuTime, b: CpuTime, factor = 1): CpuTime {
+function addCpuTimes(a: CpuTime, b: CpuTime, factor = 1): CpuTime {
   return { user_us: a.user_us + factor * b.user_us, system_us: a.system_us + factor * b.system_us };
 }
 
 function cpuBetween(before: CpuTime, after: CpuTime): CpuTime {
-  return sum(after, before, -1);
+  return addCpuTimes(after, before, -1);
 }
 
 function mergeMaps<T>(a: ReadonlyMap<string, T>, b: ReadonlyMap<string, T>, add: (x: T, y: T) => T): Map<string, T> {

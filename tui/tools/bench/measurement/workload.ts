@@ -9,7 +9,7 @@ export interface Workload {
   /** The Raft group that gets most of the load. */
   readonly group: string;
   /** Recorded times from a lock's release until the next holder has it; null without contended locks. */
-  readonly handOvers?: LatencyHistogram | null;
+  readonly handOverLatencies?: LatencyHistogram | null;
   /** Returns the functions that make the calls. A pipeline assigns them to its `depth` slots round-robin. */
   createCalls(depth: number): readonly (() => Promise<unknown>)[];
   /** Number of calls after which `drain` must run. Default: no limit. */
@@ -20,7 +20,7 @@ export interface Workload {
   /** Receives the number of failed calls, which may still have taken effect, and the first error. */
   recordFailures?(calls: number, firstError: ConcordError | null): void;
   /** @throws ConcordError INTERNAL if acknowledged data has been lost */
-  check?(): Promise<void>;
+  checkNoDataLoss?(): Promise<void>;
   /** Removes the data written so far, to free capacity for more calls. @throws ConcordError */
   drain?(): Promise<void>;
   /** Restores the cluster to its state before the benchmark. @throws ConcordError */

@@ -399,7 +399,7 @@ describe('lock loss notification in the CLI', () => {
       out: sink((text) => {
         out += text;
       }),
-      notes: sink((text) => {
+      messageWriter: sink((text) => {
         notes += text;
       }),
       json: true,

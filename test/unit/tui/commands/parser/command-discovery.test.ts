@@ -12,8 +12,8 @@ const { program } = createProgram(String, {} as ProgramActions, String);
 /** The command line that `concord` runs for these shell arguments. */
 async function lineFromShell(args: readonly string[]): Promise<string> {
   const lines: string[] = [];
-  const run: ProgramActions['run'] = async (commandLines) => lines.push(...commandLines);
-  await runProgram(args, String, { run } as ProgramActions);
+  const runLines: ProgramActions['runLines'] = async (commandLines) => lines.push(...commandLines);
+  await runProgram(args, String, { runLines } as ProgramActions);
   return lines.join('\n');
 }
 

@@ -22,7 +22,7 @@ describe('cluster state in the TUI', () => {
   it("reports a Raft group's leader, its term and when it was elected", () => {
     const summary = selectGroup(healthyScreen().state, 's0');
     expect(summary).to.include({ leader: 'n1', term: 7, voters: 3, alive: 3, majority: 2 });
-    expect(healthyScreen().clock.now() - (summary?.since ?? 0)).to.equal(252_000);
+    expect(healthyScreen().clock.now() - (summary?.leaderSince ?? 0)).to.equal(252_000);
   });
 
   it("merges a status delta into the node's previous status", () => {

@@ -7,8 +7,8 @@ import { HeadlessScreen, healthyScreen } from '../../../../support/tui/headless-
 
 /** Formats the health summary as the screen shows it. */
 function formatSummary(screen: HeadlessScreen): string {
-  const { label, texts, command } = summarizeHealth(screen.state);
-  return `${label}${texts[0]}${command === '' ? '' : `: ${command}`}`;
+  const { label, texts, remedyCommand } = summarizeHealth(screen.state);
+  return `${label}${texts[0]}${remedyCommand === '' ? '' : `: ${remedyCommand}`}`;
 }
 
 const localClusterScreen = () => healthyScreen().setProcesses(['n1'], ['n2'], ['n3']);

@@ -54,8 +54,8 @@ describe('long text output in the TUI', () => {
     const reply = successReply(line, { result }, null);
     screen.store.dispatch({ kind: 'output', change: { do: 'replied', id: 900, reply } });
     screen.store.dispatch({ kind: 'scroll', to: textScrollOffset(screen.state, 900, theme) });
-    const { output, below } = consoleRows(screen.state, computeLayout(screen.state), '', theme);
-    return { first: rowText(output[0] ?? [], theme), below };
+    const { output, hiddenRowsBelow } = consoleRows(screen.state, computeLayout(screen.state), '', theme);
+    return { first: rowText(output[0] ?? [], theme), below: hiddenRowsBelow };
   };
 
   it('scrolls to the start of a long text', () => {

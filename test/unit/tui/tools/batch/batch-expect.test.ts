@@ -10,14 +10,14 @@ import type { Reply } from '../../../../../tui/commands/runtime/reply.js';
 import { type DiffLine, formatDiff } from '../../../../../tui/tools/batch/diff.js';
 import {
   type Expectation,
-  fillExpectation,
   findDifference,
-  Phrase,
+  interpolateExpectation,
+  ValueDescription,
 } from '../../../../../tui/tools/batch/expectation.js';
 import { findFieldPathError, getReplyField } from '../../../../../tui/tools/batch/reply-fields.js';
 import {
   fillCommand,
-  fillText,
+  interpolateText,
   MissingVariableError,
   parseTemplate,
   parseTypedValue,
@@ -103,7 +103,7 @@ describe('variable substitution in batch files', () => {
   });
 
   it('preserves the type of the value if the string consists only of the variable', () => {
-    const fill = (text: string) => fillText(parseTemplate(text), () => 5);
+    const fill = (text: string) => interpolateText(parseTemplate(text), () => 5);
     expect(fill(`\${n}`)).to.equal(5);
     expect(fill(`job-\${n}`)).to.equal('job-5');
   });
@@ -226,7 +226,7 @@ describe('step expectations in batch files', () => {
 
   for (const [label, expectation, matching, mismatching] of CASES)
     it(`distinguishes matching from non-matching replies for an expectation ${label}`, () => {
-      const resolved = expectation && fillExpectation(expectation, () => undefined);
+      const resolved = expectation && interpolateExpectation(expectation, () => undefined);
       expect(findDifference(resolved, matching)).to.equal(null);
       expect(findDifference(resolved, mismatching)).not.to.equal(null);
     });
@@ -234,11 +234,14 @@ describe('step expectations in batch files', () => {
   it('substitutes variables with their type when used alone, and as literal text in patterns', () => {
     const values: Record<string, unknown> = { n: 5, name: 'a.b' };
     const lookup = (name: string) => values[name];
-    expect(fillExpectation({ equals: { id: `\${n}`, text: `x\${n}` } }, lookup)).to.deep.equal({
+    expect(interpolateExpectation({ equals: { id: `\${n}`, text: `x\${n}` } }, lookup)).to.deep.equal({
       equals: { id: 5, text: 'x5' },
     });
-    expect(fillExpectation({ above: `\${n}`, in: [`\${name}`] }, lookup)).to.deep.equal({ above: 5, in: ['a.b'] });
-    const pattern = fillExpectation({ all: [{ match: `/^\${name}$/` }] }, lookup);
+    expect(interpolateExpectation({ above: `\${n}`, in: [`\${name}`] }, lookup)).to.deep.equal({
+      above: 5,
+      in: ['a.b'],
+    });
+    const pattern = interpolateExpectation({ all: [{ match: `/^\${name}$/` }] }, lookup);
     expect(findDifference(pattern, createReply('a.b'))).to.equal(null);
     expect(findDifference(pattern, createReply('axb'))).not.to.equal(null);
   });
@@ -324,6 +327,6 @@ describe('the diff between an expectation and a reply', () => {
       '- "a"',
       '+ "\\u001b[2J\\u202e"',
     ]);
-    expect(formatDiff({ field: '', expected: new Phrase('\u001b'), actual: 1 })[0]?.text).to.equal('\\u001b');
+    expect(formatDiff({ field: '', expected: new ValueDescription('\u001b'), actual: 1 })[0]?.text).to.equal('\\u001b');
   });
 });

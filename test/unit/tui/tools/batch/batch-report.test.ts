@@ -14,7 +14,7 @@ import {
 import type { BatchTotals } from '../../../../../tui/tools/batch/step-result.js';
 import { type BatchRunResult, createQueueCluster, runBatchText } from '../../../../support/tui/batch-harness.js';
 
-const PLAIN_STYLE: ReportStyle = { colour: false, glyphs: false, columns: 80 };
+const PLAIN_STYLE: ReportStyle = { colour: false, usesGlyphs: false, columns: 80 };
 const ESCAPE = '\u001b[';
 
 /** A batch file that produces everything a report can show. */
@@ -108,7 +108,7 @@ describe('the text report of a batch run', () => {
     const batchRun = await runBatchText(`version: 1\nsteps: ["enqueue(${'x'.repeat(200)})", {run: size, expect: 5}]\n`);
     for (const line of formatReport(batchRun)) expect(line.length).to.be.at.most(80);
     expect(formatReport(batchRun).join('')).not.to.contain(ESCAPE);
-    const [first = '', second = ''] = formatReport(batchRun, { colour: true, glyphs: true, columns: 80 });
+    const [first = '', second = ''] = formatReport(batchRun, { colour: true, usesGlyphs: true, columns: 80 });
     expect(first)
       .to.match(/^.\[32m✓.\[0m/)
       .and.contain(`${ESCAPE}2m`);

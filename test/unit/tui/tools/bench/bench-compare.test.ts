@@ -22,7 +22,7 @@ import { ServerProcesses } from '../../../../../tui/tools/bench/compare/server-p
 import { connectEtcd, findEtcdLeader } from '../../../../../tui/tools/bench/drivers/etcd.js';
 import { connectRabbitmq, declareRabbitmqQueue } from '../../../../../tui/tools/bench/drivers/rabbitmq.js';
 import { connectRedis } from '../../../../../tui/tools/bench/drivers/redis.js';
-import { type NodeLayout, OTHER_SERVERS } from '../../../../../tui/tools/bench/drivers/servers.js';
+import { OTHER_SERVERS, type ServerNodePlacement } from '../../../../../tui/tools/bench/drivers/servers.js';
 import { connectZookeeper, findZookeeperLeader } from '../../../../../tui/tools/bench/drivers/zookeeper.js';
 import { resolveBenchOptions } from '../../../../../tui/tools/bench/load/options.js';
 import { WriteWorkload } from '../../../../../tui/tools/bench/load/write-workload.js';
@@ -144,9 +144,9 @@ describe('the write workload for other servers', () => {
     // The workload's size limit allows a server to store only two values of this size.
     expect(written).to.deep.equal(['bench:1', 'bench:0', 'bench:1']);
     load.recordFailures(1, new ConcordError('INVALID', 'a hiccup'));
-    await load.check();
+    await load.checkNoDataLoss();
     load.recordFailures(PIPELINE_FAILURES_MAX, new ConcordError('INVALID', 'no space'));
-    expect(await load.check().catch(({ message }) => message)).to.equal('no space');
+    expect(await load.checkNoDataLoss().catch(({ message }) => message)).to.equal('no space');
   });
 
   it('empties a server that retains every write before it is full, and cleans up at the end', async () => {
@@ -458,7 +458,7 @@ describe('server processes for benchmark comparisons', () => {
   it('starts a process on the assigned port, and removes the process and its directory at the end', async () => {
     const processes = new ServerProcesses();
     let own = '';
-    const createSettings = ({ addresses: [[address = ''] = []], directory }: NodeLayout) => {
+    const createSettings = ({ addresses: [[address = ''] = []], directory }: ServerNodePlacement) => {
       own = directory;
       return { args: ['-e', `net.createServer().listen(${address.split(':')[1]}, '127.0.0.1')`] };
     };
@@ -474,7 +474,7 @@ describe('server processes for benchmark comparisons', () => {
     const processes = new ServerProcesses();
     const listen = "net.createServer().listen(process.env.OWN, '127.0.0.1')";
     const portOf = (address = '') => address.split(':')[1] ?? '';
-    const createSettings = ({ addresses, dependencyAddress }: NodeLayout) => ({
+    const createSettings = ({ addresses, dependencyAddress }: ServerNodePlacement) => ({
       // The mock server process exits if its dependency is not listening yet.
       args: ['-e', dependencyAddress === '' ? listen : `net.connect(process.env.OTHER, '127.0.0.1', () => ${listen})`],
       extraEnv: { OWN: portOf(addresses[0]?.[0]), OTHER: portOf(dependencyAddress) },
@@ -560,7 +560,7 @@ describe('server processes for benchmark comparisons', () => {
     expect(value('--initial-cluster')).to.equal('e1=http://h:2,e2=http://h:4');
     const own = [value('--name'), value('--listen-client-urls'), value('--listen-peer-urls'), value('--data-dir')];
     expect(own).to.deep.equal(['e2', 'http://h:3', 'http://h:4', '/data']);
-    const settingsOf = (serverId: string, serverPlace: NodeLayout) =>
+    const settingsOf = (serverId: string, serverPlace: ServerNodePlacement) =>
       OTHER_SERVERS.find(({ id }) => id === serverId)?.createSettings(serverPlace);
     const zookeeper = settingsOf('zookeeper', { ...place, addresses: [addresses.flat(), ['h:5', 'h:6', 'h:7']] });
     expect(zookeeper?.files?.['myid']).to.equal('2');

@@ -55,29 +55,29 @@ describe('the lock benchmark workload', () => {
     for (const call of slots) void call();
     load.setRecording(true);
     await locks.grant();
-    expect(load.handOvers?.count, 'the first holder has no predecessor').to.equal(0);
+    expect(load.handOverLatencies?.count, 'the first holder has no predecessor').to.equal(0);
     now = 3;
     await locks.grant();
     await locks.release();
-    expect([load.handOvers?.count, load.handOvers?.max_ms]).to.deep.equal([1, 3]);
+    expect([load.handOverLatencies?.count, load.handOverLatencies?.max_ms]).to.deep.equal([1, 3]);
     now = 4;
     await locks.grant();
-    expect(load.handOvers?.count).to.equal(2);
-    expect(load.handOvers?.quantile(0), 'the completion of an earlier release does not affect the timing').to.be.within(
-      1,
-      1.02,
-    );
+    expect(load.handOverLatencies?.count).to.equal(2);
+    expect(
+      load.handOverLatencies?.quantile(0),
+      'the completion of an earlier release does not affect the timing',
+    ).to.be.within(1, 1.02);
     await locks.release();
     await locks.release();
     await locks.grant();
-    expect(load.handOvers?.count, 'the lock was free in between').to.equal(2);
+    expect(load.handOverLatencies?.count, 'the lock was free in between').to.equal(2);
     load.setRecording(false);
     void slots[0]?.();
     await locks.grant();
-    expect(load.handOvers?.count).to.equal(2);
+    expect(load.handOverLatencies?.count).to.equal(2);
   });
 
   it('records no handovers if no lock is shared', () => {
-    expect(new LockWorkload([], 0).handOvers).to.equal(null);
+    expect(new LockWorkload([], 0).handOverLatencies).to.equal(null);
   });
 });

@@ -16,7 +16,7 @@ const FAKE_TARGET: MonitoredCluster = {
 /** A workload that uses no cluster and counts the calls that it receives. */
 class FakeWorkload implements Workload {
   readonly group = 's0';
-  readonly handOvers = null;
+  readonly handOverLatencies = null;
   calls_max = Number.POSITIVE_INFINITY;
   failures = 0;
   checkCount = 0;
@@ -51,7 +51,7 @@ class FakeWorkload implements Workload {
     this.failures += calls;
   }
 
-  async check(): Promise<void> {
+  async checkNoDataLoss(): Promise<void> {
     this.checkCount++;
   }
 

@@ -43,7 +43,7 @@ describe('benchmark queues', () => {
     expect([sizes(singleFake), defaultQueue.group]).to.deep.equal([[['default', 6]], 'group of default']);
     const multiFake = new FakeQueues();
     const shared = new BenchQueues(multiFake.createClients(2), 3, 10);
-    for (const enqueue of shared.enqueues) for (let i = 0; i < 6; i++) await enqueue();
+    for (const enqueue of shared.enqueueCalls) for (let i = 0; i < 6; i++) await enqueue();
     expect([sizes(multiFake).sort(), shared.group]).to.deep.equal([
       [
         ['q0', 4],

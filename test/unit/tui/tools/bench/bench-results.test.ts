@@ -70,7 +70,14 @@ const nodeCounters = (uptime_ms: number, syncs: number, elections = 1, user_us =
 });
 
 function createSample(at_ms: number, parts: Partial<UsageSample>): UsageSample {
-  return { at_ms, clientCpu: cpu(0), cpuByLocalNode: new Map(), machine_us: null, countersByNode: new Map(), ...parts };
+  return {
+    at_ms,
+    clientCpu: cpu(0),
+    cpuByLocalNode: new Map(),
+    machineCpu_us: null,
+    countersByNode: new Map(),
+    ...parts,
+  };
 }
 
 describe('resource usage between two samples', () => {
@@ -78,30 +85,30 @@ describe('resource usage between two samples', () => {
     const from = createSample(1000, {
       clientCpu: cpu(10, 1),
       cpuByLocalNode: new Map([['n1', cpu(100, 50)]]),
-      machine_us: 1000,
+      machineCpu_us: 1000,
     });
     const to = createSample(3000, {
       clientCpu: cpu(40, 3),
       cpuByLocalNode: new Map([['n1', cpu(160, 90)]]),
-      machine_us: 1500,
+      machineCpu_us: 1500,
     });
-    const { ms, clientCpu, cpuByNode, others_us } = usageBetween(from, to);
+    const { ms, clientCpu, cpuByNode, otherProcessesCpu_us } = usageBetween(from, to);
     expect([ms, clientCpu, cpuByNode.get('n1')]).to.deep.equal([2000, cpu(30, 2), cpu(60, 40)]);
-    expect(others_us).to.equal(500 - 32 - 100);
+    expect(otherProcessesCpu_us).to.equal(500 - 32 - 100);
   });
 
   it('falls back to the metrics and uptime of a node if /proc has no data for it', () => {
     const from = createSample(0, {
       countersByNode: new Map([['n1', nodeCounters(5000, 100, 1, 1000)]]),
-      machine_us: 0,
+      machineCpu_us: 0,
     });
     const to = createSample(1000, {
       countersByNode: new Map([['n1', nodeCounters(7000, 300, 1, 5000)]]),
-      machine_us: 700,
+      machineCpu_us: 700,
     });
-    const { cpuByNode, syncs, others_us } = usageBetween(from, to);
+    const { cpuByNode, syncs, otherProcessesCpu_us } = usageBetween(from, to);
     expect([cpuByNode.get('n1'), syncs.get('n1')]).to.deep.equal([cpu(2000), 100]);
-    expect(others_us).to.equal(700);
+    expect(otherProcessesCpu_us).to.equal(700);
   });
 
   it('omits a node that restarted or did not respond, but counts its elections', () => {
@@ -122,11 +129,20 @@ describe('resource usage between two samples', () => {
 
   it('sums the usage of two intervals', () => {
     const part = usageBetween(
-      createSample(0, { countersByNode: new Map([['n1', nodeCounters(1, 0)]]), machine_us: 0 }),
-      createSample(100, { clientCpu: cpu(5), countersByNode: new Map([['n1', nodeCounters(101, 7)]]), machine_us: 50 }),
+      createSample(0, { countersByNode: new Map([['n1', nodeCounters(1, 0)]]), machineCpu_us: 0 }),
+      createSample(100, {
+        clientCpu: cpu(5),
+        countersByNode: new Map([['n1', nodeCounters(101, 7)]]),
+        machineCpu_us: 50,
+      }),
     );
     const sum = addUsage(part, part);
-    expect([sum.ms, sum.clientCpu, sum.syncs.get('n1'), sum.others_us]).to.deep.equal([200, cpu(10), 14, 90]);
+    expect([sum.ms, sum.clientCpu, sum.syncs.get('n1'), sum.otherProcessesCpu_us]).to.deep.equal([
+      200,
+      cpu(10),
+      14,
+      90,
+    ]);
   });
 
   it('reads uptime, CPU time, syncs and elections from metric rows', () => {
@@ -151,7 +167,7 @@ const LATENCIES = new LatencyHistogram();
 for (let i = 1; i <= 1000; i++) LATENCIES.record(i / 100);
 const LOAD_SAMPLE: LoadSample = {
   latencies: LATENCIES,
-  handOvers: null,
+  handOverLatencies: null,
   usage: {
     ms: 500,
     clientCpu: cpu(4000, 2000),
@@ -161,7 +177,7 @@ const LOAD_SAMPLE: LoadSample = {
       ['n1', cpu(4500)],
     ]),
     syncs: new Map([['n2', 100]]),
-    others_us: 250_000,
+    otherProcessesCpu_us: 250_000,
   },
   leader: 'n2',
   elections: 0,
@@ -202,7 +218,7 @@ describe('the results of a load benchmark', () => {
   it('includes acquire-release cycles per second and the handover latency if clients compete for locks', () => {
     const results = summarizeLoad(
       { ...BENCH_PARAMETERS, bench: 'lock', names: 4 },
-      { ...LOAD_SAMPLE, handOvers: LATENCIES },
+      { ...LOAD_SAMPLE, handOverLatencies: LATENCIES },
     );
     expect(results.hand_over_p50_ms).to.equal(results.p50_ms);
     expect(summarizeLoad(BENCH_PARAMETERS, LOAD_SAMPLE).hand_over_p50_ms).to.equal(null);
@@ -222,7 +238,7 @@ describe('the results of a load benchmark', () => {
     const emptySample: LoadSample = {
       ...LOAD_SAMPLE,
       latencies: new LatencyHistogram(),
-      usage: { ms: 500, clientCpu: cpu(0), cpuByNode: new Map(), syncs: new Map(), others_us: null },
+      usage: { ms: 500, clientCpu: cpu(0), cpuByNode: new Map(), syncs: new Map(), otherProcessesCpu_us: null },
       leader: '',
       finalRssAnonBytes: new Map(),
     };

@@ -13,7 +13,7 @@ import {
   diagnoseMachine,
   type MachineFacts,
 } from '../../../../../tui/tools/doctor/findings.js';
-import { inspectDisk, inspectOwnMachine } from '../../../../../tui/tools/doctor/machine.js';
+import { inspectDeployedMachine, inspectDisk } from '../../../../../tui/tools/doctor/machine.js';
 import { groupState, nodeState } from '../../../../support/tui/command-fakes.js';
 
 const GIB = 2 ** 30;
@@ -129,7 +129,7 @@ describe('concord doctor', () => {
       const { port } = server.address() as AddressInfo;
       const baseConfig = `version: 1\nid: n1\nlisten: 127.0.0.1:${port}\ndata: ${directory}/data\npeers: {n1: "127.0.0.1:${port}"}\n`;
       writeFileSync(file, baseConfig + extra);
-      const { nodes, configError, settings } = await inspectOwnMachine(file, new Map());
+      const { nodes, configError, settings } = await inspectDeployedMachine(file, new Map());
       return { nodes, unfit: configError, settings };
     };
 
@@ -146,7 +146,7 @@ describe('concord doctor', () => {
       const { port } = server.address() as AddressInfo;
       const file = join(data, 'node.yaml');
       writeFileSync(file, `id: n1\nlisten: 127.0.0.1:${port}\ndata: ${data}\npeers: {n1: "127.0.0.1:${port}"}\n`);
-      const { configError, nodes } = await inspectOwnMachine(file, new Map());
+      const { configError, nodes } = await inspectDeployedMachine(file, new Map());
       expect([configError, nodes[0]?.portErrors]).to.deep.equal(['', []]);
     });
 

@@ -142,7 +142,7 @@ describe('advice from `concord doctor`', () => {
   });
 
   it('includes the path of a missing data directory in the remedy if no node responds', () => {
-    const own = { node: { ...node, data: '/srv/n3' }, isRunning: false, lacksData: true };
+    const own = { node: { ...node, dataDirectory: '/srv/n3' }, isRunning: false, lacksData: true };
     expect(unreachableFinding('no answer', own).mend).to.contain('/srv/n3');
   });
 

@@ -140,7 +140,7 @@ function findPidsByOutputFile(file: string): number[] {
 }
 
 describe("detection of a program's descendant processes", () => {
-  const row = (pid: number, parent: number, isMarked = false) => ({ pid, parent, isMarked, start: '7' });
+  const row = (pid: number, parent: number, hasEnvMarker = false) => ({ pid, parent, hasEnvMarker, start: '7' });
   const pidsOf = (...args: Parameters<typeof selectProcessTree>) => selectProcessTree(...args).map(({ pid }) => pid);
 
   it("includes descendants, parents first, and processes with the program's environment marker", () => {
@@ -157,7 +157,7 @@ describe("detection of a program's descendant processes", () => {
     const text =
       '  20     1 Ss   Sat Dec  5 09:01:02 2026     make A=mark\n  21    20 Z+   Sat Dec  5 09:01:03 2026     (cc)\n';
     expect(parsePs(text, 'mark')).to.deep.equal([
-      { pid: 20, parent: 1, start: 'Sat Dec  5 09:01:02 2026', isMarked: true },
+      { pid: 20, parent: 1, start: 'Sat Dec  5 09:01:02 2026', hasEnvMarker: true },
     ]);
   });
 });
